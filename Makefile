@@ -40,7 +40,7 @@ help:
 	@sed -n 's/^#   //p' Makefile
 
 more:
-	@sed -n 's/^#+  //p' Makefile
+	@sed -n 's/^#+  //p' $(MAKEFILE_LIST)
 
 PYTHON ?= python3
 ARGS ?=
@@ -243,6 +243,7 @@ $(PEERS)/load: $(wildcard tests/bench/load/*.go) tests/bench/load/go.mod
 	cd tests/bench/load && CGO_ENABLED=0 go build -trimpath -o ../../../$(PEERS)/load .
 	@touch $@
 
+include backup/backup.mk
 include conformance/peers.mk
 include compat/compat.mk
 include compat/kubernetes/kubernetes.mk
