@@ -6,6 +6,8 @@ import argparse
 import shlex
 import sys
 import time
+from collections import ChainMap
+from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace
 
 from tests.pages import rewrite
@@ -14,7 +16,7 @@ from tests.servers import OFFICIAL, our_command
 from tests.upstream import lists, report, robustness
 from tests.upstream.checkout import Suite, suites
 from tests.upstream.lists import Line
-from tests.upstream.run import Outcome, run
+from tests.upstream.run import Outcome, own_network, run
 
 LOGS = ROOT / "build" / "upstream"
 SKIPPED = "skipped by upstream itself"
@@ -32,6 +34,7 @@ def arguments() -> argparse.Namespace:
     parser.add_argument("--only", help="tests whose name contains this; the table is not written", default="")
     parser.add_argument("--limit", type=float, help="seconds per top-level test", default=300.0)
     parser.add_argument("--tries", type=int, help="how often what fails is run before it counts", default=2)
+    parser.add_argument("--jobs", type=int, help="tests at a time, where each has a network of its own", default=1)
     return parser.parse_args()
 
 
@@ -39,18 +42,25 @@ def judge(options: argparse.Namespace) -> int:
     """Run the selected cases; 0 when each one fares as on official etcd or has a reason on record."""
     selected = [line for line in lists.read(lists.SELECTED) if options.only in line.test]
     reasons = lists.read(lists.REASONS)
-    by_name = {suite.name: suite for suite in suites()}
-    verdicts: dict[tuple[str, str], str] = {}
-    for (suite, test), cases in lists.by_test(selected).items():
-        wanted = [line.case for line in cases]
-        found = verdicts_of(by_name[suite], test, wanted, options)
-        verdicts.update({(suite, case): found.get(case, "fail") for case in wanted})
+    verdicts = all_verdicts(selected, options)
     text = report.table(selected, lists.read(lists.LEFT_OUT), reasons, verdicts)
     print(text)
     print(report.summary(verdicts))
     if not options.only and tuple(shlex.split(options.server)) == our_command():
         rewrite(report.PAGE, "make upstream", text)
     return int(report.UNEXPLAINED in text)
+
+
+def all_verdicts(selected: list[Line], options: argparse.Namespace) -> dict[tuple[str, str], str]:
+    """Return the verdict of each case, by suite and name."""
+    by_name = {suite.name: suite for suite in suites()}
+
+    def of_one_test(lines: list[Line]) -> dict[tuple[str, str], str]:
+        found = verdicts_of(by_name[lines[0].suite], lines[0].test, [line.case for line in lines], options)
+        return {(line.suite, line.case): found.get(line.case, "fail") for line in lines}
+
+    with ThreadPoolExecutor(options.jobs if own_network() else 1) as pool:
+        return dict(ChainMap(*pool.map(of_one_test, lists.by_test(selected).values())))
 
 
 def verdicts_of(suite: Suite, test: str, wanted: list[str], options: argparse.Namespace) -> dict[str, str]:
@@ -75,7 +85,7 @@ def timed(suite: Suite, test: str, server: list[str], cases: list[str], *, limit
 
 
 def keep_log(outcome: Outcome, name: str) -> None:
-    """Of a test that does not pass."""
+    """Write the log of a test that does not pass."""
     if "fail" in outcome.verdicts.values():
         LOGS.mkdir(parents=True, exist_ok=True)
         (LOGS / f"{name}.log").write_text(outcome.log)
