@@ -11,8 +11,8 @@ from pyetcd.pb.backup_pb2 import ArchiveBlock
 from .blocks import decode
 from .errors import FileGone
 from .names import Changes
-from .ownership import must_exist
-from .storage import Storage
+from .storage.ownership import must_exist
+from .storage.storage import Storage
 from .timeline import Quiet, Timeline
 
 T = TypeVar("T")

@@ -13,7 +13,7 @@ from pyetcd.source.troubles import Troubles
 from ..archive import Archive
 from ..history import Rows, dated_changes
 from ..names import Base, Changes
-from ..storage import Storage
+from ..storage.storage import Storage
 from ..timeline import Timeline
 from .index import Change, Index, Step
 

@@ -11,7 +11,7 @@ from typing import Any
 
 from pyetcd.backup.archive import Archive
 from pyetcd.backup.contents import as_dict
-from pyetcd.backup.folder import Folder
+from pyetcd.backup.storage.folder import Folder
 
 from pyetcd.launch.etcd_process import PYETCD
 from pyetcd.launch.program import Program

@@ -7,11 +7,11 @@ from dataclasses import dataclass, field
 from pathlib import Path
 
 from pyetcd.backup.dating import Mark
-from pyetcd.backup.draft import Draft
-from pyetcd.backup.folder import Folder
 from pyetcd.backup.names import Base
-from pyetcd.backup.ownership import owned
-from pyetcd.backup.writing import Writer
+from pyetcd.backup.recording.draft import Draft
+from pyetcd.backup.recording.writing import Writer
+from pyetcd.backup.storage.folder import Folder
+from pyetcd.backup.storage.ownership import owned
 
 from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.pb.kv_pb2 import Event, KeyValue

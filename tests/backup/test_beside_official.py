@@ -8,11 +8,11 @@ from pathlib import Path
 
 import pytest
 from pyetcd.backup.archive import Archive
-from pyetcd.backup.folder import Folder
 from pyetcd.backup.past import past
+from pyetcd.backup.storage.folder import Folder
 
-from pyetcd.cli.backup_check import hash_of
-from pyetcd.cli.backup_moment import state_of
+from pyetcd.cli.backup.check import hash_of
+from pyetcd.cli.backup.moment import state_of
 from pyetcd.launch.etcd_process import EtcdProcess
 from pyetcd.server.datadir.past_state import write_past
 from tests.backup.archiver import Archiver, backup, contents

@@ -7,15 +7,15 @@ from pathlib import Path
 
 from hypothesis import given, settings
 from pyetcd.backup.dating import Mark
-from pyetcd.backup.draft import Draft
 from pyetcd.backup.names import Base
 from pyetcd.backup.page.index import Index
 from pyetcd.backup.page.listing import COUNTED, PAGE, Question, entries, only_folder
 from pyetcd.backup.page.reading import Reading
 from pyetcd.backup.page.versions import value_of, versions
-from pyetcd.backup.storage import Storage
+from pyetcd.backup.recording.draft import Draft
+from pyetcd.backup.storage.storage import Storage
 
-from pyetcd.cli.backup_run import PlainLog
+from pyetcd.cli.backup.run import PlainLog
 from pyetcd.server.datadir.past_state import key_at, key_rows
 from pyetcd.source.troubles import Troubles
 from tests.backup.recorded import Recording, Source, State

@@ -10,8 +10,8 @@ from pathlib import Path
 
 import pytest
 from pyetcd.backup.errors import ArchiveInUse, ForeignArchive
-from pyetcd.backup.folder import Folder
-from pyetcd.backup.ownership import cluster_of, owned
+from pyetcd.backup.storage.folder import Folder
+from pyetcd.backup.storage.ownership import cluster_of, owned
 
 from pyetcd.cli.main import main
 from pyetcd.server.datadir import past_state

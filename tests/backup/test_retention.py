@@ -6,10 +6,10 @@ from pathlib import Path
 
 import pytest
 from pyetcd.backup.archive import Archive
-from pyetcd.backup.retention import thin_out
+from pyetcd.backup.recording.retention import thin_out
 
-from pyetcd.cli.backup_base import BaseMaker
-from pyetcd.cli.backup_check import hash_of
+from pyetcd.cli.backup.base import BaseMaker
+from pyetcd.cli.backup.check import hash_of
 from pyetcd.pb.backup_pb2 import SourceHash
 from tests.backup.recorded import NOON, Recording, Source
 from tests.backup.test_any_history import restored

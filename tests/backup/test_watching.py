@@ -10,8 +10,8 @@ from typing import Any
 import grpc
 import pytest
 from pyetcd.backup.dating import Mark
-from pyetcd.backup.draft import Draft
-from pyetcd.backup.watching import Overtaken, Watching
+from pyetcd.backup.recording.draft import Draft
+from pyetcd.backup.recording.watching import Overtaken, Watching
 
 from pyetcd.dial.answers import CallEnded
 from pyetcd.launch.etcd_process import EtcdProcess

@@ -6,9 +6,9 @@ import threading
 from pathlib import Path
 
 import pytest
-from pyetcd.backup import draft as drafts
 from pyetcd.backup.archive import Archive
-from pyetcd.backup.joining import COUNT
+from pyetcd.backup.recording import draft as drafts
+from pyetcd.backup.recording.joining import COUNT
 
 from tests.backup.recorded import Recording, Source
 from tests.backup.test_any_history import restored

@@ -11,8 +11,8 @@ from pyetcd.backup.archive import Archive, with_archive
 from pyetcd.backup.blocks import changes_of
 from pyetcd.backup.errors import BackupError, DamagedArchive
 from pyetcd.backup.past import past
-from pyetcd.cli.backup_archive import storage_of
-from pyetcd.cli.backup_moment import state_of
+from pyetcd.cli.backup.archive import storage_of
+from pyetcd.cli.backup.moment import state_of
 from pyetcd.pb.backup_pb2 import SourceHash
 from pyetcd.server.past_member import in_memory
 from pyetcd.state.mvcc.store import Store

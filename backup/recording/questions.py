@@ -12,7 +12,7 @@ from pyetcd.source.client import WATCH, ClusterClient, details, is_compacted
 from pyetcd.source.errors import WrongCluster
 from pyetcd.source.leases import describe_leases, lease_ids
 
-from .dating import Mark
+from ..dating import Mark
 from .draft import Draft
 from .watching import OtherHistory
 

@@ -13,13 +13,13 @@ from typing import Any
 
 import grpc
 
-from pyetcd.backup.ownership import cluster_of, owned
-from pyetcd.backup.recorder import Recorder
-from pyetcd.backup.retention import thin_out
-from pyetcd.backup.storage import Storage
+from pyetcd.backup.recording.recorder import Recorder
+from pyetcd.backup.recording.retention import thin_out
+from pyetcd.backup.storage.ownership import cluster_of, owned
+from pyetcd.backup.storage.storage import Storage
 from pyetcd.backup.times import now, parse_duration, shown
-from pyetcd.cli.backup_archive import storage_of
-from pyetcd.cli.backup_base import BaseMaker
+from pyetcd.cli.backup.archive import storage_of
+from pyetcd.cli.backup.base import BaseMaker
 from pyetcd.cli.ending import ENDING
 from pyetcd.cli.migrate_flags import access_of, endpoints_in
 from pyetcd.errors import sentence

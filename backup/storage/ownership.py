@@ -6,7 +6,7 @@ import json
 from collections.abc import Iterator
 from contextlib import contextmanager
 
-from .errors import DamagedArchive, ForeignArchive
+from ..errors import DamagedArchive, ForeignArchive
 from .storage import INCOMING, LOCK, Storage
 
 RECORD = "archive.json"

@@ -8,11 +8,11 @@ from __future__ import annotations
 from collections.abc import Callable
 from pathlib import Path
 
-from .archive import Archive
-from .errors import NotArchived
-from .names import Base
-from .storage import Storage
-from .timeline import Timeline
+from ..archive import Archive
+from ..errors import NotArchived
+from ..names import Base
+from ..storage.storage import Storage
+from ..timeline import Timeline
 
 MakeBase = Callable[[Base, Path], int]
 """Writes the state that a base of the archive is to have, as a file; returns its compact revision."""

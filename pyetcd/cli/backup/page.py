@@ -12,8 +12,8 @@ from pyetcd.backup.page.answers import Answers
 from pyetcd.backup.page.index import Index
 from pyetcd.backup.page.reading import Reading
 from pyetcd.backup.page.site import Site
-from pyetcd.cli.backup_archive import storage_of
-from pyetcd.cli.backup_run import PlainLog
+from pyetcd.cli.backup.archive import storage_of
+from pyetcd.cli.backup.run import PlainLog
 from pyetcd.local_page.address import PageError
 from pyetcd.pb.kv_pb2 import KeyValue
 from pyetcd.server.datadir.past_state import key_at, key_rows

@@ -9,8 +9,8 @@ from typing import Any
 from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.pb.backup_pb2 import ArchiveBlock, ArchivedLease, SourceHash
 
-from .dating import Mark, is_late
-from .names import Changes
+from ..dating import Mark, is_late
+from ..names import Changes
 
 FULL_BYTES = 2 << 20
 """So much is written at once, and twice as much has room: then the watch waits, and the source keeps the rest."""

@@ -5,13 +5,13 @@ from __future__ import annotations
 import json
 from collections.abc import Callable
 
-from .archive import LATEST
-from .blocks import encode
+from ..archive import LATEST
+from ..blocks import encode
+from ..names import Changes
+from ..storage.storage import Storage
+from ..timeline import Quiet
 from .draft import Draft
 from .joining import COUNT, join_small
-from .names import Changes
-from .storage import Storage
-from .timeline import Quiet
 
 
 class Writer:

@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from .blocks import join
-from .names import Changes
-from .storage import Storage
-from .timeline import Timeline
+from ..blocks import join
+from ..names import Changes
+from ..storage.storage import Storage
+from ..timeline import Timeline
 
 COUNT = 100
 SMALL_BYTES = 1 << 17

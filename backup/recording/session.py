@@ -16,10 +16,10 @@ from pyetcd.source.snapshot import download
 from pyetcd.source.supervised import Supervised
 from pyetcd.source.troubles import Troubles
 
+from ..names import Base
+from ..storage.storage import Storage
 from .draft import Draft
-from .names import Base
 from .questions import Questions, auth_state
-from .storage import Storage
 from .watching import OtherHistory, Overtaken, Watching
 
 ASK_SECONDS = 1.0

@@ -9,8 +9,8 @@ from urllib.parse import urlsplit
 
 from pyetcd.backup.archive import Archive, with_archive
 from pyetcd.backup.past import past
-from pyetcd.cli.backup_archive import storage_of
-from pyetcd.cli.backup_moment import dated_by, state_of
+from pyetcd.cli.backup.archive import storage_of
+from pyetcd.cli.backup.moment import dated_by, state_of
 from pyetcd.cli.last_line import end_as
 from pyetcd.operations.config.command_line import HelpWanted, UsageError, parse_command_line
 from pyetcd.operations.config.config import Config

@@ -11,7 +11,7 @@ from pathlib import Path
 from pyetcd.durable_files import sync_folder
 from pyetcd.errors import naming
 
-from .errors import ArchiveInUse, FileGone
+from ..errors import ArchiveInUse, FileGone
 from .storage import INCOMING, LOCK
 
 OF_FILE_SYSTEMS = frozenset(("lost+found",))

@@ -13,13 +13,13 @@ from pyetcd.pb.backup_pb2 import ArchiveBlock
 from pyetcd.source.client import ClusterClient
 from pyetcd.source.troubles import Troubles
 
-from . import times
-from .archive import Archive, read_quiet
-from .dating import Mark, marks_of
+from .. import times
+from ..archive import Archive, read_quiet
+from ..dating import Mark, marks_of
+from ..names import Changes
+from ..storage.storage import Storage
 from .draft import FULL_BYTES, Draft
-from .names import Changes
 from .session import Revisions, Session
-from .storage import Storage
 from .watching import Overtaken
 from .writing import Writer
 

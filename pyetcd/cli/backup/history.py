@@ -12,7 +12,7 @@ from pyetcd.backup.archive import Archive, with_archive
 from pyetcd.backup.history import KeyChange, history_of
 from pyetcd.backup.readable import HIDDEN, cut, difference, is_secret, readable, shown_key
 from pyetcd.backup.times import now, parse_moment, shown, shown_in_utc
-from pyetcd.cli.backup_archive import storage_of
+from pyetcd.cli.backup.archive import storage_of
 from pyetcd.server.datadir.past_state import key_rows
 
 NOT_FOUND = 1

@@ -11,7 +11,7 @@ from pathlib import Path
 from types import FrameType
 from typing import TYPE_CHECKING, Any, NoReturn
 
-from pyetcd.cli.backup_archive import storage_of
+from pyetcd.cli.backup.archive import storage_of
 from pyetcd.cli.migrate_flags import access_flags
 from pyetcd.command_parser import CommandParser
 
@@ -90,7 +90,7 @@ def _moment_flags(parser: argparse.ArgumentParser) -> None:
 
 
 def _run(given: argparse.Namespace) -> int:
-    from pyetcd.cli.backup_run import record
+    from pyetcd.cli.backup.run import record
 
     return record(given)
 
@@ -115,7 +115,7 @@ def _list(given: argparse.Namespace) -> int:
 def _restore(given: argparse.Namespace) -> int:
     from pyetcd.backup.archive import with_archive
     from pyetcd.backup.past import past
-    from pyetcd.cli.backup_moment import ProgressLine, dated_by, state_of
+    from pyetcd.cli.backup.moment import ProgressLine, dated_by, state_of
     from pyetcd.server.datadir.past_state import refuse_existing, write_past
 
     target = Path(given.output)
@@ -132,24 +132,24 @@ def _restore(given: argparse.Namespace) -> int:
 
 
 def _serve(given: argparse.Namespace) -> int:
-    from pyetcd.cli.backup_serve import serve_past
+    from pyetcd.cli.backup.serve import serve_past
 
     return serve_past(given)
 
 
 def _page(given: argparse.Namespace) -> int:
-    from pyetcd.cli.backup_page import serve_page
+    from pyetcd.cli.backup.page import serve_page
 
     return serve_page(given)
 
 
 def _history(given: argparse.Namespace) -> int:
-    from pyetcd.cli.backup_history import show_history
+    from pyetcd.cli.backup.history import show_history
 
     return show_history(given)
 
 
 def _check(given: argparse.Namespace) -> int:
-    from pyetcd.cli.backup_check import check
+    from pyetcd.cli.backup.check import check
 
     return check(given)

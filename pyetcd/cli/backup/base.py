@@ -1,6 +1,6 @@
 """A new snapshot of an archive, made in a process of its own: it takes a processor and memory that recording needs.
 
-``python -m pyetcd.cli.backup_base ARCHIVE HISTORY REVISION MOMENT FILE`` prints the compact revision.
+``python -m pyetcd.cli.backup.base ARCHIVE HISTORY REVISION MOMENT FILE`` prints the compact revision.
 """
 
 from __future__ import annotations
@@ -14,9 +14,9 @@ from pyetcd.backup.archive import Archive
 from pyetcd.backup.errors import BackupError
 from pyetcd.backup.names import Base
 from pyetcd.backup.past import past
-from pyetcd.backup.storage import Storage
-from pyetcd.cli.backup_archive import storage_at
-from pyetcd.cli.backup_moment import state_of
+from pyetcd.backup.storage.storage import Storage
+from pyetcd.cli.backup.archive import storage_at
+from pyetcd.cli.backup.moment import state_of
 from pyetcd.server.datadir.past_state import write_past
 
 NICE = 10

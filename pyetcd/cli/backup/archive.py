@@ -7,7 +7,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
-    from pyetcd.backup.storage import Storage
+    from pyetcd.backup.storage.storage import Storage
 
 
 def storage_of(given: argparse.Namespace) -> Storage:
@@ -17,6 +17,6 @@ def storage_of(given: argparse.Namespace) -> Storage:
 
 def storage_at(archive: str) -> Storage:
     """Return the place with this name."""
-    from pyetcd.backup.folder import Folder
+    from pyetcd.backup.storage.folder import Folder
 
     return Folder(Path(archive))

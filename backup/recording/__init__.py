@@ -1,0 +1,1 @@
+"""Follows a living cluster, writes what comes into an archive, and keeps that archive in shape."""

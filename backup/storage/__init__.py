@@ -1,0 +1,1 @@
+"""Where the files of an archive are kept, and whose they are."""
