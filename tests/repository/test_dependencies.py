@@ -16,8 +16,8 @@ PACKAGE_OF = {
     "twisted": "Twisted", "yaml": "PyYAML", "zope": "Twisted",
 }  # fmt: skip
 """Import names that are not their distribution's."""
-ELSEWHERE = {"opentelemetry", "pytest"}
-"""The extra `tracing`; whoever asks for traces without it is told so.  And who loads a plugin of pytest."""
+ELSEWHERE = {"opentelemetry", "obstore", "pytest"}
+"""The extras `tracing` and `buckets`, whose absence is reported, and pytest, which loads its plugin itself."""
 OTHER_ENVIRONMENTS = ("compat/clients", "compat/applications")
 """Programs that run beside other people's clients, with requirements of their own."""
 
