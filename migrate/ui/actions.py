@@ -59,7 +59,7 @@ class Actions:
         threading.Thread(target=self._run, args=(name, request), name=f"ui {name}", daemon=True).start()
 
     def last(self) -> dict[str, Any]:
-        """``name``, ``running``, ``began``, ``ended`` (seconds since 1970), ``report`` or ``error``; at first empty."""
+        """Return the last action's name, running, began, ended (Unix times), and report or error; at first nothing."""
         with self._lock:
             return dict(self._last)
 
@@ -74,7 +74,7 @@ class Actions:
 
 
 def checked(offered: Mapping[str, Offer], name: str, given: Any) -> dict[str, Any]:
-    """The request for the verb.  Raises MigrateError for what is not offered."""
+    """Return the request for the verb.  Raises MigrateError for what is not offered."""
     if name not in offered or not isinstance(given, dict):
         raise MigrateError(f"there is no action {name!r}")
     offer = offered[name]

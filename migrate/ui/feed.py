@@ -35,7 +35,7 @@ class Feed:
         self._work.start()
 
     def next(self, seen: int) -> tuple[int, dict[str, Any]] | None:
-        """The newest picture after number ``seen``, as soon as there is one; None after the last."""
+        """Wait for a picture after number ``seen`` and return the newest; None after the last."""
         with self._news:
             self._news.wait_for(lambda: self._stopped or self._number > seen)
             return (self._number, self._picture) if self._number > seen else None

@@ -17,7 +17,7 @@ def size(count: float) -> str:
 
 
 def duration(seconds: float) -> str:
-    """The two largest units."""
+    """Format a time in its two largest units."""
     whole = round(seconds)
     if whole < 60:
         return f"{whole} s"

@@ -25,7 +25,7 @@ class MigrationRows:
         self._lags: deque[int] = deque(maxlen=LAGS)
 
     def drawn(self, status: dict[str, Any]) -> RenderableType:
-        """A few rows, each there when there is something to say."""
+        """Draw the rows that have something to say."""
         self._lags.append(status.get("reverse", status).get("lag_revisions", 0))  # after the switch the old cluster's
         return drawn(status, list(self._lags))
 

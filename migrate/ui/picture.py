@@ -22,7 +22,7 @@ if TYPE_CHECKING:
 
 
 def subject(migration: Migration, verbs: Mapping[str, Verb]) -> Subject:
-    """``verbs``: those of the control socket."""
+    """Return what the page shows of a migration; ``verbs`` are those of the control socket."""
     actions = Actions(verbs, OF_MIGRATION)
     return Subject(
         page=live_page("migration"),

@@ -68,7 +68,7 @@ def _print_changes(look: Look, rows: Rows, as_json: bool) -> None:
 
 
 def state(status: dict[str, Any]) -> str:
-    """``not running`` where only the journal speaks."""
+    """Return the state to show, which is ``not running`` where the status comes from the journal alone."""
     return "not running" if status.get("running") is False else str(status["state"])
 
 

@@ -67,7 +67,7 @@ class PageServer(ThreadingMixIn, TCPServer):
             self._room.release()
 
     def handle_error(self, request: Any, client_address: Any) -> None:
-        """A browser that went away is no news."""
+        """Report the error of a request, unless its browser just went away."""
         problem = sys.exception()
         if not isinstance(problem, OSError):
             self._tell(problem)
@@ -88,7 +88,7 @@ class PageHandler(BaseHTTPRequestHandler):
         super().__init__(*arguments)
 
     def log_message(self, format: str, *args: Any) -> None:
-        """The log is not for visitors."""
+        """Keep requests out of the log."""
 
     def if_allowed(self, answer: Callable[[], object], content_type: str = "") -> None:
         """Answer a request that brings the key, and refuse any other."""

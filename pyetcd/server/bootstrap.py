@@ -150,7 +150,7 @@ def _open_wal(
 
 
 def new_in_memory(config: Config, _log: Logger, loop: ServerLoop) -> LoadedState:
-    """A member that never ran, and that nothing is left of when it ends.  Raises ConfigError."""
+    """Return the state of a new member, of which nothing is left when it ends.  Raises ConfigError."""
     own_id, cluster_id, members = first_members(config)
     storage = MemoryStorage(loop.soon)
     initialise(storage.backend)
@@ -160,7 +160,7 @@ def new_in_memory(config: Config, _log: Logger, loop: ServerLoop) -> LoadedState
 def _create(
     config: Config, directory: DataDirectory, backend: Backend, files: Files, applied: int, log: Logger
 ) -> tuple[WalContents, Engine, Sequence[MemberInfo]]:
-    """A member that never ran: its log holds one conf change, committed by decree."""
+    """Make log and engine of a member that never ran."""
     if applied:
         raise StartError(readable(without_wal(directory.wal, directory.state, applied)))
     config, running = with_discovered_cluster(config, log), list[MemberInfo]()
@@ -195,7 +195,7 @@ def first_members(config: Config) -> tuple[int, int, list[MemberInfo]]:
 def _reopen(
     config: Config, directory: DataDirectory, backend: Backend, files: Files, applied: int, log: Logger
 ) -> tuple[WalContents, Engine, Sequence[MemberInfo]]:
-    """A member that ran before: the log behind the applied index waits to be applied."""
+    """Open the log of a member that ran before; entries behind the applied index wait to be applied."""
 
     def repaired(torn: TornTail) -> None:
         log.warn("repaired the end of the log, which a crash had cut off", path=readable(torn.path), offset=torn.offset)
@@ -208,7 +208,7 @@ def _reopen(
 
 
 def identity(contents: WalContents) -> tuple[int, int]:
-    """(member id, cluster id) as the head of the log has them."""
+    """Return member id and cluster id from the head of the log."""
     record = metadata.Metadata.FromString(contents.metadata)
     return record.NodeID, record.ClusterID
 
@@ -232,7 +232,7 @@ def minimum_ttl(config: Config) -> int:
 def load_state(
     config: Config, member_id: int, cluster_id: int, storage: Storage, engine: Engine, *, is_new: bool
 ) -> LoadedState:
-    """The state machine's parts, rebuilt from the backend."""
+    """Rebuild the parts of the state machine from the backend."""
     backend = storage.backend
     store = Store(backend)
     store.keys_only_shows_lease = config.release.keys_only_shows_lease
@@ -248,7 +248,7 @@ def load_state(
 
 
 def attachments(index: Index) -> Iterator[tuple[bytes, int]]:
-    """(key, lease id) of every live key that has a lease; etcd does not store them either."""
+    """Yield key and lease id of every live key that has a lease; etcd does not store these pairs either."""
     for leaf in index.live.leaves:
         for key, framed in zip(leaf.keys, leaf.framed, strict=True):
             if lease := lease_of(framed):

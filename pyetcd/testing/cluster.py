@@ -100,7 +100,6 @@ class EtcdCluster(AnyEtcd):
             member.stop()
 
     def end(self) -> None:
-        """See AnyEtcd."""
         for member in self.members:
             member.close_clients()
         super().end()

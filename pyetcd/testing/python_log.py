@@ -40,7 +40,6 @@ class PythonLog(Logger):
         depth: int = 2,
         caller: str = "",
     ) -> None:
-        """See Logger."""
         shown = {**(fields or {}), **(more or {})}
         failures = [value for value in shown.values() if isinstance(value, BaseException) and value.__traceback__]
         words = " ".join(f"{name.replace('_', '-')}={value}" for name, value in shown.items())

@@ -152,7 +152,7 @@ class PeerHandlers:
     """The paths of the peer port, one method each."""
 
     def __init__(self, member: Member, version: str, *, strict: bool) -> None:
-        """``strict``: --strict-reconfig-check."""
+        """Answer for ``member``; ``strict`` is --strict-reconfig-check."""
         self._member = member
         self._strict = strict
         self._version = version

@@ -56,7 +56,7 @@ class KVService:
         *,
         times_every_read: bool = False,
     ) -> None:
-        """``times_every_read``: one in ``SAMPLE`` is not enough."""
+        """Serve the keys of ``member``; with ``times_every_read`` all reads are timed, not one in ``SAMPLE``."""
         self.member = member
         self.guard = guard or Guard(member)
         self.auth = member.auth

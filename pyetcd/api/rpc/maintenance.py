@@ -57,7 +57,7 @@ class MaintenanceService:
         guard: Guard | None = None,
         pause: Callable[[bool], object] = lambda paused: None,
     ) -> None:
-        """``pause``: called when a defragmentation begins (True) and ends."""
+        """Serve ``member``; ``pause`` is called when a defragmentation begins (True) and ends."""
         self.member = member
         self._pause = pause
         self.release = release

@@ -11,8 +11,8 @@ from collections.abc import Callable, Sequence
 from typing import Final
 
 from pyetcd.consensus.raft.conf_change import ConfChange, decode_conf_change
+from pyetcd.consensus.raft.early_election import EarlyElection
 from pyetcd.consensus.raft.engine import Engine, Role
-from pyetcd.consensus.raft.heir import Heir
 from pyetcd.consensus.raft.raftcore import Core
 from pyetcd.consensus.raft.ready import ReadState, Ready
 from pyetcd.consensus.raft.records import ConfState, Entry, HardState
@@ -66,7 +66,7 @@ class ClusterEngine:
         self._reads = SharedReads(chance(1 << 64))
         self._passed_on = ProposalsPassedOn()
         self._transfer_ticks = 0  # until raft gives up handing leadership over
-        self._heir = Heir()
+        self._early_election = EarlyElection()
         self._chance = chance
         self._election_ticks = election_ticks
         self._draw_timeout()
@@ -81,7 +81,7 @@ class ClusterEngine:
         election_ticks: int = 10,
         pre_vote: bool = True,
     ) -> ClusterEngine:
-        """A member of a cluster that never ran: ``entries`` (see bootstrap_entries) are committed by decree."""
+        """Return the engine for a new cluster, in which ``entries`` (see bootstrap_entries) count as committed."""
         voters = tuple(decode_conf_change(entry.data).node_id for entry in entries)
         engine = cls(
             node_id,
@@ -161,8 +161,8 @@ class ClusterEngine:
         """Stands for election when the leader was silent for too long; asks for lost answers again."""
         if self._core.tick(self._timeout):
             self._draw_timeout()
-            self._heir = Heir()
-        if self._heir.tick(self.term, self.leader):
+            self._early_election = EarlyElection()
+        if self._early_election.tick(self.term, self.leader):
             self._core.campaign()
         self._transfer_ticks = max(self._transfer_ticks - 1, 0) if self.leader == self.node_id else 0
         self._requests.tick()
@@ -170,7 +170,7 @@ class ClusterEngine:
             self._core.read_index(context)
 
     def step(self, message: bytes) -> None:
-        """Dropped when it is odd, late, or not for this member."""
+        """Take a raftpb.Message; one that is malformed, late, or not for this member is dropped."""
         if message.startswith(PROPOSAL):
             self._passed_on.add(message)
         else:
@@ -189,7 +189,7 @@ class ClusterEngine:
                 self._core.step(message)
 
     def propose(self, batch: Sequence[tuple[bytes, object]]) -> None:
-        """A follower passes them on; each comes back in ``committed`` with its request, unless it got lost."""
+        """Propose entries, through the leader; each that is not lost comes back in ``committed`` with its request."""
         self._step_passed_on()  # so that all go out in one message
         if batch and self._core.propose([data for data, _ in batch]) is None:
             raise NoLeader
@@ -229,7 +229,7 @@ class ClusterEngine:
             return
         self._requests.doubt(self.term)
         if (before := self._core.forget_leader(member)) is not None:
-            self._heir.begin(before, len(self._core.progress()) - 1, self.term)
+            self._early_election.begin(before, len(self._core.progress()) - 1, self.term)
 
     def take_back(self, message: bytes) -> list[tuple[bytes, object]]:
         if not message.startswith(PROPOSAL):
@@ -282,7 +282,7 @@ class ClusterEngine:
         return ready
 
     def _wait_for(self, entries: list[Entry]) -> None:
-        """The new tail of what is not committed; another leader's entries replace those before."""
+        """Keep entries until they are committed; those of another leader replace the ones before."""
         waiting = self._waiting
         if entries and waiting:
             del waiting[entries[0].index - waiting[0].index :]
@@ -301,6 +301,6 @@ class ClusterEngine:
 
 
 def _at_least(state: HardState, applied: int, applied_term: int) -> HardState:
-    """A crash may leave the hard state behind the state; then no vote was given since."""
+    """Raise a hard state that a crash has left behind the applied state; no vote was given since."""
     term, vote, commit = state
     return HardState(max(term, applied_term), vote if term >= applied_term else 0, max(commit, applied))

@@ -29,7 +29,7 @@ class ConfChange(NamedTuple):
 
 
 def encode_conf_change(change: ConfChange) -> bytes:
-    """The bytes etcd writes: request id when there is one, type always, then node and context."""
+    """Encode a change as etcd does: request id when there is one, type always, then node and context."""
     parts = [b"\x08", varint(change.id)] if change.id else []
     parts += (b"\x10", varint(change.type), b"\x18", varint(change.node_id))
     if change.context:
@@ -38,7 +38,7 @@ def encode_conf_change(change: ConfChange) -> bytes:
 
 
 def decode_conf_change(data: bytes) -> ConfChange:
-    """ValueError when the bytes are no raftpb.ConfChange."""
+    """Decode a raftpb.ConfChange, or raise ValueError."""
     numbers = {1: 0, 2: 0, 3: 0}
     context = b""
     for number, value in fields(data):
@@ -50,7 +50,7 @@ def decode_conf_change(data: bytes) -> ConfChange:
 
 
 def bootstrap_entries(members: Iterable[tuple[int, bytes]]) -> list[Entry]:
-    """The log of a cluster that never ran: one AddNode per ``(member id, context)``, by id, from 1/1 (term/index)."""
+    """Return the log of a new cluster: one AddNode per ``(member id, context)``, by id, from term 1 and index 1."""
     changes = [ConfChange(ConfChangeType.ADD_NODE, node_id, context) for node_id, context in sorted(members)]
     return [
         Entry(1, index, EntryType.CONF_CHANGE, encode_conf_change(change))

@@ -49,7 +49,7 @@ class Engine(Protocol):
         """Append one membership change (raftpb.ConfChange bytes).  Raises NoLeader."""
 
     def apply_conf_change(self, change: ConfChange) -> None:
-        """A committed change that was not refused counts from here on; before :meth:`applied` with its index."""
+        """Let a committed change that was not refused take effect; call it before :meth:`applied` with its index."""
 
     def read_index(self, context: object) -> None:
         """Ask for a linearizable read; a later Ready answers in ``reads``.  Raises NoLeader."""
@@ -74,7 +74,7 @@ class Engine(Protocol):
         """Have followers hear of what was committed since the last append to them."""
 
     def report_unreachable(self, member: int) -> None:
-        """A message to ``member`` was lost."""
+        """Note that a message to ``member`` was lost."""
 
     def report_snapshot(self, member: int, arrived: bool) -> None:
         """Note whether the state sent to ``member`` has arrived; until then it gets no entries."""
@@ -83,10 +83,10 @@ class Engine(Protocol):
         """Forget the log up to ``index``; members that need more of it get the whole state."""
 
     def ready(self) -> Ready | None:
-        """The next batch of work, None when there is none."""
+        """Return the next batch of work, None when there is none."""
 
     def persisted(self, ready: Ready) -> None:
-        """``ready`` and every batch before it is on disk (or, without must_sync, queued for the disk)."""
+        """Note that ``ready`` and every batch before it is on disk (or, without must_sync, queued for the disk)."""
 
     def applied(self, index: int) -> None:
         """Note that everything up to ``index`` is in the state."""
@@ -98,4 +98,4 @@ class Engine(Protocol):
         """Note that a heartbeat interval has gone by."""
 
     def step(self, message: bytes) -> None:
-        """A raftpb.Message came from a peer."""
+        """Take a raftpb.Message from a peer."""

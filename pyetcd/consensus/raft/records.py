@@ -77,7 +77,7 @@ def encode_entry(entry: Entry) -> bytes:
 
 
 def decode_entry(data: bytes) -> Entry:
-    """ValueError when the bytes are no raftpb.Entry."""
+    """Decode a raftpb.Entry, or raise ValueError."""
     numbers = [0, 0, 0, 0]
     body = b""
     for number, value in fields(data):
@@ -95,7 +95,7 @@ def encode_hard_state(state: HardState) -> bytes:
 
 
 def decode_hard_state(data: bytes) -> HardState:
-    """ValueError when the bytes are no raftpb.HardState."""
+    """Decode a raftpb.HardState, or raise ValueError."""
     found = {number: value for number, value in fields(data) if isinstance(value, int)}
     return HardState(found.get(1, 0), found.get(2, 0), found.get(3, 0))
 
@@ -111,7 +111,7 @@ def encode_conf_state(state: ConfState) -> bytes:
 
 
 def decode_conf_state(data: bytes) -> ConfState:
-    """ValueError when the bytes are no raftpb.ConfState."""
+    """Decode a raftpb.ConfState, or raise ValueError."""
     groups: dict[int, list[int]] = {1: [], 2: [], 3: [], 4: []}
     auto_leave = False
     for number, value in fields(data):

@@ -72,7 +72,7 @@ class SoloEngine:
         self._term_start = 0  # index of this leader's first entry
 
     def _check(self, hard_state: HardState, entries: Sequence[Entry]) -> None:
-        """The log must begin right after the applied index, have no gap, and reach the commit index."""
+        """Raise ValueError unless the log runs without a gap from the applied index to the commit index."""
         for expected, entry in enumerate(entries, start=self.applied_index + 1):
             if entry.index != expected:
                 raise ValueError(f"log has entry {entry.index} where {expected} belongs")
@@ -81,7 +81,7 @@ class SoloEngine:
 
     @classmethod
     def bootstrap(cls, node_id: int, entries: Sequence[Entry]) -> SoloEngine:
-        """A member that never ran: ``entries`` (see bootstrap_entries) are committed by decree, in term 1."""
+        """Return the engine of a new member, in which ``entries`` (see bootstrap_entries) count as committed."""
         engine = cls(node_id, HardState(), (), 0)
         engine.term = 1
         engine._unstable = list(entries)
@@ -147,7 +147,7 @@ class SoloEngine:
     def compact(self, index: int) -> None: ...
 
     def persisted(self, ready: Ready) -> None:
-        """``ready`` is on disk: its entries are committed; a vote among it makes this voter the leader."""
+        """Commit the entries of ``ready``, which is on disk; a vote in it makes this voter the leader."""
         if ready.entries:
             self._persisted_index = ready.entries[-1].index
         if self.role is Role.LEADER:
@@ -169,7 +169,6 @@ class SoloEngine:
     # -- what is to be done ---------------------------------------------------------------------------------------
 
     def ready(self) -> Ready | None:
-        """The next batch; see :mod:`pyetcd.consensus.raft.ready` for the order of its parts."""
         previous = self._hard_state
         numbers = self.term, self.vote, self.commit_index
         state = previous if numbers == previous else HardState(*numbers)

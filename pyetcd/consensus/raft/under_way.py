@@ -42,7 +42,7 @@ class Requests:
         return self.take(data)
 
     def doubt(self, term: int) -> None:
-        """The process of this term's leader has ended, and may have taken with it what is not in other logs."""
+        """Mark all requests as possibly lost: the process of this term's leader has ended."""
         self._doubtful, self._term = set(self._requests), term
 
     def lost(self, term: int) -> list[object]:
@@ -85,7 +85,7 @@ class SharedReads:
         return bool(self._new)
 
     def ask(self, term: int) -> bytes | None:
-        """The next question, for what is new; None while the leader of ``term`` has not answered the last one."""
+        """Return the question for the new reads; None while the leader of ``term`` has not answered the last one."""
         if self._open[0] == term and self._open[1] in self._asked:
             return None
         self._number += 1
@@ -129,7 +129,7 @@ class ProposalsPassedOn:
         self._waiting: list[bytes] = []
 
     def add(self, message: bytes) -> None:
-        """A raftpb.Message; too many are dropped all the same."""
+        """Keep a raftpb.Message, unless too many bytes wait already."""
         if self._size + len(message) <= MOST_STRAY:
             self._size += len(message)
             self._waiting.append(message)
@@ -138,6 +138,6 @@ class ProposalsPassedOn:
         return bool(self._waiting)
 
     def take(self) -> list[bytes]:
-        """All, to be tried again."""
+        """Return and forget all messages, which are to be tried again."""
         taken, self._waiting, self._size = self._waiting, [], 0
         return taken

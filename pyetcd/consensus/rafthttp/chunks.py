@@ -24,7 +24,7 @@ class Unchunker:
         """The last chunk has come; trailers are not read."""
 
     def feed(self, data: bytes) -> bytes:
-        """ValueError when these are no chunks."""
+        """Return the contents of the chunks in ``data``; raises ValueError when these are no chunks."""
         if self._rest:
             data, self._rest = self._rest + data, b""
         found: list[bytes] = []

@@ -20,7 +20,7 @@ class Cutter:
         self._arrived = 0
 
     def feed(self, data: bytes) -> None:
-        """Large pieces are joined once, when they are complete."""
+        """Give the decoder every piece that is complete now; a large one is joined only once."""
         if self._pieces:
             self._pieces.append(data)
             self._arrived += len(data)

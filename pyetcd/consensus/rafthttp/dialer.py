@@ -52,7 +52,7 @@ class Dialer:
         return protocol
 
     async def _open_secure(self, address: Address, protocol: Protocol) -> None:
-        """The server is judged before ``protocol`` hears of the connection."""
+        """Connect by TLS, and verify the server before ``protocol`` hears of the connection."""
         if self._contexts is None:
             raise ConnectionError(f"no certificates for {address.scheme}")
         handshake = ClientHandshake(self._contexts.current(), address.host)

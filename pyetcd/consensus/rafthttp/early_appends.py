@@ -30,46 +30,46 @@ class EarlyAppends:
         self._last_index = last_index
         self._step = step
         self._later = later
-        self._held: dict[int, list[bytes]] = {}
+        self._waiting: dict[int, list[bytes]] = {}
         """By the index they follow, in order of arrival."""
         self._size = 0
         self._lowest: int | None = None
-        """Of what is held, when last looked at."""
+        """The lowest index that waited at the last check."""
 
     def take(self, message: bytes) -> None:
-        """A message of any type."""
+        """Pass a message on to raft, unless it is an append that has to wait for those before it."""
         if not message.startswith(_APPEND):
             self._step(message)
             return
         index = index_of(message)
         if index > self._last_index() and self._size + len(message) <= MOST_HELD:
-            self._hold(index, message)
+            self._keep(index, message)
             return
         self._step(message)
-        while self._held and (following := self._held.pop(self._last_index(), None)):
+        while self._waiting and (following := self._waiting.pop(self._last_index(), None)):
             self._release(following)
 
-    def _hold(self, index: int, message: bytes) -> None:
-        self._held.setdefault(index, []).append(message)
+    def _keep(self, index: int, message: bytes) -> None:
+        self._waiting.setdefault(index, []).append(message)
         self._size += len(message)
         if self._lowest is None:
             self._lowest = index
-            self._later(PATIENCE, self._look)
+            self._later(PATIENCE, self._check_gap)
 
     def _release(self, messages: list[bytes]) -> None:
-        """The last to come was the first to be sent."""
+        """Pass appends on in the order in which they were sent, the reverse of their arrival."""
         for message in reversed(messages):
             self._size -= len(message)
             self._step(message)
 
-    def _look(self) -> None:
-        """A gap that has not become smaller stays."""
-        lowest = min(self._held, default=None)
+    def _check_gap(self) -> None:
+        """Wait on while the gap shrinks; otherwise give raft all that waits."""
+        lowest = min(self._waiting, default=None)
         if lowest is not None and self._lowest is not None and lowest < self._lowest:
             self._lowest = lowest
-            self._later(PATIENCE, self._look)
+            self._later(PATIENCE, self._check_gap)
             return
         self._lowest = None
-        held, self._held = self._held, {}
-        for index in sorted(held):
-            self._release(held[index])
+        waiting, self._waiting = self._waiting, {}
+        for index in sorted(waiting):
+            self._release(waiting[index])

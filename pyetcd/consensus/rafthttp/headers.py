@@ -76,14 +76,14 @@ def supports_streams(headers: Mapping[str, str]) -> bool:
 
 
 def introduced(headers: Mapping[str, str]) -> tuple[int, tuple[str, ...]] | None:
-    """(id, peer URLs) of the sender when it tells both."""
+    """Return id and peer URLs of the sender when it tells both."""
     urls = headers.get("x-peerurls")
     sender = parse_id(headers.get("x-server-from", ""))
     return (sender, tuple(urls.split(","))) if urls and sender is not None else None
 
 
 def parse_id(text: str) -> int | None:
-    """A member's id in hexadecimal; None when it is none."""
+    """Read a member's id in hexadecimal; return None for any other text."""
     number = int(text, 16) if _HEXADECIMAL.fullmatch(text) else 1 << 64
     return number if number < 1 << 64 else None
 

@@ -167,7 +167,7 @@ class PeerConnection:
         body: bytes = b"",
         more: AsyncIterable[bytes] | None = None,
     ) -> Answer:
-        """``more`` follows ``body``, in chunks; a state for a slow disk, which may take any time."""
+        """Send a request and return its answer.  With ``more``, chunks behind ``body``, there is no time limit."""
         exchange = await self._open(url)
         if more is not None:
             tune(exchange.transport.getHandle())

@@ -29,7 +29,7 @@ class IncomingSnapshot:
         self._sink: SnapshotSink | None = None
 
     def feed(self, data: bytes, go_on: Callable[[], object]) -> bool:
-        """False: nothing more may come until ``go_on`` is called."""
+        """Take a piece of the body; return False when nothing more may come until ``go_on`` is called."""
         if self._refusal is None:
             try:
                 self._body.feed(data)
@@ -38,7 +38,7 @@ class IncomingSnapshot:
         return self._sink is None or self._sink.ready(go_on)
 
     def end(self, done: Callable[[Refusal | None], object]) -> None:
-        """The body was whole.  ``done`` is called with None once the snapshot is on disk and raft has its message."""
+        """End the body.  ``done`` is called with None once the snapshot is on disk and raft has its message."""
         if self._refusal is None and self._body.missing:
             self._refusal = self._undecodable(self._body.missing)
         if self._refusal is not None or self._sink is None:
@@ -47,7 +47,7 @@ class IncomingSnapshot:
             self._sink.finish(lambda error: done(self._stored(error)))
 
     def lost(self) -> None:
-        """The sender went away in the middle."""
+        """Discard the snapshot, whose sender went away in the middle."""
         if self._sink is not None:
             self._count(False)
             self._sink.abort()

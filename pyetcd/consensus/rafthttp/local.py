@@ -29,10 +29,10 @@ class Raft(Protocol):
     """The member behind the transport: takes messages, and hears what became of those it sent."""
 
     def received(self, sender: int, message: bytes) -> object:
-        """A raftpb.Message, as it came.  What raises here ends the sender's connection."""
+        """Take a raftpb.Message; an exception here ends the sender's connection."""
 
     def snapshot_begins(self, message: bytes) -> SnapshotSink:
-        """A MsgSnap has come, and its database follows.  Once that is on disk the message comes by ``received``.
+        """Return the sink for a MsgSnap's database.  Once that is on disk the message comes by ``received``.
         The sender gets the text of an OSError."""
 
     def process_ended(self, id: int) -> object:
@@ -42,14 +42,14 @@ class Raft(Protocol):
         """Take back a message that was not sent, because no process listened."""
 
     def unreachable(self, id: int) -> object:
-        """A message to this member was lost."""
+        """Note that a message to this member was lost."""
 
     def snapshot_sent(self, id: int, arrived: bool) -> object: ...
 
     def is_removed(self, id: int) -> bool: ...
 
     def removed(self) -> object:
-        """A peer says that this member does not belong to the cluster any more."""
+        """Note that, as a peer says, this member does not belong to the cluster any more."""
 
 
 class Local(NamedTuple):

@@ -40,7 +40,7 @@ class Header(NamedTuple):
 
 
 def read_header(message: bytes) -> Header:
-    """ValueError when the bytes cannot begin a raftpb.Message."""
+    """Read the fields before the entries; raises ValueError when the bytes cannot begin a raftpb.Message."""
     found = _match(message)
     if found.end() < len(message) and checked_varint(message, found.end())[0] >> 3 < _ENTRIES:
         raise ValueError("fields of a message in disorder")
@@ -57,7 +57,7 @@ def _number(written: bytes | None) -> int:
 
 
 def log_end(message: bytes) -> tuple[int, int]:
-    """(term, index) of an append, and of the log behind it: its last entry's index, or its own without entries."""
+    """Return the term of an append and the index of its last entry, or its own index when it has no entries."""
     found, last = _match(message), None
     at = found.end()
     while at < len(message):

@@ -44,7 +44,7 @@ class Peer:
             self._open_streams()
 
     def become_member(self, urls: Sequence[str]) -> None:
-        """The log names a remote now.  What is on its way to it stays so: a proposal that is lost costs seconds."""
+        """Open the streams of a remote that the log names now; messages under way stay, as a loss costs seconds."""
         self.remote = False
         self.urls.replace(urls)
         self._open_streams()
@@ -60,11 +60,11 @@ class Peer:
             self._lost()
 
     def send_snapshot(self, message: bytes, database: AsyncIterable[bytes]) -> None:
-        """Beside everything else, on a connection of its own."""
+        """Send a snapshot on a connection of its own, beside all other messages."""
         self._start(self._post_snapshot(message, database))
 
     def attach(self, writer: StreamWriter) -> None:
-        """The peer listens to a stream; one of the same kind from before is ended."""
+        """Send by this stream from now on, and end an earlier one of the same kind."""
         old = self._writers.get(writer.kind)
         self._writers[writer.kind] = writer
         if old is not None:
@@ -72,12 +72,12 @@ class Peer:
         self.status.activate()
 
     def detach(self, writer: StreamWriter) -> None:
-        """The peer does not listen to this stream any more."""
+        """Forget a stream that the peer does not listen to any more."""
         if self._writers.get(writer.kind) is writer:
             del self._writers[writer.kind]
 
     def beat(self) -> None:
-        """A heartbeat on each stream."""
+        """Send a heartbeat on each stream."""
         for writer in tuple(self._writers.values()):
             writer.beat()
 

@@ -46,13 +46,13 @@ class PeerStatus:
         self._now = now
 
     def activate(self) -> None:
-        """A connection came about, or a message arrived."""
+        """Mark the peer as active: a connection came about, or a message arrived."""
         if self.active_since is None:
             self._log.info("peer became active", peer_id=f"{self.id:x}")
             self.active_since = self._now()
 
     def deactivate(self, action: str, error: BaseException) -> None:
-        """``action`` on this peer has failed."""
+        """Mark the peer as inactive because ``action`` has failed."""
         if self.active_since is not None:
             text = f"failed to {action} (peer {self.id:x}: {error or type(error).__name__})"
             self._log.warn("peer became inactive (message send to peer failed)", peer_id=f"{self.id:x}", error=text)

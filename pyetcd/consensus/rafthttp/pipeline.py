@@ -39,7 +39,7 @@ class Pipeline:
         return bool(self._waiting)
 
     def send(self, message: bytes) -> bool:
-        """False when too many wait already: the message is dropped."""
+        """Queue a message; return False when it is dropped because too many wait already."""
         if len(self._waiting) >= MOST_WAITING:
             return False
         self._waiting.append(message)

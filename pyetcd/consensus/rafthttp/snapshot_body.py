@@ -34,7 +34,7 @@ class SnapshotBody:
         return "unexpected EOF" if self._message else "EOF"
 
     def feed(self, data: bytes) -> None:
-        """ValueError when the message is too large."""
+        """Take a piece of the body; raises ValueError when the message at its head is too large."""
         if self._write is not None:
             self._write(data)
             return

@@ -23,22 +23,22 @@ Deliver = Callable[[bytes], object]
 
 
 def encode_append(message: bytes) -> bytes:
-    """An append for the stream ``msgapp``."""
+    """Frame an append for the stream ``msgapp``."""
     return b"\x02%b%b" % (len(message).to_bytes(8), message)
 
 
 def encode_message(message: bytes) -> bytes:
-    """A message for the stream ``message``."""
+    """Frame a message for the stream ``message``."""
     return len(message).to_bytes(8) + message
 
 
 def is_link_heartbeat(message: bytes) -> bool:
-    """A heartbeat to no member: raft would take it for one of member 0, and forget its leader."""
+    """Tell whether this heartbeat is the stream's own: raft would take it for member 0's, and forget its leader."""
     return message.startswith(_HEARTBEAT) and message[2:4] in (b"", b"\x10\x00")
 
 
 def decode_messages(deliver: Deliver) -> Decoder:
-    """The stream ``message``, without its heartbeats."""
+    """Deliver the messages of the stream ``message``, without its heartbeats."""
     while True:
         message = yield _size((yield 8))
         if not is_link_heartbeat(message):
@@ -46,7 +46,7 @@ def decode_messages(deliver: Deliver) -> Decoder:
 
 
 def decode_appends(deliver: Deliver, local: int, remote: int) -> Decoder:
-    """The stream ``msgapp`` from ``remote``: whole messages again."""
+    """Deliver the appends of the stream ``msgapp`` from ``remote`` as whole messages."""
     ends = b"\x08\x03\x10%b\x18%b" % (varint(local), varint(remote))
     whole, head, index = b"", _head(ends, 0), 0
     while True:

@@ -96,7 +96,7 @@ class StreamAnswer(Protocol):
         return self._unchunk(body)
 
     def _check(self) -> None:
-        """Even a peer with nothing to say sends heartbeats."""
+        """End a stream that was silent since the last check: even an idle peer sends heartbeats."""
         if self._received:
             self._received = False
             self._watch = self._reactor.callLater(PROGRESS_TIMEOUT, self._check)
@@ -169,7 +169,7 @@ class StreamReader:
         self._tell(self._local.log.info, "established TCP streaming connection with remote peer")
 
     def _failed(self, url: str, error: Exception) -> None:
-        """Refusals are logged once, not with each attempt."""
+        """Note a failed attempt; a refusal is logged once, not each time."""
         self._urls.failed(url)
         if isinstance(error, ConnectionRefusedError):
             self._process.refuses(url)

@@ -45,7 +45,7 @@ class StreamWriter:
         self._silent = 0
 
     def write(self, message: bytes) -> bool:
-        """False when too much waits already: the message is dropped."""
+        """Send a message; return False when it is dropped because too much waits already."""
         if self._channel.pending > MOST_PENDING:
             return False
         self._put(chunk(self._encode(message)))
@@ -53,7 +53,7 @@ class StreamWriter:
         return True
 
     def beat(self) -> None:
-        """A heartbeat.  A peer that has taken nothing of what waits for three of them is cut off."""
+        """Send a heartbeat, or cut off a peer that has read nothing of what waits for three of them."""
         pending = self._channel.pending
         taken = self._written - pending
         self._silent = self._silent + 1 if pending and taken == self._taken else 0

@@ -27,7 +27,7 @@ from pyetcd.consensus.rafthttp.stream_writer import BEAT, Channel, StreamWriter
 from pyetcd.transport.net.turns import cancel
 
 MOST_REMOTES = 64
-"""Strangers that may introduce themselves: the cluster's id is no secret."""
+"""Unknown members that may introduce themselves: the cluster's id is no secret."""
 MALFORMED = Refusal(400, "error unmarshalling raft message")
 MISDIRECTED = Refusal(500, "error processing raft message")
 
@@ -55,7 +55,7 @@ class Transport:
     # -- who there is ----------------------------------------------------------------------------------------------
 
     def add_peer(self, id: int, urls: Sequence[str]) -> None:
-        """A member of the cluster; a remote becomes one."""
+        """Connect to a member of the cluster, which may have been a remote so far."""
         known = self.peers.get(id)
         if known is None:
             self._add(id, urls, remote=False)
@@ -64,7 +64,7 @@ class Transport:
             self._tell("added remote peer", id, urls)
 
     def add_remote(self, id: int, urls: Sequence[str]) -> None:
-        """A member that this one's log does not name yet."""
+        """Make a member reachable that the log does not name yet."""
         remotes = sum(peer.remote for peer in self.peers.values())
         if id not in self.peers and id != self.own.id and remotes < MOST_REMOTES and not self._closed:
             self._add(id, urls, remote=True)
@@ -92,7 +92,7 @@ class Transport:
     # -- out -------------------------------------------------------------------------------------------------------
 
     def send(self, messages: Iterable[tuple[int, int, bytes]]) -> None:
-        """(to, type, raftpb.Message) each; those to unknown members are dropped."""
+        """Send each (to, type, raftpb.Message); those to unknown members are dropped."""
         peers = self.peers
         for to, kind, message in messages:
             peer = peers.get(to)
@@ -100,7 +100,7 @@ class Transport:
                 peer.send(kind, message)
 
     def send_snapshot(self, to: int, message: bytes, database: AsyncIterable[bytes]) -> None:
-        """Raft hears of its end by ``snapshot_sent``."""
+        """Send a snapshot; raft hears of its end by ``snapshot_sent``."""
         peer = self.peers.get(to)
         if peer is None:
             self._reactor.callLater(0, self._local.raft.snapshot_sent, to, False)
@@ -110,7 +110,7 @@ class Transport:
     # -- in --------------------------------------------------------------------------------------------------------
 
     def judge_stream(self, path: str, headers: Mapping[str, str]) -> StreamRequest | Refusal:
-        """A peer asks for a stream.  ValueError: the connection is to be closed without an answer."""
+        """Check a request for a stream; raises ValueError when the connection is to be closed without an answer."""
         judged = judge_stream_request(path, headers, self.own, self)
         if judged == UNKNOWN_SENDER:
             self._introduce(headers)
@@ -118,20 +118,20 @@ class Transport:
         return judged
 
     def open_stream(self, request: StreamRequest, channel: Channel) -> StreamWriter:
-        """The stream goes out by ``channel``, until ``close_stream``."""
+        """Send the requested stream by ``channel``, until ``close_stream``."""
         peer = self.peers[request.sender]
         writer = StreamWriter(request.kind, channel, peer.status)
         peer.attach(writer)
         return writer
 
     def close_stream(self, request: StreamRequest, writer: StreamWriter) -> None:
-        """The peer has gone away."""
+        """Forget the stream of a peer that has gone away."""
         peer = self.peers.get(request.sender)
         if peer is not None:
             peer.detach(writer)
 
     def judge_message(self, headers: Mapping[str, str]) -> Refusal | None:
-        """A single message is to come.  ValueError as ``judge_stream``."""
+        """Check the headers of a single message; raises ValueError as ``judge_stream`` does."""
         refusal = self.own.check_request(headers)
         if refusal is None:
             self._introduce(headers)
@@ -139,7 +139,7 @@ class Transport:
         return refusal
 
     def take_message(self, message: bytes) -> Refusal | None:
-        """A single message has come."""
+        """Give a single message to raft, or return why not."""
         try:
             header = read_header(message)
         except ValueError:
@@ -153,7 +153,7 @@ class Transport:
         return None
 
     def take_snapshot(self, headers: Mapping[str, str]) -> IncomingSnapshot:
-        """A snapshot is to come.  ValueError as ``judge_stream``."""
+        """Begin to receive a snapshot; raises ValueError as ``judge_stream`` does."""
         refusal = self.judge_message(headers)
         self.refused_snapshots += refusal is not None
         return IncomingSnapshot(self._local.raft, refusal, self._received_snapshots)

@@ -16,7 +16,7 @@ class Urls:
         self._at = 0
 
     def replace(self, urls: Sequence[str]) -> bool:
-        """False when the peer has these already."""
+        """Take these URLs; return False when the peer has them already."""
         if tuple(urls) == self._urls:
             return False
         self._urls = tuple(urls)

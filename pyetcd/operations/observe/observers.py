@@ -43,7 +43,7 @@ class RequestObservers:
         now: Callable[[], float],
         methods: Collection[Method],
     ) -> None:
-        """``methods``: all that are served."""
+        """Make the observers that the flags ask for; ``methods`` are all that are served."""
         self._patience = config.warning_unary_request_duration
         self.calls = CallObserver(now, self._patience)
         if log.level <= Level.WARN:

@@ -85,7 +85,7 @@ class DiscoveryService:
         self._log.warn("failed to connect to the discovery service", error=error)
 
     def join(self, own_id: int, own: str) -> str:
-        """The initial cluster, once everybody has come; ``own`` is this member's part.  Raises ConfigError."""
+        """Register as ``own``, wait for all members, and return the initial cluster.  Raises ConfigError."""
         try:
             cluster = self._join(f"{self._prefix}/members/{format_id(own_id)}", own)
         except ConfigError as error:
@@ -110,7 +110,7 @@ class DiscoveryService:
         return ",".join(list(members.values())[:size])
 
     def _check(self, key: str) -> tuple[int, dict[str, str]]:
-        """The cluster's size and who is there already; there must be room for ``key``."""
+        """Return the cluster's size and its members so far; raises ConfigError when there is no room for ``key``."""
         size, members = self._size(), self._members()
         if len(members) >= size and key not in list(members)[:size]:
             raise ConfigError("discovery: cluster is full")
@@ -151,7 +151,7 @@ class DiscoveryService:
     # -- calls ----------------------------------------------------------------------------------------------------
 
     def _ask(self, method: str, request: Message, kind: type[Reply]) -> Reply:
-        """The answer of the first endpoint that gives one."""
+        """Return the answer of the first endpoint that gives one."""
         pause = 1.0
         while True:
             for channel in self._channels:

@@ -40,7 +40,7 @@ class Resolvers(NamedTuple):
 
 
 def read_resolvers(path: str) -> Resolvers:
-    """A file that cannot be read says nothing."""
+    """Read a resolv.conf; one that cannot be read counts as empty."""
     try:
         with open(path, encoding="utf-8", errors="replace") as file:
             lines = [line.split() for line in file if line[:1] not in "#;"]

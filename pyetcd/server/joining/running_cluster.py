@@ -87,7 +87,7 @@ def _must_be_new(own: MemberInfo, members: Sequence[MemberInfo]) -> None:
 def _match(
     name: str, cluster: Mapping[str, Sequence[Url]], members: Sequence[MemberInfo], resolve: Resolver
 ) -> MemberInfo:
-    """The member that has the URLs of the own entry; every other one must be in the flag, too."""
+    """Return the member with the URLs of the own entry; every other one must be in the flag, too."""
     if len(cluster) != len(members):
         raise ConfigError("error validating peerURLs: member count is unequal")
     left = dict(cluster)
@@ -107,7 +107,7 @@ def _match(
 
 
 def _ask_members(url: str, context: ClientContexts, patience: float) -> tuple[int, list[MemberInfo]] | None:
-    """The cluster's id and its members as the one at ``url`` has them; None when it gives no usable answer."""
+    """Ask ``url`` for the cluster's id and members; return None when it gives no usable answer."""
     try:
         headers, body = get_json(url, "/members", context, patience)
         return int(headers["x-etcd-cluster-id"], 16), [MemberInfo.from_json(json.dumps(row).encode()) for row in body]

@@ -33,7 +33,7 @@ class NoAnswer(OSError):
 
 
 def find_members(config: Config, log: Logger) -> tuple[list[str], str]:
-    """``name=URL`` of each member, and what went wrong; blocks."""
+    """Return ``name=URL`` of each member, and what went wrong; blocks."""
     nodes: list[str] = []
     problems = []
     suffix = f"-{config.discovery_srv_name}" if config.discovery_srv_name else ""
@@ -58,7 +58,7 @@ def find_members(config: Config, log: Logger) -> tuple[list[str], str]:
 
 
 def _nodes(config: Config, scheme: str, service: str) -> Iterator[str]:
-    """The member that has an address of our own gets our name, the others numbers."""
+    """Yield the members of a service: the one with an address of our own gets our name, the others numbers."""
     found = lookup(f"_{service}._tcp.{config.discovery_srv}")
     advertised = config.initial_advertise_peer_urls
     resolve = Lookups([*(url.hostname for url in advertised), *(host for host, _ in found)])
@@ -118,7 +118,7 @@ def _lookup_one(name: str, resolvers: Resolvers) -> list[tuple[str, int]]:
 
 
 def _records(answer: dns.Message) -> list[tuple[str, int]]:
-    """None: there is no such name, or no such record.  OSError when another server may know more."""
+    """Return the targets in an answer, none for an unknown name; raises OSError when another server may know more."""
     if answer.rCode not in (dns.OK, dns.ENAME):
         raise OSError("server misbehaving")
     if answer.rCode == dns.OK and not (answer.answers or answer.additional or answer.auth or answer.recAv):

@@ -43,18 +43,16 @@ class MirrorServer:
         self._end = end
 
     def start(self) -> Deferred[None]:
-        """See Server.  Raises StartError when the member has others."""
+        """Start the server; raises StartError when the member is not alone."""
         if not self._server.parts.member.engine.is_alone:
             raise StartError(HAS_OTHERS)
         return self._server.start()
 
     def serve(self) -> None:
-        """See Server."""
         self._server.serve(takes_writes=self._mirror.takes_writes)
         self._serving(MirrorControl(self._mirror, self._end))
 
     def stop(self) -> Deferred[None]:
-        """See Server."""
         return Deferred.fromCoroutine(self._stop())
 
     async def _stop(self) -> None:

@@ -172,7 +172,7 @@ def _checked(batches: Iterator[Rows], skip: int) -> Iterator[Rows]:
 
 
 def _stored(reader: BboltReader, backend: Backend, bucket: Bucket) -> Iterator[Rows]:
-    """The rows of a bucket in batches, each of which is in the backend when it is given out."""
+    """Store the rows of a bucket in batches, and yield each once it is in the backend."""
     for batch in checked_rows(reader, bucket):
         keys, values = zip(*batch, strict=True)
         backend.put_all(bucket, keys, values)

@@ -19,7 +19,6 @@ class SlowWal:
         self._later = loop.later
 
     def save(self, ready: Ready, done: Done) -> bool:
-        """See member.parts.Wal."""
         if not self.seconds:
             return bool(self._wal.save(ready, done))
         if self._wal.save(ready, partial(self._saved, done)):

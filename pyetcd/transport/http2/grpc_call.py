@@ -111,7 +111,7 @@ class GrpcCall(Stream):
         return size > MAX_SEND
 
     def reply_rope(self, size: int, pieces: Iterator[bytes]) -> None:
-        """See Call.reply_rope; a source that ends early or raises resets the stream (INTERNAL_ERROR)."""
+        """Reply piece by piece; a source that ends early or raises resets the stream (INTERNAL_ERROR)."""
         if self.observed is not None:
             self.observed.ended(Code.OK, size)
         if self.open and not self._too_large(size):

@@ -82,7 +82,7 @@ class Metadata:
         self.has_leader = self.get(b"hasleader") == b"true"
 
     def get(self, name: bytes) -> bytes | None:
-        """The first value of a header, None when there is none."""
+        """Return the first value of a header, None when there is none."""
         for known, value in self._fields:
             if known == name:
                 return value
@@ -99,9 +99,9 @@ class Router(Protocol):
     methods: dict[bytes, Method]
 
     def admit(self, metadata: Metadata, method: Method) -> tuple[int, str] | None:
-        """A refusal (code, text) that depends on the headers, and on a leader for those that want one.
+        """Return code and text where a call is refused for its headers, or for want of a leader.
 
         Asked once per distinct header block, and for every call of those with ``Metadata.has_leader``."""
 
     def variant(self, metadata: Metadata, method: Method) -> Method:
-        """The method to count a call under."""
+        """Return the method to count a call under."""

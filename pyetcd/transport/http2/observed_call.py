@@ -18,7 +18,7 @@ class CallListener(Protocol):
     """Is called when a call ends."""
 
     def ended(self, seen: ObservedCall, seconds: float, code: int, size: int, body: bytes | None) -> None:
-        """``size`` of the answer, -1 when there is none; ``body`` None when it is sent piece by piece."""
+        """Note the end of a call.  ``size`` is -1 without an answer, ``body`` None when it is sent piece by piece."""
 
 
 class ObservedCall:

@@ -46,12 +46,12 @@ class Malformed(Exception):
 
 
 def refused(http_status: int, code: int, text: str, content_type: bytes = CONTENT_TYPE) -> bytes:
-    """The one header block of a refusal."""
+    """Return the one header block of a refusal."""
     return response_block(http_status, content_type) + trailer_block(code, text)
 
 
 def checked(fields: tuple[Field, ...]) -> dict[bytes, bytes]:
-    """The pseudo-header fields of a request; raises Malformed for what RFC 9113 §8.2, §8.3 forbid."""
+    """Return the pseudo-header fields of a request; raises Malformed for what RFC 9113 §8.2, §8.3 forbid."""
     pseudo: dict[bytes, bytes] = {}
     regular = False
     for name, value in fields:
@@ -93,7 +93,7 @@ class RequestResolver:
         self._services = {path[1 : path.rindex(b"/")] for path in router.methods}
 
     def resolve(self, fields: tuple[Field, ...], timeout: bytes | None = None) -> RequestHead:
-        """``timeout``: a literal grpc-timeout, given here only when its value is malformed."""
+        """Work out what a header block asks for.  ``timeout`` is a literal grpc-timeout, given only when malformed."""
         head = RequestHead()
         try:
             check_size(fields, self._settings.max_header_list)
@@ -140,7 +140,7 @@ class RequestResolver:
 
     @staticmethod
     def _values(head: RequestHead, fields: tuple[Field, ...]) -> tuple[Field, ...]:
-        """The fields a handler sees, binary ones decoded; ValueError with the text of the last bad value."""
+        """Return the fields a handler sees, binary ones decoded; raises ValueError for the last bad value."""
         shown: list[Field] = []
         error: ValueError | None = None
         for name, value in fields:
@@ -197,7 +197,7 @@ class RequestResolver:
         return None
 
     def ended_with_headers(self, call: Call) -> None:
-        """A request whose HEADERS end the stream.  gRPC-Go never tells its handlers, so such a call waits until its
+        """Handle a request whose HEADERS end the stream.  gRPC-Go never tells its handlers, so the call waits until its
         deadline or until the client goes away (docs/protocol/grpc.md#refused-requests)."""
 
     def _unknown(self, path: bytes) -> str:
@@ -214,7 +214,7 @@ def _text(raw: bytes) -> str:
 
 
 def _refusing(code: int, text: str) -> Callable[..., Inbound | None]:
-    """A handler that refuses its calls; like any other it answers once the message is there."""
+    """Return a handler that refuses its calls; like any other it answers once the message is there."""
 
     def start(call: Call, _message: bytes = b"") -> None:
         call.fail(code, text)
@@ -232,7 +232,7 @@ def _content_length(fields: tuple[Field, ...]) -> int | None:
 
 
 def _answer_type(fields: tuple[Field, ...]) -> bytes | str:
-    """The content-type of the answer, or the text of the refusal when the request has none of gRPC's."""
+    """Return the content-type of the answer, or the text of the refusal when the request has none of gRPC's."""
     good: bytes | None = None
     bad = b""
     for name, value in fields:
@@ -247,7 +247,7 @@ def _answer_type(fields: tuple[Field, ...]) -> bytes | str:
 
 
 def _encoding(fields: tuple[Field, ...]) -> bytes | None:
-    """The last grpc-encoding; identity and empty mean none."""
+    """Return the last grpc-encoding; identity and empty mean none."""
     encoding: bytes | None = None
     for name, value in fields:
         if name == b"grpc-encoding":

@@ -7,7 +7,7 @@ from typing import Final
 _APART: Final = 2  # ticks, so that two members never stand in the same moment, whenever their ticks come
 
 
-class Heir:
+class EarlyElection:
     """Tells a member whose turn it is.
 
     One stands after the other, and again when all have: a busy member hears late of the end, and refuses its vote until
@@ -20,7 +20,7 @@ class Heir:
         self._every = self._term = self._ticks = 0
 
     def begin(self, before: int, voters: int, term: int) -> None:
-        """So many of the ``voters`` come ``before`` this one; the leader was that of ``term``."""
+        """Wait for the turn behind ``before`` of the ``voters``; the leader was that of ``term``."""
         self._ticks = 1 + _APART * before
         self._every = _APART * voters
         self._term = term
