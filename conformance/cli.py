@@ -16,6 +16,7 @@ from pyetcd.errors import sentence
 from pyetcd.passwords import add_login_flags
 
 SAME, DIFFERENT, CANNOT_JUDGE = 0, 1, 2
+STARTED = "start COMMAND with etcd's flags, or with its {port}, {peer} and {data} filled in"
 
 
 def main(argv: Sequence[str]) -> int:
@@ -58,7 +59,7 @@ def _parser() -> argparse.ArgumentParser:
     _add_record(commands.add_parser("record", help="record cases from official etcd 3.7.1"))
     _add_duel(commands.add_parser("duel", help="random calls to two servers in lock-step"))
     _add_stress(commands.add_parser("stress", help="concurrent traffic, and a judgement of its history"))
-    _add_hunt(commands.add_parser("hunt", help="the same, while the server is killed, paused and compacted"))
+    _add_hunt(commands.add_parser("hunt", help="the same, while members are killed, paused and cut off"))
     return parser
 
 
@@ -66,15 +67,10 @@ def _add_run(parser: argparse.ArgumentParser) -> None:
     parser.set_defaults(handler=lambda arguments: _command("run")(arguments))
     where = parser.add_mutually_exclusive_group(required=True)
     where.add_argument("--endpoint", metavar="URL", help="judge a server that is running; its store must be empty")
-    where.add_argument(
-        "--server", metavar="COMMAND", help="start COMMAND with etcd's flags, a fresh one for every case"
-    )
+    where.add_argument("--server", metavar="COMMAND", help=f"{STARTED}; a fresh one for every case")
     parser.add_argument("--allow-dirty", action="store_true", help="delete everything in the endpoint's store first")
     _add_selection(parser)
-    parser.add_argument("--json", metavar="FILE", help="write the result as JSON; - is standard output")
-    parser.add_argument("--junit", metavar="FILE", help="write JUnit XML")
-    parser.add_argument("--html", metavar="FILE", help="write a self-contained HTML report")
-    parser.add_argument("--title", default="", help="name of the judged server in reports")
+    _add_reports(parser)
     parser.add_argument("--any-release", action="store_true", help="judge also an endpoint whose version is not 3.7")
     _add_reach(parser)
 
@@ -113,8 +109,7 @@ def _add_stress(parser: argparse.ArgumentParser) -> None:
     )
     where.add_argument("--server", metavar="COMMAND", help="start COMMAND with etcd's flags")
     parser.add_argument("--seconds", type=float, default=10.0, metavar="N", help="how long (default 10)")
-    parser.add_argument("--clients", type=int, default=8, metavar="N", help="callers at once (default 8)")
-    parser.add_argument("--keys", type=int, default=5, metavar="N", help="keys they share (default 5)")
+    _add_callers(parser)
     parser.add_argument("--pause", type=float, default=0.002, metavar="S", help="mean pause of a caller")
     parser.add_argument("--seed", type=int, default=1, metavar="N")
     parser.add_argument("--allow-dirty", action="store_true", help="delete everything in the endpoint's store first")
@@ -124,13 +119,36 @@ def _add_stress(parser: argparse.ArgumentParser) -> None:
 def _add_hunt(parser: argparse.ArgumentParser) -> None:
     parser.set_defaults(handler=lambda arguments: _command("hunt")(arguments))
     add = parser.add_argument
-    add("--server", metavar="COMMAND", required=True, help="start COMMAND with etcd's flags")
+    add("--server", metavar="COMMAND", required=True, action="append", help=f"{STARTED}; several make a mixed cluster")
+    add("--members", type=int, metavar="N", help="1, or 3 to 7 (default: one for each --server)")
     add("--seconds", type=float, default=300.0, metavar="N", help="how long (default 300)")
     add("--seed", type=int, default=1, metavar="N", help="what the faults are drawn by (default 1)")
     add("--only", metavar="FAULT", action="append", default=[], help="only this one; may be repeated")
     add("--known", metavar="FILE", default="", help="what is accepted: a guarantee on each line, or one and a fault")
-    add("--again", type=int, default=5, metavar="N", help="rounds spent on seeing a find again (default 5)")
-    add("--json", metavar="FILE", help="write the finds as JSON; - is standard output")
+    add("--again", type=int, default=5, metavar="N", help="tries to see a find again (default 5); 0: no shrinking")
+    add("--keep", metavar="DIR", default="", help="save the members' logs and data there at each find")
+    add("--outages", action="store_true", help="print for each fault the longest time without a write")
+    _add_hunt_traffic(parser)
+    _add_reports(parser)
+
+
+def _add_hunt_traffic(parser: argparse.ArgumentParser) -> None:
+    _add_callers(parser)
+    loads = ("sometimes", "always", "never")
+    parser.add_argument("--load", choices=loads, default=loads[0], help="full load beside them (default: sometimes)")
+    parser.add_argument("--kubernetes", action="store_true", help="they make only the calls of an API server")
+
+
+def _add_callers(parser: argparse.ArgumentParser) -> None:
+    parser.add_argument("--clients", type=int, default=8, metavar="N", help="callers at once (default 8)")
+    parser.add_argument("--keys", type=int, default=5, metavar="N", help="keys they share (default 5)")
+
+
+def _add_reports(parser: argparse.ArgumentParser) -> None:
+    parser.add_argument("--json", metavar="FILE", help="write the result as JSON; - is standard output")
+    parser.add_argument("--junit", metavar="FILE", help="write JUnit XML")
+    parser.add_argument("--html", metavar="FILE", help="write a self-contained HTML report")
+    parser.add_argument("--title", default="", help="name of the judged server in reports")
 
 
 def _add_selection(parser: argparse.ArgumentParser) -> None:

@@ -3,8 +3,7 @@
 from __future__ import annotations
 
 import argparse
-import sys
-from collections.abc import Callable, Generator, Iterable, Iterator
+from collections.abc import Callable, Generator, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
 from pathlib import Path
@@ -22,6 +21,7 @@ from .probe import CannotJudge
 from .record import RELEASE
 from .record import record as record_case
 from .report import Report, write_html, write_json, write_junit
+from .report.files import must_be_writable, write_reports
 from .runner import CaseResult, play
 from .stress.command import stress
 from .target import ManagedTarget, Target, given_back, remote_targets, version_of
@@ -36,13 +36,13 @@ __all__ = ["BadCertificate", "CannotJudge", "CaseError", "duel", "hunt", "record
 def run(arguments: argparse.Namespace) -> int:
     """Replay cases and report.  0: all the same, 1: differences, 2: nothing could be judged."""
     cases = _cases(arguments)
-    _must_be_writable(arguments)
+    must_be_writable(arguments)
     target, version = _target(arguments)
     console = terminal()
     with given_back(target):
         results = _play_all(arguments, cases, target, console)
     report = Report(arguments.title or target.name, version, results)
-    _write(arguments, report)
+    write_reports(arguments, report, json=write_json, junit=write_junit, html=write_html)
     console.print("\n".join([report.summary(), *report.left_out()]))
     if not report.judged:
         raise CannotJudge("no case could be played on this server: " + report.first_reason())
@@ -143,23 +143,3 @@ def _say(console: Console, result: CaseResult) -> None:
 
 def _short(text: str) -> str:
     return text if len(text) <= 160 else text[:150] + f"… ({len(text)})"
-
-
-def _must_be_writable(arguments: argparse.Namespace) -> None:
-    """Check before the run that the reports can be written.  Raises OSError."""
-    for name in (arguments.json, arguments.junit, arguments.html):
-        if name and name != "-":
-            open(name, "a").close()
-
-
-def _write(arguments: argparse.Namespace, report: Report) -> None:
-    writers: Iterable[tuple[str | None, Callable[[Report], str]]] = (
-        (arguments.json, write_json),
-        (arguments.junit, write_junit),
-        (arguments.html, write_html),
-    )
-    for name, writer in writers:
-        if name == "-":
-            sys.stdout.write(writer(report))
-        elif name:
-            Path(name).write_text(writer(report), encoding="utf-8")

@@ -87,17 +87,24 @@ def ask(
     kind: type[Answer],
     *,
     token: str = "",
+    seconds: float = 10,
     none_if: Container[grpc.StatusCode] = (),
 ) -> Answer:
     """Make a unary call; ``none_if``: codes that stand for an empty answer.  Raises grpc.RpcError."""
     metadata = [("token", token)] if token else []
     call = channel.unary_unary("/etcdserverpb." + path)
     try:
-        return kind.FromString(call(request.SerializeToString(), metadata=metadata, timeout=10))
+        return kind.FromString(call(request.SerializeToString(), metadata=metadata, timeout=seconds))
     except grpc.RpcError as error:
-        if error.code() in none_if:
+        if (grpc.StatusCode.UNIMPLEMENTED if is_missing(error) else error.code()) in none_if:
             return kind()
         raise
+
+
+def is_missing(error: grpc.RpcError) -> bool:
+    """Return whether the server does not have the call; kine says so in words, with the code Unknown."""
+    in_words = error.code() is grpc.StatusCode.UNKNOWN and "is not supported" in (error.details() or "")
+    return in_words or error.code() in MISSING
 
 
 def cannot_answer(error: grpc.RpcError) -> str:

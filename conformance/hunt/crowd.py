@@ -4,152 +4,150 @@ from __future__ import annotations
 
 import threading
 import time
-from collections.abc import Callable
-from contextlib import closing
+from collections.abc import Callable, Iterator
+from contextlib import ExitStack, contextmanager
 from random import Random
-from typing import Any
 
-from ..stress.command import Run, revision, wishes, write_mark
+from ..stress.command import Run, wishes
 from ..stress.history import Operation, Watched
-from ..stress.traffic import Client, Load, Members, Watcher, read_log
+from ..stress.kubernetes import KubernetesClient, kubernetes_wishes
+from ..stress.traffic import READ_SECONDS, Client, Load, Members, Watcher, read_changes
 from ..stress.watching import Log
+from .full_load import FullLoad
+from .guarantees import RELIABLE, Violated
+from .site.cluster import Cluster
+from .site.node import Node
 
-STILL_SECONDS = 12.0  # longer than a call may take
-ASK_SECONDS = 30.0  # the server may be under full load
-LAST_SECONDS = 40.0  # for watchers to hear of everything
+LAST_SECONDS = 60.0  # for watchers to hear of everything
 FAILED_SECONDS = 0.05  # until the next call, behind one that failed
-HAND = 99
-
-
-class Caller(Client):
-    """A client that stands still while ``quiet`` is set."""
-
-    def __init__(self, number: int, members: Members, load: Load, quiet: threading.Event) -> None:
-        super().__init__(number, members, load)
-        self._quiet, self.still = quiet, threading.Event()
-        self._pauses = Random(load.seed + number)
-
-    def run(self, stop: threading.Event) -> None:
-        while not stop.is_set():
-            if self._quiet.is_set():
-                self.still.set()
-                time.sleep(0.01)
-                continue
-            self.still.clear()
-            before = len(self.history)
-            self._one()
-            failed = len(self.history) == before or self.history[-1].seen is None
-            time.sleep(FAILED_SECONDS if failed else self._pauses.random() * 2 * self._load.pause)
-        self._members.close()
 
 
 class Crowd:
-    """Everybody who uses the store at ``address`` during one round.
+    """Everybody who uses the cluster during one round.
 
     hand       does the calls that belong to a fault
-    log        all changes that have been read so far
     compacted  the revision of the newest compaction
     """
 
-    def __init__(self, address: str, load: Load) -> None:
-        self.address, self.load = address, load
-        self.log: Log = {}
-        self.compacted = 0
-        self.start = self._read_to = revision(self._members(), load)
+    def __init__(self, cluster: Cluster, load: Load) -> None:
+        self._cluster, self.load, self.compacted = cluster, load, 0
+        self._start = self._read_to = cluster.wait_for(cluster.nodes[0])
+        self._log: Log = {}
         self._quiet, self._stop, self._end, self._last = threading.Event(), threading.Event(), threading.Event(), [0]
-        self._callers = [Caller(number, self._members(), load, self._quiet) for number in range(load.clients)]
-        self.hand = Caller(HAND, self._members(), load, self._quiet)
-        self.watched: list[Watched] = []
-        self._watching: list[threading.Thread] = []
-        for number, watched in enumerate(wishes(load, self.start + 1)):
-            self.watch(watched, restless=number % 2 == 1)
-        self.watch(Watched("slow reader", load.prefix, load.end, self.start + 1, prev_kv=True), slow=True)
-        self._calling = [_begin(caller.run, self._stop) for caller in self._callers]
+        kind = KubernetesClient if load.kubernetes else Client
+        self._clients = [kind(number, self._members(number), load) for number in range(load.clients + 1)]
+        self.hand = self._clients[-1]
+        self._turns = {client: threading.Lock() for client in self._clients[:-1]}
+        self._calling: list[threading.Thread] = []
+        self._watching: dict[Watcher, threading.Thread] = {}
+        self._full_load: FullLoad | None = None
 
-    def _members(self) -> Members:
-        return Members([self.address])
+    def _members(self, first: int = 0) -> Members:
+        return Members([node.endpoint for node in self._cluster.nodes], first=first)
 
-    def watch(self, watched: Watched, *, restless: bool = False, slow: bool = False) -> None:
-        """Have one more watcher from now on."""
-        self.watched.append(watched)
-        seed = self.load.seed + len(self.watched)
-        watcher = Watcher(watched, self._members(), seed, restless=restless, slow=slow)
-        self._watching.append(_begin(watcher.run, self._end, self._last))
+    def begin(self, fully_loaded: Node | None) -> None:
+        load, start = self.load, self._start + 1
+        for number, watched in enumerate((kubernetes_wishes if load.kubernetes else wishes)(load, start)):
+            self._add_watcher(watched, self._members(number), restless=number % 2 == 1)
+        self._add_watcher(self._everything("slow reader", start), self._members(), slow=True)
+        self._calling = [_begin(self._call, client) for client in self._turns]
+        if fully_loaded is not None:
+            self._full_load = FullLoad(fully_loaded.endpoint, transactions=not load.kubernetes)
 
-    def ask(self, path: str, request: Any, reply: Any) -> Any:
-        """Do a call on a channel of its own, outside the history.  Raises grpc.RpcError."""
-        with closing(self._members()) as members:
-            return members.ask(path, request, reply, ASK_SECONDS)
+    def _call(self, client: Client) -> None:
+        pauses, pause = Random(self.load.seed + client.number), 0.0
+        while not self._stop.wait(pause):
+            with self._turns[client]:
+                answered = not self._quiet.is_set() and client.call_any()
+            pause = pauses.random() * 2 * self.load.pause if answered else FAILED_SECONDS
+
+    def watch(self, name: str, node: Node, start: int) -> None:
+        """Have one more watcher of all keys, which stays with this member."""
+        self._add_watcher(self._everything(name, start), Members([node.endpoint]))
+
+    def _everything(self, name: str, start: int) -> Watched:
+        return Watched(name, self.load.prefix, self.load.end, start, prev_kv=True, notified=self.load.kubernetes)
+
+    def _add_watcher(self, watched: Watched, members: Members, *, restless: bool = False, slow: bool = False) -> None:
+        watcher = Watcher(watched, members, self.load.seed + len(self._watching), restless=restless, slow=slow)
+        self._watching[watcher] = _begin(watcher.run, self._end, self._last)
 
     # -- what clients know -------------------------------------------------------------------------------------------
 
     @property
     def history(self) -> list[Operation]:
         """All operations in the order in which they began."""
-        found = (operation for client in (*self._callers, self.hand) for operation in client.history)
+        found = (operation for client in self._clients for operation in client.history)
         return sorted(found, key=lambda operation: operation.start)
 
     def newest_told(self) -> int:
         """Return the newest revision of which a client was told."""
-        recent = (operation.seen for client in (*self._callers, self.hand) for operation in client.history[-50:])
-        return max((_revision_of(seen) for seen in recent if seen), default=0)
+        return max(self._read_to, *(client.newest_told for client in self._clients))
 
     # -- the course of a round ---------------------------------------------------------------------------------------
 
-    def silence(self) -> None:
-        """Have all callers stand still until ``go_on``."""
-        self._quiet.set()
-        for caller in self._callers:
-            caller.still.wait(STILL_SECONDS)
-
-    def go_on(self) -> None:
-        """End the silence."""
-        for caller in self._callers:
-            caller.still.clear()
-        self._quiet.clear()
+    @contextmanager
+    def silent(self) -> Iterator[None]:
+        """Have all callers and the full load stand still; watchers go on."""
+        with ExitStack() as stack:
+            self._quiet.set()
+            stack.callback(self._quiet.clear)
+            if self._full_load is not None:
+                stack.enter_context(self._full_load.paused())
+            for turn in self._turns.values():
+                stack.enter_context(turn)
+            yield
 
     def read_on(self) -> int:
-        """Read the history up to now, and return its newest revision.  Raises grpc.RpcError."""
+        """Read the history up to now, and return its newest revision.  Raises NotReady, Violated."""
         return self.read_to(self._write_mark())
 
     def _write_mark(self) -> int:
-        return write_mark(self._members(), self.load, ASK_SECONDS)
+        return self._cluster.insist(lambda: self._cluster.nodes[0].put(self.load.mark), "no write was acknowledged")
 
     def read_to(self, last: int) -> int:
-        """Read the history up to a revision that has one change, and return it."""
-        self.log.update(read_log(self._members(), self.load, self._read_to + 1, last))
+        """Read the history up to a revision that has one change, and return it.  Raises NotReady, Violated."""
+        log, reached = read_changes(self._members(), self.load, self._read_to + 1, last)
+        if reached < last:
+            self._cluster.settle()
+            raise Violated(RELIABLE, f"no watch was told of revision {last} within {READ_SECONDS:.0f} s")
+        self._log.update(log)
         self._read_to = last
         return last
 
-    def finish(self) -> Run:
-        """Stop all callers, let the watchers hear of everything, and return what is to be judged.
-
-        Raises grpc.RpcError.
-        """
-        self._quiet.clear()
+    def stop_calling(self) -> None:
         self._stop.set()
+        if self._full_load is not None:
+            self._full_load.close()
         for thread in self._calling:
             thread.join()
+
+    def calls(self) -> Run:
+        """Return what the callers have left behind, once they have stopped.  Raises NotReady, Violated."""
         self._last[0] = self.read_on()
+        return Run(self._start, self.history, [], self._log, self._last[0], self.compacted, self.load.kubernetes)
+
+    def watches(self) -> list[Watched]:
+        """Let the watchers hear of all that ``calls`` has returned, and return what they were told."""
         self._write_mark()  # watchers that were taken up again behind the last revision hear of no progress without
         self._end.set()
-        for thread in self._watching:
-            thread.join(LAST_SECONDS)
-        return Run(self.start, self.history, self.watched, self.log, self._last[0], self.compacted)
+        end = time.monotonic() + LAST_SECONDS
+        for watcher, thread in self._watching.items():
+            if watcher.watched.start <= self._last[0]:
+                thread.join(end - time.monotonic())
+            watcher.leave()
+        return [watcher.watched for watcher in self._watching]
 
-    def leave(self) -> None:
+    def close(self) -> None:
         """Have everybody go, whatever they have heard of."""
-        self._quiet.clear()
-        self._stop.set()
-        self._end.set()
+        for watcher in self._watching:
+            watcher.leave()
+        self.stop_calling()
+        for client in self._clients:
+            client.close()
 
 
 def _begin(run: Callable[..., None], *arguments: object) -> threading.Thread:
     thread = threading.Thread(target=run, args=arguments, daemon=True)
     thread.start()
     return thread
-
-
-def _revision_of(seen: tuple[object, ...]) -> int:
-    assert isinstance(seen[0], int)
-    return seen[0]

@@ -1,42 +1,78 @@
-"""Full load beside the judged clients: puts without a pause, of keys that nobody reads.
+"""Writes without a pause, of keys that nobody reads: a number of them, or a process of its own beside the clients.
 
-usage: python -m pyetcd.conformance.hunt.full_load HOST:PORT UNDER_WAY
+usage: python -m pyetcd.conformance.hunt.full_load HOST:PORT puts|transactions
 """
 
 from __future__ import annotations
 
+import os
+import signal
+import subprocess
 import sys
-import threading
 import time
+from collections import deque
+from collections.abc import Iterable, Iterator
+from contextlib import contextmanager
+from itertools import count, takewhile
 
 import grpc
 from pyetcd.pb import rpc_pb2
 
 from ..client import connect
 
-KEYS = 5000
-VALUE = bytes(100)
-CALL_SECONDS = 10.0
-FAILED_SECONDS = 0.01
+KEYS, VALUE, UNDER_WAY = 500, bytes(100), 100
+CALL_SECONDS, FAILED_SECONDS = 10.0, 0.1
+ALL_KEYS_EXIST = rpc_pb2.Compare(key=b"full-load/", range_end=b"full-load0", target="MOD", result="GREATER")
+"""A condition that takes long, so that a crash is likely to find an entry half applied."""
 
 
-def main(address: str, under_way: int) -> None:
-    """Put until the process is ended."""
-    free = threading.Semaphore(under_way)
-    put = connect(address).unary_unary("/etcdserverpb.KV/Put")
+class FullLoad:
+    """The process that writes; it ends with ``close``, or with its parent."""
 
-    def done(call: grpc.Future) -> None:
-        if call.code() is not grpc.StatusCode.OK:
+    def __init__(self, address: str, *, transactions: bool) -> None:
+        command = [sys.executable, "-m", __name__, address, "transactions" if transactions else "puts"]
+        quiet = subprocess.DEVNULL
+        self._process = subprocess.Popen(command, stdin=quiet, stdout=quiet, stderr=quiet)
+
+    @contextmanager
+    def paused(self) -> Iterator[None]:
+        self._process.send_signal(signal.SIGSTOP)
+        try:
+            yield
+        finally:
+            self._process.send_signal(signal.SIGCONT)
+
+    def close(self) -> None:
+        self._process.kill()
+        self._process.wait()
+
+
+def flood(channel: grpc.Channel, numbers: Iterable[int], *, transactions: bool = False) -> None:
+    """Write once for each number, many at a time.  Raises grpc.RpcError at the first write that fails."""
+    calls: deque[grpc.Future] = deque()
+    for number in numbers:
+        calls.append(_begin_write(channel, number, transactions and number % 3 == 2))
+        if len(calls) >= UNDER_WAY:
+            calls.popleft().result()
+    for call in calls:
+        call.result()
+
+
+def _begin_write(channel: grpc.Channel, number: int, transaction: bool) -> grpc.Future:
+    put = rpc_pb2.PutRequest(key=b"full-load/%d" % (number % KEYS), value=VALUE)
+    request = rpc_pb2.TxnRequest(compare=[ALL_KEYS_EXIST], success=[{"request_put": put}]) if transaction else put
+    call = channel.unary_unary("/etcdserverpb.KV/" + ("Txn" if transaction else "Put"))
+    return call.future(request.SerializeToString(), timeout=CALL_SECONDS)
+
+
+def _main(address: str, calls: str) -> None:
+    parent, channel, numbers = os.getppid(), connect(address), count()
+    while os.getppid() == parent:
+        try:
+            flood(channel, takewhile(lambda _: os.getppid() == parent, numbers), transactions=calls == "transactions")
+        except grpc.RpcError:
             time.sleep(FAILED_SECONDS)
-        free.release()
-
-    number = 0
-    while True:
-        free.acquire()
-        number = (number + 1) % KEYS
-        request = rpc_pb2.PutRequest(key=b"full-load/%d" % number, value=VALUE)
-        put.future(request.SerializeToString(), timeout=CALL_SECONDS).add_done_callback(done)
 
 
 if __name__ == "__main__":
-    main(sys.argv[1], int(sys.argv[2]))
+    _main(*sys.argv[1:])

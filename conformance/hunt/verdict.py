@@ -1,45 +1,75 @@
-"""The guarantees that a hunt looks at, and the finds that are accepted."""
+"""What a hunt has found, in words for people."""
 
 from __future__ import annotations
 
-from pathlib import Path
-from typing import NamedTuple
+from collections import Counter, defaultdict
+from dataclasses import dataclass, field
 
-from ..probe import CannotJudge
-from ..stress.watching import GUARANTEES
-from .faults import FAULTS
-
-DURABLE, LINEARIZABLE, LOG, STARTS = "durable", "linearizable", "log", "starts"
-ALL = (DURABLE, LINEARIZABLE, LOG, STARTS, *GUARANTEES)
+from .faults.table import NONE
+from .guarantees import MEANINGS
 
 
-class Broken(NamedTuple):
-    """A guarantee that was not kept, and how that showed."""
+@dataclass
+class Find:
+    """A broken guarantee, and how to see it again.
+
+    faults   what had happened to the server; fewer, where those have shown it again
+    command  plays them once more
+    again    in so many rounds
+    rounds   of so many that were played as the command says, each on new servers
+    also     a sentence for the other faults after which the same guarantee broke later
+    """
 
     guarantee: str
     sentence: str
+    seconds: float
+    faults: list[str]
+    command: str
+    again: int = 0
+    rounds: int = 0
+    also: dict[str, str] = field(default_factory=dict)
+
+    def headline(self) -> str:
+        when = "without any fault" if self.faults == [NONE] else f"after {', '.join(self.faults)}"
+        return f"{self.guarantee} ({MEANINGS[self.guarantee]}) {when}: {self.sentence}"
+
+    def certainty(self) -> str:
+        if not self.rounds:
+            return "seen once, and not tried again"
+        word = "certain" if self.again == self.rounds else "a matter of chance" if self.again else "rare"
+        return f"{word}: it came again {self.again} of {self.rounds} times"
 
 
-class Known:
-    """Findings that are accepted: a guarantee on each line, or a guarantee and the fault behind which it breaks.
+@dataclass
+class Verdict:
+    """The result of a hunt.
 
-    Raises CannotJudge for a name that there is not, OSError.
+    left_out  the reason for each fault that was not possible
+    faults    how often each happened
+    known     how often each guarantee broke in a way that is accepted
     """
 
-    def __init__(self, file: str) -> None:
-        self._accepted = {_accepted(file, line) for line in _lines(file)}
+    name: str
+    left_out: dict[str, str] = field(default_factory=dict)
+    finds: dict[str, Find] = field(default_factory=dict)
+    faults: Counter[str] = field(default_factory=Counter)
+    known: Counter[str] = field(default_factory=Counter)
+    rounds: int = 0
+    calls: int = 0
+    seconds: float = 0.0
 
-    def has(self, guarantee: str, fault: str) -> bool:
-        return bool(self._accepted & {(guarantee,), (guarantee, fault)})
+    def summary(self) -> str:
+        found = f"{len(self.finds)} broken ({', '.join(self.finds)})" if self.finds else "nothing wrong"
+        known = f", besides what is known ({', '.join(self.known)})" if self.known else ""
+        return f"{found} in {self.rounds} rounds{known}"
 
+    def effort(self) -> str:
+        return (
+            f"{self.calls} calls and {self.faults.total()} faults of {len(self.faults)} kinds in {self.seconds:.0f} s"
+        )
 
-def _lines(file: str) -> list[str]:
-    lines = Path(file).read_text("utf-8-sig").splitlines() if file else []
-    return [text for line in lines if (text := line.partition("#")[0].strip())]
-
-
-def _accepted(file: str, line: str) -> tuple[str, ...]:
-    words = tuple(line.split())
-    if words[0] not in ALL or len(words) > 2 or (len(words) == 2 and words[1] not in FAULTS):
-        raise CannotJudge(f"{file}: {line}: a guarantee is needed ({', '.join(ALL)}), and behind it at most a fault")
-    return words
+    def omissions(self) -> list[str]:
+        by_reason = defaultdict(list)
+        for fault, reason in self.left_out.items():
+            by_reason[reason].append(fault)
+        return [f"left out, because {reason}: {', '.join(faults)}" for reason, faults in by_reason.items()]

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from html import escape
 from pathlib import Path
 
@@ -18,10 +19,6 @@ def write_html(report: Report) -> str:
     """Return the whole page."""
     verdict = "the same" if report.same else "different"
     parts = [
-        "<!doctype html><html lang=en><meta charset=utf-8><meta name=viewport content='width=device-width'>",
-        f"<title>Conformance of {escape(report.name)}</title><style>{STYLE.read_text(encoding='utf-8')}</style>",
-        f"<h1>{escape(report.name)}</h1>",
-        f"<p class='verdict {'same' if report.same else 'different'}'>{verdict}</p>",
         f"<p>{escape(report.summary())}. Judged against recordings of official etcd 3.7.1, bytes against bytes.</p>",
         _matrix(report),
         differences(report),
@@ -30,9 +27,25 @@ def write_html(report: Report) -> str:
         _unplayed("Not played whole", [(r, note) for r in report.results for note in r.notes]),
         _declared(report),
         _cases(report),
-        "</html>\n",
     ]
-    return "\n".join(parts)
+    return page("Conformance of", report.name, verdict, report.same, parts)
+
+
+def page(kind: str, name: str, verdict: str, good: bool, parts: list[str]) -> str:
+    """Return a page about the server ``name``, with the verdict above the parts."""
+    head = [
+        "<!doctype html><html lang=en><meta charset=utf-8><meta name=viewport content='width=device-width'>",
+        f"<title>{kind} {escape(name)}</title><style>{STYLE.read_text(encoding='utf-8')}</style>",
+        f"<h1>{escape(name)}</h1>",
+        f"<p class='verdict {'same' if good else 'different'}'>{escape(verdict)}</p>",
+    ]
+    return "\n".join([*head, *parts, "</html>\n"])
+
+
+def table(columns: Iterable[str], rows: Iterable[Iterable[object]]) -> str:
+    head = "".join(f"<th>{column}</th>" for column in columns)
+    lines = ("".join(f"<td>{escape(str(cell))}</td>" for cell in row) for row in rows)
+    return f"<table class=where><tr>{head}</tr>{''.join(f'<tr>{line}</tr>' for line in lines)}</table>"
 
 
 def _matrix(report: Report) -> str:
@@ -60,8 +73,7 @@ def _cell(cell: Cell | None) -> str:
 def _unplayed(title: str, found: list[tuple[CaseResult, str]]) -> str:
     if not found:
         return ""
-    rows = "".join(f"<tr><td>{escape(r.case.name)}</td><td>{escape(reason)}</td></tr>" for r, reason in found)
-    return f"<h2>{title} ({len(found)})</h2><table class=where><tr><th>case</th><th>why</th></tr>{rows}</table>"
+    return f"<h2>{title} ({len(found)})</h2>" + table(("case", "why"), ((r.case.name, why) for r, why in found))
 
 
 def _declared(report: Report) -> str:

@@ -22,6 +22,10 @@ def write_junit(report: Report) -> str:
     )
     for result in report.results:
         _case(suite, result)
+    return document(suite)
+
+
+def document(suite: ElementTree.Element) -> str:
     ElementTree.indent(suite)
     return '<?xml version="1.0" encoding="UTF-8"?>\n' + ElementTree.tostring(suite, encoding="unicode") + "\n"
 

@@ -38,6 +38,7 @@ class Run:
     log: Log = field(default_factory=dict)
     last: int = 0
     compacted: int = 0  # revision of the newest compaction
+    kubernetes: bool = False  # the versions of keys do not count, as an API server does not read them
 
 
 def stress(arguments: argparse.Namespace) -> int:
@@ -134,14 +135,20 @@ def write_mark(members: Members, load: Load, seconds: float = CALL_SECONDS) -> i
 
 def verdicts(run: Run) -> dict[str, list[str]]:
     """Return sentences by broken guarantee; ``log`` when the history itself is impossible."""
+    return store_verdicts(run) | watch_verdicts(run)
+
+
+def store_verdicts(run: Run) -> dict[str, list[str]]:
+    if impossible := replay(run.log, {}, versions=not run.kubernetes):
+        return {"log": [impossible]}
+    sentence = violation(run.history, run.log)
+    return {"linearizable": [sentence]} if sentence else {}
+
+
+def watch_verdicts(run: Run) -> dict[str, list[str]]:
     found: dict[str, list[str]] = {}
-    impossible = replay(run.log, {})
-    if impossible:
-        found["log"] = [impossible]
-    elif sentence := violation(run.history, run.log):
-        found["linearizable"] = [sentence]
     for watched in run.watched:
-        if not watched.complete:
+        if not watched.complete and watched.start <= run.last:
             found.setdefault("bookmarkable", []).append(f"{watched.name}: no progress up to {run.last}")
         for name, sentence in judge(watched, run.log, run.last, run.compacted).items():
             found.setdefault(name, []).append(f"{watched.name}: {sentence}")

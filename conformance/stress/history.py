@@ -72,6 +72,7 @@ class Watched:
     prev_kv: bool
     puts: bool = True
     deletes: bool = True
+    notified: bool = False  # it asks for progress at intervals, too
     reports: list[WatchReport] = field(default_factory=list)
     compacted_away: list[range] = field(default_factory=list)
     resumed: int = 0  # times it was cancelled and taken up again at the next revision

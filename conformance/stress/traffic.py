@@ -8,7 +8,7 @@ import time
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from random import Random
-from typing import Any
+from typing import Any, ClassVar
 
 import grpc
 from pyetcd.pb import kv_pb2, rpc_pb2
@@ -29,6 +29,7 @@ class Load:
     prefix    of their keys, ends with a slash
     patience  for one call, in seconds
     padding   bytes that each value has more
+    kubernetes  only the calls of an API server are made
     """
 
     clients: int = 8
@@ -38,6 +39,7 @@ class Load:
     prefix: bytes = PREFIX
     patience: float = CALL_SECONDS
     padding: int = 0
+    kubernetes: bool = False
 
     @property
     def end(self) -> bytes:
@@ -89,6 +91,8 @@ def seen_of(event: kv_pb2.Event) -> Seen:
 class Client:
     """One caller with a connection of its own; ``run`` until ``stop``."""
 
+    KINDS: ClassVar[dict[str, int]] = {"put": 30, "get": 30, "delete": 10, "cas": 25, "list": 5}
+
     def __init__(self, number: int, members: Members, load: Load) -> None:
         self.number = number
         self.history: list[Operation] = []
@@ -98,19 +102,23 @@ class Client:
         self._members = members
         self._mods: dict[bytes, int] = {}
         self._count = 0
+        self.newest_told = 0  # revision
 
     def run(self, stop: threading.Event) -> None:
         while not stop.is_set():
-            self._one()
+            self.call_any()
             time.sleep(self._random.random() * 2 * self._load.pause)
+        self.close()
+
+    def close(self) -> None:
         self._members.close()
 
-    def _one(self) -> None:
-        kind = self._random.choices(["put", "get", "delete", "cas", "list"], [30, 30, 10, 25, 5])[0]
-        self.call(kind, self._random.choice(self._keys))
+    def call_any(self) -> bool:
+        kind = self._random.choices(list(self.KINDS), list(self.KINDS.values()))[0]
+        return self.call(kind, self._random.choice(self._keys))
 
-    def call(self, kind: str, key: bytes) -> None:
-        """Do one operation and note it in the history."""
+    def call(self, kind: str, key: bytes) -> bool:
+        """Do one operation, note it in the history if it tells something, and return whether it was answered."""
         self._count += 1
         value = b"%d.%d" % (self.number, self._count) + b"." * self._load.padding
         expected = self._mods.get(key, 0)
@@ -121,9 +129,10 @@ class Client:
         except grpc.RpcError:
             seen, end = None, NEVER
             self._members.turn_away()
-            if kind in ("get", "list"):
-                return
-        self.history.append(Operation(self.number, start, end, kind, key, value, expected, seen))
+        if seen or (seen is None and kind not in ("get", "list")):
+            self.history.append(Operation(self.number, start, end, kind, key, value, expected, seen))
+        self.newest_told = max(self.newest_told, seen[0] if seen else 0)
+        return seen is not None
 
     def _ask(self, path: str, request: Any, kind: Any) -> Any:
         return self._members.ask(path, request, kind, self._load.patience)
@@ -169,11 +178,19 @@ class Watcher:
         self._random = Random(seed)
         self._restless = restless
         self._next = watched.start
+        self._left = False
+        self._call: grpc.Future | None = None
+
+    def leave(self) -> None:
+        """End ``run`` from another thread, whatever has come."""
+        self._left = True
+        if self._call is not None:
+            self._call.cancel()
 
     def run(self, stop: threading.Event, last: list[int]) -> None:
         """Watch until ``stop``, and until all events up to ``last[0]`` have come, as a progress answer proves."""
         end = NEVER
-        while time.monotonic() < end:
+        while time.monotonic() < end and not self._left:
             if stop.is_set() and end == NEVER:
                 end = time.monotonic() + 20
             if self._session(stop, last):
@@ -188,7 +205,7 @@ class Watcher:
         """Run one stream; return True when all events have come."""
         requests: queue.SimpleQueue[bytes | None] = queue.SimpleQueue()
         requests.put(self._create())
-        call = self._members.channel.stream_stream("/etcdserverpb.Watch/Watch")(_drawn(requests))
+        call = self._call = self._members.channel.stream_stream("/etcdserverpb.Watch/Watch")(_drawn(requests))
         leave = time.monotonic() + self._random.uniform(0.5, 2.0) if self._restless and not stop.is_set() else NEVER
         ask = rpc_pb2.WatchRequest(progress_request=rpc_pb2.WatchProgressRequest()).SerializeToString()
         nap = time.monotonic() + self._random.uniform(0.2, 2.0) if self._slow else NEVER
@@ -208,7 +225,7 @@ class Watcher:
                     continue  # progress of a stream that has no watcher yet: events before it may still come
                 if self._take(answer) and stop.is_set() and answer.header.revision >= last[0]:
                     return True
-                if time.monotonic() > leave:
+                if time.monotonic() > leave or self._left:
                     return False
         except grpc.RpcError:
             return False
@@ -224,6 +241,7 @@ class Watcher:
         create = rpc_pb2.WatchCreateRequest(
             key=watched.key, range_end=watched.end, start_revision=self._next, prev_kv=watched.prev_kv
         )
+        create.progress_notify = watched.notified
         create.filters.extend(filters)  # type: ignore[arg-type]
         return rpc_pb2.WatchRequest(create_request=create).SerializeToString()
 
@@ -259,6 +277,11 @@ def read_log(members: Members, load: Load, start: int, last: int) -> dict[int, t
 
     What a store does not give within READ_SECONDS is missing, and told by the judges.
     """
+    return read_changes(members, load, start, last)[0]
+
+
+def read_changes(members: Members, load: Load, start: int, last: int) -> tuple[dict[int, tuple[Seen, ...]], int]:
+    """Return what ``read_log`` does, and the revision up to which that is complete."""
     log: dict[int, list[Seen]] = {}
     end = time.monotonic() + READ_SECONDS
     while start <= last and time.monotonic() < end:
@@ -272,7 +295,7 @@ def read_log(members: Members, load: Load, start: int, last: int) -> dict[int, t
             members.turn_away()
             time.sleep(AGAIN_SECONDS)
     members.close()
-    return {revision: tuple(events) for revision, events in log.items()}
+    return {revision: tuple(events) for revision, events in log.items()}, start - 1
 
 
 def _changes(members: Members, load: Load, start: int, end: float) -> Iterator[Seen]:

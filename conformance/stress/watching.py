@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
+
 from .history import Pair, Seen, Watched
 
 Log = dict[int, tuple[Seen, ...]]
@@ -30,7 +32,8 @@ def judge(watched: Watched, log: Log, last: int, compacted: int = 0) -> dict[str
     events = [event for report in watched.reports for event in report.events]
     _order(watched, broken)
     _batches(watched, broken)
-    _content(watched, events, log, compacted, broken)
+    known = [event for event in events if event.revision <= last or event.revision in log]  # a lost call may land late
+    _content(watched, known, log, compacted, broken)
     _gaps(watched, events, log, last, broken)
     return broken
 
@@ -94,7 +97,7 @@ def _gaps(watched: Watched, events: list[Seen], log: Log, last: int, broken: dic
             broken.setdefault("resumable" if watched.resumed else "reliable", f"revision {revision} is missing")
 
 
-def replay(log: Log, base: dict[bytes, Pair]) -> str:
+def replay(log: Log, base: dict[bytes, Pair], *, versions: bool = True) -> str:
     """Check that a store can have this log: versions, creations and previous pairs follow from one another."""
     pairs = dict(base)
     for revision in sorted(log):
@@ -107,6 +110,7 @@ def replay(log: Log, base: dict[bytes, Pair]) -> str:
                 continue
             assert event.pair is not None
             new = Pair(event.pair.value, old.create if old else revision, revision, old.version + 1 if old else 1)
+            new = new if versions else replace(new, version=event.pair.version)
             if new != event.pair:
                 return f"{event.key!r} at {revision}: {event.pair} instead of {new}"
             pairs[event.key] = new

@@ -51,6 +51,8 @@ class EtcdProcess(Program):
     ``flags`` may replace any that are given here, as etcd goes by the last of two.
     """
 
+    host = "127.0.0.1"
+
     def __init__(
         self,
         command: str | Sequence[str] = PYETCD,
@@ -68,7 +70,7 @@ class EtcdProcess(Program):
     @property
     def endpoint(self) -> str:
         """The address for clients, as ``host:port``."""
-        return f"127.0.0.1:{self.client_port}"
+        return f"{self.host}:{self.client_port}"
 
     @property
     def url(self) -> str:
@@ -79,7 +81,7 @@ class EtcdProcess(Program):
             *self.command,
             f"--data-dir={self.data_dir}",
             f"--listen-client-urls=http://{self.endpoint}",
-            f"--listen-peer-urls=http://127.0.0.1:{self.peer_port}",
+            f"--listen-peer-urls=http://{self.host}:{self.peer_port}",
             *self.advertised.flags(),
             *self.flags,
         ]

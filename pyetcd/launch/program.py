@@ -38,6 +38,7 @@ class Program:
     """
 
     cwd: Path | None = None
+    process_group: int | None = None  # 0: a new one for each start
     pause = 0.02  # seconds between two questions whether it is ready
 
     def __init__(
@@ -113,7 +114,13 @@ class Program:
             environment = {**os.environ, **exceptions(os.environ), **self.environment}
             try:
                 self.process = subprocess.Popen(
-                    self.arguments(), cwd=self.cwd, env=environment, stdin=subprocess.DEVNULL, stdout=log, stderr=log
+                    self.arguments(),
+                    cwd=self.cwd,
+                    env=environment,
+                    stdin=subprocess.DEVNULL,
+                    stdout=log,
+                    stderr=log,
+                    process_group=self.process_group,
                 )
             except OSError as error:
                 raise NotReady(f"{self.command[0]} cannot be started: {error.strerror}") from None
@@ -129,12 +136,16 @@ class Program:
         """Send SIGTERM and wait; return the exit status (killed when it does not end in time)."""
         if self.process is None:
             return 0
-        self.process.terminate()
+        self._terminate()
         try:
             self.process.wait(timeout)
         except subprocess.TimeoutExpired:
             return self.kill()
         return self._ended()
+
+    def _terminate(self) -> None:
+        assert self.process is not None
+        self.process.terminate()
 
     def kill(self) -> int:
         """Send SIGKILL, which from outside is a crash of the process; return the exit status."""

@@ -7,13 +7,13 @@ import sys
 from pathlib import Path
 
 import pytest
+from pyetcd.conformance.hunt.site.namespaces import possible
 
-from tests.clusters.network import possible
 from tests.peers import ROOT
 
 
 def test_nothing_acknowledged_is_lost_whatever_happens(tmp_path: Path) -> None:
-    if not possible():
+    if not possible(network=True):
         pytest.skip("this machine lets us make no networks")
     command = [sys.executable, "-m", "tests.clusters.faults", "--seconds=40", f"--folder={tmp_path}"]
     done = subprocess.run(command, cwd=ROOT, capture_output=True, text=True, timeout=1500)

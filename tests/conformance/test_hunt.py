@@ -10,8 +10,9 @@ import sys
 from pathlib import Path
 
 import pytest
-from pyetcd.conformance.hunt.disk import Disk, NoDisk
-from pyetcd.conformance.hunt.verdict import Known
+from pyetcd.conformance.hunt.known import Known
+from pyetcd.conformance.hunt.site.disk import PoweredDisk
+from pyetcd.conformance.hunt.site.system import SystemRefuses
 from pyetcd.conformance.probe import CannotJudge
 
 from tests.servers import our_command
@@ -25,8 +26,8 @@ def power_cuts(tmp_path: Path) -> None:
     if os.geteuid():
         pytest.skip("mounting a disk needs root")
     try:
-        Disk(tmp_path / "tried").close()
-    except NoDisk as problem:
+        PoweredDisk(tmp_path / "tried").close()
+    except SystemRefuses as problem:
         pytest.skip(str(problem))
 
 
@@ -67,5 +68,5 @@ def test_known_finds_are_accepted_behind_any_fault_or_behind_one(tmp_path: Path)
     assert known.has("bookmarkable", "kill") and known.has("reliable", "compact")
     assert not known.has("reliable", "kill") and not known.has("durable", "compact")
     file.write_text("bookmarkabel\n")
-    with pytest.raises(CannotJudge, match="known: bookmarkabel: a guarantee is needed"):
+    with pytest.raises(CannotJudge, match="known:1: bookmarkabel: a guarantee is needed"):
         Known(str(file))

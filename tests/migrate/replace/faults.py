@@ -7,7 +7,7 @@ addresses and no others, and a replacement there and back by way of the machines
 copy of the cluster, with the same cluster id, that has gone its own way since.  What must hold at the end: no
 acknowledged write lost, every revision seen once, equal hashes, and nobody has touched the bystander.
 
-A seed that fails leaves its folder.  Machines need the right to make networks (tests/clusters/network.py).
+A seed that fails leaves its folder.  Machines need the right to make networks.
 """
 
 from __future__ import annotations
@@ -24,11 +24,15 @@ import tempfile
 import time
 from pathlib import Path
 
+from pyetcd.conformance.hunt.site.cluster import Cluster
+from pyetcd.conformance.hunt.site.disk import Disk
+from pyetcd.conformance.hunt.site.namespaces import enter
+from pyetcd.conformance.hunt.site.network import make_machines
+from pyetcd.conformance.hunt.site.node import SHORT_LOG, Node
+from pyetcd.conformance.hunt.site.places import NAMES, Place
 from pyetcd.migrate.replace.record import NAME
 
 from tests.clusters.cluster import eventually
-from tests.clusters.network import inside
-from tests.clusters.networked import SHORT_LOG, NetworkedCluster, Node
 from tests.migrate.bystanders import go_its_own_way
 from tests.migrate.replace.replacing import PATIENCE, Load
 from tests.migrate.workload import Client, until
@@ -46,8 +50,10 @@ class World:
         self.random = random.Random(seed)
         self.folder, self.data_dir = folder, folder / "replace"
         self.log: list[str] = []
-        self.cluster = NetworkedCluster("o" * self.random.choice(SIZES), folder)
-        self.cluster.__enter__()
+        machines = zip(NAMES, make_machines(self.random.choice(SIZES)), strict=False)
+        places = [Place(folder / name, Disk(folder / name), machine) for name, machine in machines]
+        self.cluster = Cluster([OFFICIAL] * len(places), places)
+        self.cluster.start()
         self.nodes = self.cluster.nodes
         self.old = [node.endpoint for node in self.nodes]
         self.there = Client(self.old[0])
@@ -201,7 +207,7 @@ def main() -> int:
     parser.add_argument("--folder", type=Path, help="play one seed there, in networks of its own")
     given = parser.parse_args()
     if given.folder:
-        inside(MODULE, sys.argv[1:])
+        enter(MODULE, sys.argv[1:], network=True)
         print(play(given.first, given.folder), flush=True)
         return 0
     failed = False

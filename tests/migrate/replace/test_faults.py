@@ -7,9 +7,9 @@ import sys
 from pathlib import Path
 
 import pytest
+from pyetcd.conformance.hunt.site.namespaces import possible
 
 from tests.clusters.conftest import programs
-from tests.clusters.network import possible
 from tests.migrate.replace.faults import MODULE
 from tests.peers import ROOT
 
@@ -18,7 +18,7 @@ __all__ = ["programs"]
 
 @pytest.mark.parametrize("seed", [2, pytest.param(3, marks=pytest.mark.all)])
 def test_there_and_back_whatever_happens(seed: int, tmp_path: Path) -> None:
-    if not possible():
+    if not possible(network=True):
         pytest.skip("this machine lets us make no networks")
     command = [sys.executable, "-m", MODULE, f"--first={seed}", f"--folder={tmp_path}"]
     done = subprocess.run(command, cwd=ROOT, capture_output=True, text=True, timeout=1500)

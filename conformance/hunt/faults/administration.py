@@ -1,0 +1,86 @@
+"""What an operator does to a cluster: another leader, a new member, authentication."""
+
+from __future__ import annotations
+
+from contextlib import suppress
+
+import grpc
+from google.protobuf.empty_pb2 import Empty
+from google.protobuf.message import Message
+from pyetcd.pb import rpc_pb2 as rpc
+
+from ..agreement import check_revisions
+from ..site.node import Node
+from .snapshots import outrun
+from .victim import Victim
+
+PASSWORD, KEY = "hunt", b"guarded"
+
+
+def move_leader(victim: Victim) -> None:
+    request = rpc.MoveLeaderRequest(targetID=victim.node.id)
+    victim.cluster.leader().call("Maintenance/MoveLeader", request, rpc.MoveLeaderResponse)
+
+
+def replace(victim: Victim) -> None:
+    """Lose a member with its data, remove it, and add a new one in its place."""
+    node = victim.node
+    victim.cluster.settle()
+    node.kill()
+    _order(victim, "Cluster/MemberRemove", rpc.MemberRemoveRequest(ID=node.id), done="not found")
+    node.lose_data()
+    _order(victim, "Cluster/MemberAdd", rpc.MemberAddRequest(peerURLs=[node.peer_url]))
+    for other in victim.others:  # the new member may ask any of them who belongs to the cluster
+        victim.cluster.wait_for(other)
+    node.configure("existing", victim.cluster.nodes)
+    victim.start(node)
+
+
+def authentication_while_behind(victim: Victim) -> None:
+    """Have a member learn of a user and of authentication from a snapshot: it has to apply that user's writes."""
+    with victim.crowd.silent():
+        user = f"writer-{check_revisions(victim.cluster)}"
+        _enable_while_away(victim, user)
+        victim.cluster.insist(lambda: _token(victim.node, user), f"member {victim.node.name} let nobody in")
+        _order(victim, "KV/Put", rpc.PutRequest(key=KEY), user=user)
+        _order(victim, "Auth/AuthDisable", rpc.AuthDisableRequest(), user="root", done="not enabled")
+        check_revisions(victim.cluster)
+
+
+def _enable_while_away(victim: Victim, user: str) -> None:
+    victim.node.kill()
+    victim.cluster.leader(besides=victim.node)
+    _add_user(victim, "root")
+    _add_user(victim, user)
+    with suppress(grpc.RpcError):
+        outrun(victim)
+    _order(victim, "Auth/AuthEnable", rpc.AuthEnableRequest(), done="user name is empty")
+    victim.node.launch()
+
+
+def _add_user(victim: Victim, name: str) -> None:
+    permission = rpc.AuthRoleGrantPermissionRequest(name=name, perm={"permType": "READWRITE", "key": KEY})
+    _order(victim, "Auth/RoleAdd", rpc.AuthRoleAddRequest(name=name))
+    _order(victim, "Auth/RoleGrantPermission", permission)
+    _order(victim, "Auth/UserAdd", rpc.AuthUserAddRequest(name=name, password=PASSWORD))
+    _order(victim, "Auth/UserGrantRole", rpc.AuthUserGrantRoleRequest(user=name, role=name))
+
+
+def _token(node: Node, user: str) -> str:
+    request = rpc.AuthenticateRequest(name=user, password=PASSWORD)
+    return node.call("Auth/Authenticate", request, rpc.AuthenticateResponse, 5).token
+
+
+def _order(victim: Victim, path: str, request: Message, *, user: str = "", done: str = "already exist") -> None:
+    """Repeat a call at another member until it succeeds, or is refused with ``done``: an answer may be lost."""
+    node = victim.others[0]
+
+    def call() -> bool:
+        try:
+            node.call(path, request, Empty, token=_token(node, user) if user else "")
+        except grpc.RpcError as error:
+            if done not in (error.details() or ""):
+                raise
+        return True
+
+    victim.cluster.insist(call, f"{path} failed")

@@ -1,0 +1,51 @@
+"""A leader is paused and replaced; when it wakes, it hears messages from before the pause and is asked to read.
+
+A follower that waits long for a read asks the leader again.  A leader that takes the old confirmation of that read for
+a new one believes that it still leads, and answers from its outdated state.
+"""
+
+from __future__ import annotations
+
+import time
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack
+
+from ..guarantees import LINEARIZABLE, Violated
+from ..site.network import Machine
+from ..site.node import Node
+from .links import both_ways, cut
+from .victim import Victim, begin, paused
+
+ARRIVAL_SECONDS = 0.1
+ASKS_AGAIN_SECONDS = 0.55
+
+
+def pause_with_late_messages(victim: Victim) -> None:
+    with victim.crowd.silent(), ExitStack() as links:
+        victim.cluster.settle()
+        leader = victim.cluster.leader()
+        follower, *rest = victim.random.sample(victim.cluster.others(leader), len(victim.others))
+        _hold_a_repeated_read(leader, follower, links)
+        with paused(leader):
+            links.enter_context(cut(both_ways(leader, rest)))
+            written = victim.cluster.leader(besides=leader).put(b"after-the-pause")
+        if (read := _read_as_messages_arrive(leader, follower)) < written:
+            raise Violated(LINEARIZABLE, f"{leader.name} read at revision {read} after {written} was acknowledged")
+
+
+def _hold_a_repeated_read(leader: Node, follower: Node, links: ExitStack) -> None:
+    """Leave the follower's second request for a read on the way, and behind it its confirmation of the first."""
+    with cut([(leader, follower)], Machine.hold):
+        begin(follower.get)
+        time.sleep(ARRIVAL_SECONDS)
+        links.enter_context(cut([(follower, leader)], Machine.hold))
+        time.sleep(ASKS_AGAIN_SECONDS)
+
+
+def _read_as_messages_arrive(leader: Node, follower: Node) -> int:
+    """Return the revision of the old leader's answer.  Raises grpc.RpcError when it gives none."""
+    with ThreadPoolExecutor(1) as pool:
+        read = pool.submit(leader.get, seconds=1)
+        time.sleep(ARRIVAL_SECONDS)
+        follower.machine.reach(leader.machine)
+        return read.result().header.revision

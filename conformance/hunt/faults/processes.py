@@ -1,0 +1,93 @@
+"""Faults of a member's process and disk."""
+
+from __future__ import annotations
+
+import signal
+import time
+from contextlib import suppress
+
+import grpc
+
+from ..site.disk import PoweredDisk
+from ..site.node import Node
+from .victim import Victim, begin, paused
+
+MEGABYTES = 10  # more than fits between two checkpoints of the state
+
+
+def none(victim: Victim) -> None:
+    victim.wait(1, 2)
+
+
+def kill(victim: Victim) -> None:
+    victim.node.kill()
+    if victim.others:
+        victim.wait(0, 3)
+    _return(victim)
+
+
+def restart(victim: Victim) -> None:
+    """Send SIGTERM, as for maintenance."""
+    victim.node.stop()
+    _return(victim)
+
+
+def _return(victim: Victim) -> None:
+    """Start the member again.  One among others is not waited for, so that the next fault may meet it starting."""
+    if victim.others:
+        victim.node.launch()
+    else:
+        victim.start(victim.node)
+
+
+def kill_all(victim: Victim) -> None:
+    for node in victim.cluster.nodes:
+        node.kill()
+    victim.start(*victim.cluster.nodes)
+
+
+def power_cut(victim: Victim) -> None:
+    """Kill one member or all of them, and lose what was not synced."""
+    nodes = victim.random.choice([[victim.node], victim.cluster.nodes])
+    for node in nodes:
+        node.signal(signal.SIGKILL)
+        _disk(node).cut_power()
+    for node in nodes:
+        node.kill()
+        _disk(node).come_back()
+    victim.start(*nodes)
+
+
+def _disk(node: Node) -> PoweredDisk:
+    assert isinstance(node.place.disk, PoweredDisk)
+    return node.place.disk
+
+
+def pause(victim: Victim) -> None:
+    with paused(victim.node):
+        victim.wait(0.2, 5)
+
+
+def defragment(victim: Victim) -> None:
+    victim.node.defragment()
+
+
+def kill_in_defragmentation(victim: Victim) -> None:
+    began = time.monotonic()
+    victim.node.defragment()
+    took = time.monotonic() - began
+    victim.wait(0.2, 0.5)
+    work = begin(victim.node.defragment)
+    victim.wait(0.0, took * 1.1)
+    victim.crash()
+    work.join()
+
+
+def fill_disk(victim: Victim) -> None:
+    """Leave no byte free.  A member may end of it, also a moment later, and is started again when there is room."""
+    assert victim.node.place.disk is not None
+    through = (victim.others or [victim.node])[0]
+    with victim.node.place.disk.full(), suppress(grpc.RpcError):
+        for _ in range(MEGABYTES):
+            through.put(b"ballast", bytes(1_000_000))
+    victim.cluster.settle()

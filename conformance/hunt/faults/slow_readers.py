@@ -1,0 +1,65 @@
+"""Many watchers on one stream that is read too slowly, and a compaction that overtakes them."""
+
+from __future__ import annotations
+
+import queue
+import time
+from collections import defaultdict
+from collections.abc import Iterator
+from contextlib import ExitStack, contextmanager, suppress
+from itertools import islice
+
+import grpc
+from pyetcd.dial.channel import open_channel
+from pyetcd.dial.endpoints import Endpoint
+from pyetcd.pb import rpc_pb2
+
+from ..guarantees import RELIABLE, Violated
+from ..site.node import Node
+from .victim import Victim
+
+KEY, VALUE = b"for-slow-readers", bytes(4000)
+WATCHERS, UNREAD_PUTS, READS_FOR_A_PUT = 300, 20, 30
+STREAM_SECONDS, READ_SECONDS = 7.0, 0.003
+
+
+def narrow_channel(node: Node) -> grpc.Channel:
+    """Return a channel whose window does not grow, so that the server soon notices a reader that stands still."""
+    return open_channel(Endpoint(node.endpoint, False, ""), None, {"grpc.http2.bdp_probe": 0})
+
+
+def slow_readers(victim: Victim) -> None:
+    """A watcher may be cancelled as compacted; one that goes on must leave nothing out."""
+    with _crowded_stream(victim.node) as answers:
+        written = [victim.node.put(KEY, VALUE) for _ in range(UNREAD_PUTS)]
+        victim.compact(victim.crowd.read_on())
+        told = _read_slowly(answers, victim.node, written)
+    for revisions in told.values():
+        if missed := [each for each in written if each < max(revisions) and each not in revisions]:
+            raise Violated(RELIABLE, f"a slow watcher was told of revision {max(revisions)}, and never of {missed[0]}")
+
+
+@contextmanager
+def _crowded_stream(node: Node) -> Iterator[Iterator[rpc_pb2.WatchResponse]]:
+    requests: queue.SimpleQueue[bytes | None] = queue.SimpleQueue()
+    create = rpc_pb2.WatchRequest(create_request={"key": KEY, "start_revision": node.get().header.revision + 1})
+    with narrow_channel(node) as channel, ExitStack() as stack:
+        stack.callback(requests.put, None)
+        call = channel.stream_stream("/etcdserverpb.Watch/Watch")(iter(requests.get, None), timeout=STREAM_SECONDS)
+        for _ in range(WATCHERS):
+            requests.put(create.SerializeToString())
+        list(islice(call, WATCHERS))
+        yield map(rpc_pb2.WatchResponse.FromString, call)
+
+
+def _read_slowly(answers: Iterator[rpc_pb2.WatchResponse], node: Node, written: list[int]) -> dict[int, set[int]]:
+    """Return the revisions that each watcher was told until the stream's time was up; ``written`` grows meanwhile."""
+    told: dict[int, set[int]] = defaultdict(set)
+    with suppress(grpc.RpcError):
+        for number, answer in enumerate(answers):
+            for event in answer.events:
+                told[answer.watch_id].add(event.kv.mod_revision)
+            if number % READS_FOR_A_PUT == 0:
+                written.append(node.put(KEY, VALUE))
+            time.sleep(READ_SECONDS)
+    return told

@@ -1,0 +1,52 @@
+"""All faults by name, and what each needs."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import NamedTuple
+
+from ..site.places import Need
+from . import administration, compactions, late_messages, links, processes, slow_readers, snapshots
+from .victim import Victim
+
+NONE = "none"
+LINKS = (Need.MEMBERS, Need.NETWORK)
+
+
+class Fault(NamedTuple):
+    hurt: Callable[[Victim], None]
+    needs: tuple[Need, ...] = ()
+
+
+FAULTS = {
+    fault.hurt.__name__: fault
+    for fault in (
+        Fault(processes.kill),
+        Fault(processes.power_cut, (Need.POWER,)),
+        Fault(processes.restart),
+        Fault(processes.pause),
+        Fault(processes.fill_disk, (Need.DISK,)),
+        Fault(processes.defragment, (Need.DEFRAGMENT,)),
+        Fault(processes.kill_in_defragmentation, (Need.DEFRAGMENT,)),
+        Fault(compactions.compact),
+        Fault(compactions.kill_in_compaction),
+        Fault(compactions.compact_at_a_delete),
+        Fault(compactions.kill_behind_a_compacted_delete),
+        Fault(slow_readers.slow_readers),
+        Fault(processes.kill_all, (Need.MEMBERS,)),
+        Fault(compactions.compacted_read_in_transaction, (Need.MEMBERS, Need.ALL_CALLS)),
+        Fault(administration.move_leader, (Need.MEMBERS, Need.ALL_CALLS)),
+        Fault(administration.replace, (Need.MEMBERS, Need.ETCD_FLAGS)),
+        Fault(administration.authentication_while_behind, (Need.MEMBERS, Need.ETCD_FLAGS, Need.ALL_CALLS)),
+        Fault(links.cut_off, LINKS),
+        Fault(links.mute, LINKS),
+        Fault(links.deafen, LINKS),
+        Fault(links.cut_one_link, LINKS),
+        Fault(links.slow_down, (*LINKS, Need.THIN_LINE)),
+        Fault(late_messages.pause_with_late_messages, LINKS),
+        Fault(snapshots.cut_off_until_snapshot, LINKS),
+        Fault(snapshots.defragment_at_a_snapshot, (*LINKS, Need.DEFRAGMENT)),
+        Fault(snapshots.two_snapshots_while_busy, (*LINKS, Need.DEFRAGMENT)),
+        Fault(processes.none),
+    )
+}

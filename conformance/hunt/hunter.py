@@ -1,0 +1,82 @@
+"""Play rounds until time is up, and follow up each guarantee that breaks."""
+
+from __future__ import annotations
+
+import time
+from contextlib import closing
+from dataclasses import replace
+from functools import partial
+
+from ..terminal import terminal
+from .faults.table import NONE
+from .guarantees import Broken
+from .known import Known
+from .outages import Outages
+from .plan import Plan
+from .round import Round
+from .shortest import shortest
+from .stage import Stage
+from .verdict import Find, Verdict
+
+
+class Hunter:
+    """``again``: rounds that count how often a find comes again.  ``keep``: the folder for its logs and data."""
+
+    def __init__(self, stage: Stage, verdict: Verdict, known: Known, again: int, keep: str = "") -> None:
+        self._stage, self._verdict, self._known, self._again, self._keep = stage, verdict, known, again, keep
+        self._say, self._began = terminal().print, time.monotonic()
+        self.outages = Outages()
+
+    def hunt(self, plan: Plan, seconds: float) -> None:
+        for each in plan.rounds():
+            played = self._play(each)
+            self.outages.note(played.blows, played.history)
+            finds = [find for broken in played.broken if (find := self._note(broken, played))]
+            self._follow_up(finds, replace(each, faults=played.faults))
+            if self._verdict.seconds >= seconds:
+                return
+
+    def _play(self, plan: Plan) -> Round:
+        played, verdict = self._stage.play(plan), self._verdict
+        verdict.rounds += 1
+        verdict.calls += len(played.history)
+        verdict.faults.update(blow.fault for blow in played.blows)
+        verdict.seconds = round(time.monotonic() - self._began, 1)
+        self._say(f"{verdict.seconds:5.0f} s  {played.describe()}")
+        return played
+
+    def _note(self, broken: Broken, played: Round) -> Find | None:
+        """Return a new find; None when it is accepted, or of a kind that has been said."""
+        if any(self._known.has(broken.guarantee, fault) for fault in played.faults):
+            self._verdict.known[broken.guarantee] += 1
+        elif (first := self._verdict.finds.get(broken.guarantee)) is None:
+            return self._announce(Find(*broken, self._verdict.seconds, list(played.faults), played.plan.command()))
+        elif not set(first.faults) <= {NONE, *played.faults}:
+            first.also.setdefault(", ".join(played.faults), broken.sentence)
+        return None
+
+    def _announce(self, find: Find) -> Find:
+        self._verdict.finds[find.guarantee] = find
+        self._say(f"BROKEN: {find.headline()}")
+        return find
+
+    def _follow_up(self, finds: list[Find], plan: Plan) -> None:
+        if finds and self._keep:
+            self._say(f"  logs and data: {self._stage.save(self._keep, finds[0].guarantee)}")
+        for find in finds:
+            if self._again:
+                self._say(f"  looking for the shortest way to break {find.guarantee}")
+                self._repeat(find, shortest(plan, partial(self._shows, find)))
+            self._say(f"  {find.guarantee}: {find.certainty()}\n  {find.command}")
+
+    def _repeat(self, find: Find, plan: Plan) -> None:
+        find.faults, find.command = list(plan.faults), plan.command()
+        for _ in range(self._again):
+            find.again += self._shows(find, plan)
+            find.rounds += 1
+
+    def _shows(self, find: Find, plan: Plan) -> bool:
+        """Play a round on servers of its own, and return whether it breaks the same guarantee."""
+        self._stage.close()
+        with closing(self._stage):
+            return any(broken.guarantee == find.guarantee for broken in self._play(plan).broken)

@@ -1,0 +1,42 @@
+"""Read the file of finds that are accepted."""
+
+from __future__ import annotations
+
+import codecs
+from pathlib import Path
+
+from ..probe import CannotJudge
+from .faults.table import FAULTS
+from .guarantees import MEANINGS
+
+
+class Known:
+    """A guarantee on each line, or a guarantee and the fault behind which it breaks.
+
+    Raises CannotJudge for a name that there is not, OSError.
+    """
+
+    def __init__(self, file: str) -> None:
+        lines = [tuple(line.partition("#")[0].lower().split()) for line in _text(file).splitlines()]
+        for number, words in enumerate(lines, 1):
+            if words and (problem := _problem(*words)):
+                raise CannotJudge(f"{file}:{number}: {' '.join(words)}: {problem}")
+        self._accepted = set(lines)
+
+    def has(self, guarantee: str, fault: str) -> bool:
+        return bool(self._accepted & {(guarantee,), (guarantee, fault)})
+
+
+def _text(file: str) -> str:
+    """Decode what editors save; all names are ASCII, so the encoding of comments does not matter."""
+    data = Path(file).read_bytes() if file else b""
+    wide = data.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE))
+    return data.decode("utf-16" if wide else "utf-8-sig", "replace")
+
+
+def _problem(guarantee: str, *faults: str) -> str:
+    if guarantee not in MEANINGS:
+        return f"a guarantee is needed ({', '.join(MEANINGS)})"
+    if len(faults) > 1 or not set(faults) <= set(FAULTS):
+        return f"at most one fault may follow the guarantee ({', '.join(FAULTS)})"
+    return ""

@@ -1,0 +1,45 @@
+"""Measure how long each fault keeps clients from writing."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Iterator
+from dataclasses import dataclass
+from itertools import pairwise
+from statistics import median
+
+from ..stress.history import Operation
+
+
+@dataclass
+class Blow:
+    """A fault that has begun.  ``led``: it met the leader.  ``alone``: all members were well then."""
+
+    fault: str
+    led: bool
+    alone: bool
+    began: float
+    ended: float = 0.0
+
+
+class Outages:
+    """The longest time without an acknowledged put for each blow that met a healthy cluster."""
+
+    def __init__(self) -> None:
+        self._gaps: dict[str, list[float]] = defaultdict(list)
+
+    def note(self, blows: list[Blow], history: list[Operation]) -> None:
+        writes = sorted(one.end for one in history if one.kind == "put" and one.seen)
+        for blow in blows:
+            if blow.alone and blow.ended:
+                self._gaps[blow.fault + " (leader)" * blow.led].append(_longest_gap(blow, writes))
+
+    def lines(self) -> Iterator[str]:
+        for fault, gaps in sorted(self._gaps.items()):
+            yield f"{fault:40} {len(gaps):4} times, median {median(gaps):5.2f} s, at most {max(gaps):5.2f} s"
+
+
+def _longest_gap(blow: Blow, writes: list[float]) -> float:
+    during = [write for write in writes if blow.began < write < blow.ended]
+    after = next((write for write in writes if write >= blow.ended), blow.ended)
+    return max(late - early for early, late in pairwise([blow.began, *during, after]))

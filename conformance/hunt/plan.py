@@ -1,0 +1,53 @@
+"""What a hunt plays, the rounds that are drawn from it, and the command that says the same."""
+
+from __future__ import annotations
+
+import shlex
+from collections.abc import Iterator
+from dataclasses import dataclass, replace
+from itertools import count, cycle, islice
+from random import Random
+
+MIXED = 3  # faults of a round that has several
+
+
+@dataclass(frozen=True)
+class Plan:
+    """A hunt or one of its rounds.
+
+    servers     commands, which the members take in turn
+    load        whether there is full load beside the clients: always, never or sometimes
+    kubernetes  clients make only the calls of an API server
+    """
+
+    servers: tuple[str, ...]
+    members: int = 1
+    faults: tuple[str, ...] = ()
+    load: str = "sometimes"
+    clients: int = 8
+    keys: int = 5
+    seed: int = 1
+    kubernetes: bool = False
+
+    @property
+    def commands(self) -> list[str]:
+        return list(islice(cycle(self.servers), self.members))
+
+    def command(self) -> str:
+        """Return the command line, without the flags that have their default."""
+        words = ["pyetcd", "conformance", "hunt", *(word for each in self.servers for word in ("--server", each))]
+        for name in ("members", "load", "clients", "keys", "seed"):
+            if getattr(self, name) != getattr(Plan, name):
+                words += [f"--{name}", str(getattr(self, name))]
+        words += ["--kubernetes"] * self.kubernetes
+        return shlex.join([*words, *(word for each in self.faults for word in ("--only", each))])
+
+    def rounds(self) -> Iterator[Plan]:
+        """Yield rounds without end: each fault alone, then in groups, and all again with the full load swapped."""
+        random = Random(self.seed)
+        for turn in count(self.seed):
+            order = random.sample(self.faults, len(self.faults))
+            groups = [order[at : at + MIXED] for at in range(0, len(order) - 1, MIXED)]
+            for faults in [*([fault] for fault in order), *groups]:
+                load = ("never", "always")[(turn + self.faults.index(faults[0])) % 2]
+                yield replace(self, faults=tuple(faults), load=load if self.load == "sometimes" else self.load)

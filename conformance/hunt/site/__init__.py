@@ -1,0 +1,1 @@
+"""Where hunted servers run: namespaces, disks, a network, and the cluster on them."""

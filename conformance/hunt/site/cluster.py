@@ -1,0 +1,90 @@
+"""The members of a hunted cluster, or one server alone."""
+
+from __future__ import annotations
+
+import shutil
+import time
+from collections.abc import Callable, Sequence
+from contextlib import suppress
+from pathlib import Path
+from typing import TypeVar
+
+import grpc
+from pyetcd.launch.program import NotReady
+
+from .node import Node
+from .places import Place
+
+PATIENCE = 120.0  # seconds; a member may need the whole state, and the machine may be busy
+POLL_SECONDS = 0.05
+Result = TypeVar("Result")
+
+
+class Cluster:
+    """One member for each command.  All that waits raises NotReady when a member has ended or stays silent."""
+
+    def __init__(self, commands: Sequence[str | Sequence[str]], places: Sequence[Place]) -> None:
+        self.nodes = list(map(Node, commands, places))
+
+    def start(self) -> None:
+        for node in self.nodes:
+            node.configure("new", self.nodes)
+            node.launch()
+        self.settle()
+
+    def close(self) -> None:
+        """End all members and delete their data."""
+        for node in self.nodes:
+            node.close()
+
+    def save(self, folder: Path) -> None:
+        """End all members and copy their logs and data."""
+        for node in self.nodes:
+            node.kill()
+        for node in self.nodes:
+            shutil.copy(node.log, folder / f"{node.name}.log")
+            if node.data_dir.exists():
+                shutil.copytree(node.data_dir, folder / f"{node.name}-data")
+
+    def others(self, node: Node) -> list[Node]:
+        return [other for other in self.nodes if other is not node]
+
+    def look_after(self) -> None:
+        for node in self.nodes:
+            node.look_after()
+
+    def insist(self, call: Callable[[], Result | None], problem: str) -> Result:
+        """Repeat a call until it neither fails nor returns None."""
+        end, refusal = time.monotonic() + PATIENCE, ""
+        while time.monotonic() < end:
+            self.look_after()
+            try:
+                if (result := call()) is not None:
+                    return result
+            except grpc.RpcError as error:
+                refusal = error.details() or ""
+            time.sleep(POLL_SECONDS)
+        raise NotReady(f"{problem} for {PATIENCE:.0f} s", refusal)
+
+    def settle(self) -> None:
+        for node in self.nodes:
+            self.wait_for(node)
+
+    def wait_for(self, node: Node) -> int:
+        """Wait until the member answers a read that needs the others, and return its revision."""
+        header = self.insist(node.get, f"member {node.name} answered no read").header
+        node.id = header.member_id
+        return header.revision
+
+    def leader(self, besides: Node | None = None) -> Node:
+        """Wait for a member that says it leads.  Of servers without ids the first counts as the leader."""
+        nodes = [node for node in self.nodes if node is not besides]
+        if len(nodes) == 1 or not any(node.id for node in nodes):
+            return nodes[0]
+        return self.insist(lambda: next(filter(_leads, nodes), None), "there was no leader")
+
+
+def _leads(node: Node) -> bool:
+    with suppress(grpc.RpcError):
+        return node.status().leader == node.id
+    return False

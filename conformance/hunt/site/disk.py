@@ -1,0 +1,78 @@
+"""Disks that a member has to itself: they can be filled, and one kind can lose what was not synced."""
+
+from __future__ import annotations
+
+import fcntl
+import os
+import struct
+import subprocess
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
+from pathlib import Path
+
+from .system import run
+
+EXT4_SHUTDOWN = 0x8004587D
+WITHOUT_THE_LOG = 2  # nothing that waits for the disk is written any more, the file system's own journal included
+IMAGE_SIZE, MEMORY_SIZE = "4G", "1g"  # either takes the room that is used of it
+
+
+class Disk:
+    """A file system in memory, mounted in ``folder``.  Raises SystemRefuses."""
+
+    def __init__(self, folder: Path) -> None:
+        self.path = folder / "disk"
+        self.path.mkdir(parents=True, exist_ok=True)
+        self._mount()
+
+    def _mount(self) -> None:
+        run("mount", "-t", "tmpfs", "-o", f"size={MEMORY_SIZE}", "tmpfs", str(self.path))
+
+    @contextmanager
+    def full(self) -> Iterator[None]:
+        assert self.path.is_mount(), "only a disk of the hunt's own is filled"
+        ballast = self.path / "ballast"
+        try:
+            _fill(ballast)
+            yield
+        finally:
+            ballast.unlink(missing_ok=True)
+
+    def close(self) -> None:
+        subprocess.run(["umount", "--lazy", str(self.path)], capture_output=True)
+
+
+class PoweredDisk(Disk):
+    """An ext4 file system in a file of ``folder``.  After a power cut it holds what was synced, and nothing else."""
+
+    def __init__(self, folder: Path) -> None:
+        folder.mkdir(parents=True, exist_ok=True)
+        self._image = folder / "disk.img"
+        run("truncate", "-s", IMAGE_SIZE, str(self._image))
+        run("mkfs.ext4", "-q", "-F", "-m", "0", str(self._image))
+        super().__init__(folder)
+
+    def _mount(self) -> None:
+        run("mount", "-o", "loop", str(self._image), str(self.path))
+
+    def cut_power(self) -> None:
+        """Let nothing reach the disk any more."""
+        assert self.path.is_mount(), "only a disk of the hunt's own is shut down"
+        folder = os.open(self.path, os.O_RDONLY)
+        try:
+            fcntl.ioctl(folder, EXT4_SHUTDOWN, struct.pack("I", WITHOUT_THE_LOG))
+        finally:
+            os.close(folder)
+
+    def come_back(self) -> None:
+        """Mount the disk as it is found after a power cut; no process may have a file open there."""
+        run("umount", str(self.path))
+        self._mount()
+
+
+def _fill(ballast: Path) -> None:
+    free = os.statvfs(ballast.parent)
+    with ballast.open("ab", buffering=0) as file, suppress(OSError):
+        subprocess.run(["fallocate", "-l", str(free.f_bavail * free.f_bsize), str(ballast)], capture_output=True)
+        while file.write(bytes(4096)):
+            pass

@@ -1,0 +1,52 @@
+"""Run a program in namespaces of its own: its mounts, network and processes end with it, also after ``kill -9``."""
+
+from __future__ import annotations
+
+import os
+import signal
+import subprocess
+import sys
+from collections.abc import Sequence
+
+MARK = "PYETCD_OWN_NAMESPACES"
+FIRST_PROCESS = ("setpriv", "--pdeathsig=KILL", "unshare", "--mount-proc")
+TRIAL_NETWORK = "ip link add try0 type bridge && ip link add try1 type veth peer name try2"
+
+
+def enter(module: str, arguments: Sequence[str], *, network: bool) -> None:
+    """Go on as ``python -m module`` in new namespaces; return when inside, or where this machine allows none."""
+    if has_own("mounts"):
+        return
+    network = network and possible(network=True)
+    if network or possible(network=False):
+        command = [*_unshare(network), sys.executable, "-m", __name__, sys.executable, "-m", module, *arguments]
+        os.execvpe(command[0], command, {**os.environ, MARK: "mounts network" if network else "mounts"})
+
+
+def has_own(what: str) -> bool:
+    """Return whether the "mounts" or the "network" were made for this very process; an inherited mark is not enough."""
+    return os.getpid() == 1 and what in os.environ.get(MARK, "").split()
+
+
+def possible(*, network: bool) -> bool:
+    command = [*_unshare(network), "--fork", *FIRST_PROCESS, "sh", "-c", TRIAL_NETWORK if network else "true"]
+    try:
+        return subprocess.run(command, capture_output=True).returncode == 0
+    except OSError:
+        return False
+
+
+def _unshare(network: bool) -> list[str]:
+    return ["unshare", "--mount", "--pid", *["--net"] * network, *["--map-root-user"] * (os.geteuid() != 0)]
+
+
+def _supervise(command: Sequence[str]) -> int:
+    """Run the first process of the namespaces and pass signals on to it, which ``unshare --fork`` does not."""
+    first = subprocess.Popen([*FIRST_PROCESS, *command], process_group=0)
+    for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
+        signal.signal(number, lambda received, _: first.send_signal(received))
+    return first.wait()
+
+
+if __name__ == "__main__":
+    sys.exit(_supervise(sys.argv[1:]))

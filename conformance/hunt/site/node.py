@@ -1,0 +1,141 @@
+"""One member of a hunted cluster: its process, its flags, and calls to it."""
+
+from __future__ import annotations
+
+import os
+import re
+import shutil
+import signal
+import subprocess
+from collections.abc import Sequence
+from contextlib import suppress
+from functools import cache
+
+from google.protobuf.message import Message
+from pyetcd.launch.etcd_process import Advertised
+from pyetcd.launch.program import NotReady
+from pyetcd.pb import rpc_pb2
+
+from ...client import connect
+from ...launched import Launched
+from ...probe import Answer, ask
+from .network import Machine
+from .places import Place
+
+SHORT_LOG = ("--snapshot-count=1000", "--snapshot-catchup-entries=100")
+"""Flags with which a member that is behind soon needs a snapshot; a server gets those that its help names."""
+SHORT_LOG_ENTRIES, USUAL_LOG_ENTRIES = 1200, 6200  # without the second flag etcd keeps 5,000
+FULL_DISK = re.compile("no space left on device|disk is full", re.IGNORECASE)
+LAST_WORDS = re.compile(r'^(panic: |fatal error: |\{"level":"(fatal|panic)").*', re.MULTILINE)
+HELP_SECONDS = 60.0
+
+
+class Node(Launched):
+    """A member at its place.  Signals go to all its processes, as the command may be a script."""
+
+    process_group = 0
+
+    def __init__(self, command: str | Sequence[str], place: Place) -> None:
+        super().__init__(command, place.folder)
+        self.name, self.place, self.id = place.folder.name, place, 0
+        self.host = place.machine.address if place.machine else self.host
+        self.data_dir = (place.disk.path if place.disk else place.folder) / "data"
+        self.advertised = Advertised(self.url, self.peer_url)
+        self.channel = connect(self.endpoint)
+        self._founders = ""
+
+    @property
+    def machine(self) -> Machine:
+        assert self.place.machine is not None
+        return self.place.machine
+
+    def configure(self, state: str, members: Sequence[Node]) -> None:
+        """Give it the flags of a "new" or an "existing" cluster of these members."""
+        self._founders = ",".join(f"{member.name}={member.peer_url}" for member in members)
+        self.flags = (f"--name={self.name}", f"--initial-cluster={self._founders}", f"--initial-cluster-state={state}")
+        if len(members) > 1 and not self.own_flags:
+            self.flags += _short_log_flags(self.command)
+
+    @property
+    def log_entries(self) -> int:
+        """The number of entries after which it has to send a snapshot to a member that has missed them."""
+        return SHORT_LOG_ENTRIES if set(SHORT_LOG) <= set(self.flags) else USUAL_LOG_ENTRIES
+
+    def placeholders(self) -> dict[str, object]:
+        return {**super().placeholders(), "name": self.name, "cluster": self._founders}
+
+    def arguments(self) -> list[str]:
+        return [*(self.machine.prefix if self.place.machine else ()), *super().arguments()]
+
+    # -- calls; they raise grpc.RpcError -----------------------------------------------------------------------------
+
+    def call(self, path: str, request: Message, kind: type[Answer], seconds: float = 10, token: str = "") -> Answer:
+        return ask(self.channel, path, request, kind, token=token, seconds=seconds)
+
+    def get(self, key: bytes = b"x", seconds: float = 2) -> rpc_pb2.RangeResponse:
+        return self.call("KV/Range", rpc_pb2.RangeRequest(key=key), rpc_pb2.RangeResponse, seconds)
+
+    def put(self, key: bytes, value: bytes = b"", token: str = "") -> int:
+        """Return the revision of the put."""
+        request = rpc_pb2.PutRequest(key=key, value=value)
+        return self.call("KV/Put", request, rpc_pb2.PutResponse, 3, token).header.revision
+
+    def status(self, seconds: float = 2) -> rpc_pb2.StatusResponse:
+        return self.call("Maintenance/Status", rpc_pb2.StatusRequest(), rpc_pb2.StatusResponse, seconds)
+
+    def compact(self, revision: int, *, physical: bool = False) -> None:
+        request = rpc_pb2.CompactionRequest(revision=revision, physical=physical)
+        self.call("KV/Compact", request, rpc_pb2.CompactionResponse)
+
+    def defragment(self) -> None:
+        self.call("Maintenance/Defragment", rpc_pb2.DefragmentRequest(), rpc_pb2.DefragmentResponse, 60)
+
+    # -- its life ----------------------------------------------------------------------------------------------------
+
+    def look_after(self) -> None:
+        """Start it again when a full disk has ended it.  Raises NotReady when it has ended for another reason."""
+        if self.process is None or (status := self.process.poll()) is None:
+            return
+        log = self.log_text(self.log_start)
+        if not FULL_DISK.search(log):
+            said = LAST_WORDS.search(log)
+            raise NotReady(f"member {self.name} exited with {status}", said[0][:400] if said else log)
+        self.launch()
+
+    def signal(self, number: signal.Signals) -> None:
+        if self.process is not None and self.process.returncode is None:  # until then its id is nobody else's
+            with suppress(ProcessLookupError, PermissionError):
+                os.killpg(self.pid, number)
+
+    def kill(self) -> int:
+        self.signal(signal.SIGKILL)
+        return super().kill()
+
+    def _terminate(self) -> None:
+        self.signal(signal.SIGTERM)
+
+    def _ended(self) -> int:
+        """Wait also for the children of a script, which fall to the first process of the namespaces."""
+        group, status = self.pid, super()._ended()
+        with suppress(ChildProcessError):
+            while True:
+                os.waitpid(-group, 0)
+        return status
+
+    def lose_data(self) -> None:
+        shutil.rmtree(self.data_dir, ignore_errors=True)
+
+    def close(self) -> None:
+        super().close()
+        self.channel.close()
+        self.lose_data()
+        self.log.unlink(missing_ok=True)
+
+
+@cache
+def _short_log_flags(command: tuple[str, ...]) -> tuple[str, ...]:
+    try:
+        done = subprocess.run([*command, "--help"], capture_output=True, text=True, timeout=HELP_SECONDS)
+    except (OSError, subprocess.TimeoutExpired):
+        return ()
+    return tuple(flag for flag in SHORT_LOG if flag.partition("=")[0] in done.stdout + done.stderr)

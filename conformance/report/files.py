@@ -1,0 +1,28 @@
+"""Write the reports that --json, --junit and --html ask for."""
+
+from __future__ import annotations
+
+import argparse
+import sys
+from collections.abc import Callable
+from pathlib import Path
+from typing import TypeVar
+
+Result = TypeVar("Result")
+
+
+def must_be_writable(arguments: argparse.Namespace) -> None:
+    """Check before the run that the reports can be written.  Raises OSError."""
+    for name in (arguments.json, arguments.junit, arguments.html):
+        if name and name != "-":
+            open(name, "a").close()
+
+
+def write_reports(arguments: argparse.Namespace, result: Result, **writers: Callable[[Result], str]) -> None:
+    """Write a file for each flag that is given; ``writers`` are called as the flags are."""
+    for flag, writer in writers.items():
+        name = getattr(arguments, flag)
+        if name == "-":
+            sys.stdout.write(writer(result))
+        elif name:
+            Path(name).write_text(writer(result), encoding="utf-8")

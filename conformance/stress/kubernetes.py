@@ -1,0 +1,46 @@
+"""Traffic of the kind that Kubernetes' API server makes, for servers that know no other calls."""
+
+from __future__ import annotations
+
+from typing import ClassVar
+
+from pyetcd.pb import rpc_pb2
+
+from .history import Watched
+from .traffic import Client, Load
+
+
+class KubernetesClient(Client):
+    """A client that writes only by transactions which compare the key's revision.
+
+    A transaction that fails is left out of the history: the API server does not read the revision of its answer.
+    """
+
+    KINDS: ClassVar[dict[str, int]] = {"get": 25, "delete": 10, "cas": 55, "list": 10}
+
+    def _cas(self, key: bytes, value: bytes, expected: int) -> tuple[object, ...]:
+        return self._guarded(key, expected, rpc_pb2.RequestOp(request_put={"key": key, "value": value}))
+
+    def _delete(self, key: bytes, value: bytes, expected: int) -> tuple[object, ...]:
+        return self._guarded(key, expected, rpc_pb2.RequestOp(request_delete_range={"key": key})) if expected else ()
+
+    def _guarded(self, key: bytes, expected: int, change: rpc_pb2.RequestOp) -> tuple[object, ...]:
+        condition = rpc_pb2.Compare(target="MOD", key=key, mod_revision=expected)
+        read = [rpc_pb2.RequestOp(request_range={"key": key})] if expected else []
+        request = rpc_pb2.TxnRequest(compare=[condition], success=[change], failure=read)
+        answer = self._ask("KV/Txn", request, rpc_pb2.TxnResponse)
+        if answer.succeeded:
+            self._mods[key] = answer.header.revision if change.HasField("request_put") else 0
+            return answer.header.revision, True
+        self._mods[key] = next((kv.mod_revision for each in answer.responses for kv in each.response_range.kvs), 0)
+        return ()
+
+
+def kubernetes_wishes(load: Load, start: int) -> list[Watched]:
+    """Return watchers as the API server has them: with the pair before, with progress, and without filters."""
+    ranges = {"everything": (load.prefix, load.end), "one key": (load.prefix + b"1", b"")}
+    return [
+        Watched(name + manner, key, end, start, prev_kv=True, notified=True)
+        for name, (key, end) in ranges.items()
+        for manner in ("", ", restless")
+    ]

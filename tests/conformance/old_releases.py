@@ -1,0 +1,124 @@
+"""Hunt on old official releases with all faults, and say which of their known bugs were found.
+
+A bug counts as found when a round with its fault alone breaks its guarantee.  A hunt ends when all are found.
+
+usage: python -m tests.conformance.old_releases [--seconds 900] [--seed 1] [--only RELEASE ...]
+"""
+
+from __future__ import annotations
+
+import argparse
+import shlex
+import signal
+import sys
+import time
+from contextlib import closing
+from typing import NamedTuple
+
+from pyetcd.conformance.hunt.plan import Plan
+from pyetcd.conformance.hunt.round import Round
+from pyetcd.conformance.hunt.site.namespaces import enter
+from pyetcd.conformance.hunt.site.places import Site
+from pyetcd.conformance.hunt.stage import Stage
+
+from tests.peers import FOLDER
+
+STORE = ("durable", "linearizable", "log", "consistent")
+GAP = ("reliable", "resumable")
+
+
+class Bug(NamedTuple):
+    """An issue of etcd and its symptom; what is empty does not matter."""
+
+    number: int
+    fault: str
+    guarantees: tuple[str, ...]
+    words: str = ""
+    load: str = ""
+
+    def witness(self, played: Round) -> str:
+        if (self.fault and played.faults != (self.fault,)) or self.load not in ("", played.plan.load):
+            return ""
+        return next((text for name, text in played.broken if name in self.guarantees and self.words in text), "")
+
+
+BUGS = {  # by release and number of members
+    "3.5.2": {
+        1: [
+            Bug(13766, "kill", STORE, load="always"),
+            Bug(14370, "power_cut", STORE, load="never"),
+            Bug(15220, "", ("bookmarkable",), "after progress"),
+            Bug(17529, "slow_readers", GAP, "a slow watcher"),
+            Bug(17780, "kill_behind_a_compacted_delete", ("durable",)),
+            Bug(18089, "compact_at_a_delete", GAP, "from the compacted revision"),
+        ]
+    },
+    "3.5.5": {
+        1: [Bug(14685, "kill_in_defragmentation", STORE)],
+        3: [
+            Bug(14571, "authentication_while_behind", ("consistent",)),
+            Bug(15271, "cut_off_until_snapshot", ("ordered", "unique")),
+            Bug(18667, "compacted_read_in_transaction", ("consistent",)),
+            Bug(20221, "cut_off_until_snapshot", ("filtered",), "from a future revision"),
+            Bug(20418, "pause_with_late_messages", ("linearizable",), "was acknowledged"),
+        ],
+    },
+    "3.5.17": {1: [Bug(19179, "kill_behind_a_compacted_delete", GAP, "from the compacted revision")]},
+}
+
+
+def hunt(site: Site, plan: Plan, bugs: list[Bug], end: float) -> list[Bug]:
+    """Return the bugs that were not found in time."""
+    began = time.monotonic()
+    with closing(Stage(site)) as stage:
+        rounds = stage.fit(plan)[0].rounds()
+        while bugs and time.monotonic() < end:
+            played = stage.play(next(rounds))
+            _say(played, bugs, time.monotonic() - began)
+            bugs = [bug for bug in bugs if not bug.witness(played)]
+    return bugs
+
+
+def _say(played: Round, bugs: list[Bug], seconds: float) -> None:
+    print(f"{seconds:5.0f} s  {played.describe()}", flush=True)
+    for bug in bugs:
+        if sentence := bug.witness(played):
+            print(f"FOUND etcd-io/etcd#{bug.number} after {seconds:.0f} s: {sentence}", flush=True)
+
+
+def hunt_release(site: Site, release: str, seconds: float, seed: int) -> list[Bug]:
+    """Share the time between the hunts of a release, and return the bugs that were not found."""
+    began, missed = time.monotonic(), []
+    for turn, (members, bugs) in enumerate(BUGS[release].items(), 1):
+        plan = Plan((shlex.quote(str(FOLDER / f"etcd-{release}")),), members, seed=seed)
+        print(plan.command(), flush=True)
+        missed += hunt(site, plan, bugs, began + seconds * turn / len(BUGS[release]))
+    return missed
+
+
+def _options() -> argparse.Namespace:
+    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser.add_argument("--seconds", type=float, default=900, help="for each release")
+    parser.add_argument("--seed", type=int, default=1)
+    parser.add_argument("--only", nargs="+", choices=BUGS, default=list(BUGS))
+    return parser.parse_args()
+
+
+def main() -> int:
+    options = _options()
+    enter("tests.conformance.old_releases", sys.argv[1:], network=True)
+    signal.signal(signal.SIGTERM, signal.default_int_handler)
+    with closing(Site(3)) as site:
+        missed = [bug for each in options.only for bug in hunt_release(site, each, options.seconds, options.seed)]
+    known = sum(len(bugs) for each in options.only for bugs in BUGS[each].values())
+    print(
+        f"{known - len(missed)} of {known} found",
+        *(f"not {bug.number}" for bug in missed),
+        *site.lacks.values(),
+        sep="; ",
+    )
+    return int(bool(missed))
+
+
+if __name__ == "__main__":
+    sys.exit(main())
