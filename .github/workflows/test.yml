@@ -31,6 +31,10 @@ jobs:
         with:
           go-version-file: peers/go.mod
           cache-dependency-path: peers/go.sum
+      - name: Install micromamba
+        run: |
+          "$CONDA/bin/conda" create --yes --quiet --prefix "$RUNNER_TEMP/mamba" --override-channels --channel conda-forge micromamba
+          sudo ln -s "$RUNNER_TEMP/mamba/bin/micromamba" /usr/local/bin/micromamba
       - run: .ci/run
         env:
           PYETCD_CHROMIUM: google-chrome

@@ -1,0 +1,26 @@
+"""The programs from conda-forge: without them a test is skipped, and fails in CI."""
+
+from __future__ import annotations
+
+import os
+from pathlib import Path
+
+import pytest
+
+from tests.peers import FOLDER, need
+from tests.servers import our_command
+
+
+def from_conda(name: str) -> Path:
+    path = FOLDER.with_name("conda") / "bin" / name
+    if not path.exists():
+        give_up = pytest.fail if os.environ.get("CI") == "true" else pytest.skip
+        give_up(f"{name} is not installed: run `make backup-peers` (needs micromamba)")
+    return path
+
+
+def source_program(name: str) -> Path:
+    """Return pyetcd, etcd, or one of etcd-3.4 to etcd-3.6."""
+    if name == "pyetcd":
+        return Path(our_command()[0])
+    return from_conda("etcd") if name == "etcd-3.4" else need(name)
