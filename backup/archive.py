@@ -9,7 +9,7 @@ from typing import TypeVar
 from pyetcd.pb.backup_pb2 import ArchiveBlock
 
 from .blocks import decode
-from .errors import FileGone
+from .errors import DamagedArchive, FileGone
 from .names import Changes
 from .storage.ownership import must_exist
 from .storage.storage import Storage
@@ -25,8 +25,9 @@ class Archive:
     def __init__(self, storage: Storage) -> None:
         must_exist(storage)
         self.storage = storage
+        quiet = read_quiet(storage)  # before the names, so that the changes it follows are among them
         self.sizes = storage.sizes()
-        self.timeline = Timeline(self.sizes, read_quiet(storage))
+        self.timeline = Timeline(self.sizes, quiet)
 
     def blocks(self, changes: Changes) -> Iterator[tuple[str, ArchiveBlock]]:
         """Read a file of changes: blocks, and the path for messages about them.
@@ -42,7 +43,7 @@ def read_quiet(storage: Storage) -> Quiet | None:
     """Return how long nothing has changed at the end; None when nobody knows, which makes the archive end earlier."""
     try:
         return Quiet(**{name: int(value) for name, value in json.loads(storage.read(LATEST)).items()})
-    except (FileGone, ValueError, TypeError, AttributeError):
+    except (FileGone, DamagedArchive, ValueError, TypeError, AttributeError):
         return None
 
 

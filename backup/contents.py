@@ -12,10 +12,11 @@ from .times import next_second, shown, shown_in_utc
 def as_dict(archive: Archive) -> dict[str, Any]:
     """Return it as JSON has it; times are in UTC."""
     timeline = archive.timeline
+    stretches = timeline.stretches()
     return {
         "bytes": sum(archive.sizes.values()),
-        "safe_until": shown_in_utc(timeline.until) if timeline.until else None,
-        "restorable": [_as_dict(each) for each in timeline.stretches()],
+        "safe_until": shown_in_utc(stretches[-1].until) if stretches else None,
+        "restorable": [_as_dict(each) for each in stretches],
         "gaps": [_as_dict(each) | {"cause": each.cause} for each in timeline.gaps()],
         "snapshots": [
             {"revision": base.revision, "at": shown_in_utc(base.moment), "bytes": archive.sizes[base.name]}

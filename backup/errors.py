@@ -19,6 +19,10 @@ class ArchiveInUse(BackupError):
     """Another process writes to this archive."""
 
 
+class WrongKey(BackupError):
+    """The key is missing, unreadable, or not the one of this archive."""
+
+
 class NotArchived(BackupError):
     """The archive cannot tell how it was at that moment or revision; the text names the nearest ones it can.
 

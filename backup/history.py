@@ -45,10 +45,12 @@ def _in_base(archive: Archive, base: Base, wanted: Callable[[bytes], bool], rows
 
 
 def _in_changes(archive: Archive, history: int, wanted: Callable[[bytes], bool]) -> Iterator[KeyChange]:
+    known = 0  # files may overlap
     for changes in archive.timeline.changes:
         if changes.history == history:
             for path, block in archive.blocks(changes):
-                yield from _in_block(history, path, block, wanted)
+                yield from (each for each in _in_block(history, path, block, wanted) if each.revision > known)
+                known = max(known, block.last)
 
 
 def _in_block(history: int, path: str, block: ArchiveBlock, wanted: Callable[[bytes], bool]) -> Iterator[KeyChange]:

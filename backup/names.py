@@ -67,22 +67,23 @@ class Changes(NamedTuple):
         return f"{kind}_{self.history:04}_{revisions}_{stamp(self.since)}_{stamp(self.until)}"
 
 
-def read_names(names: Iterable[str]) -> tuple[list[Base], list[Changes]]:
-    """Return what is named, each kind in its order; other files are left out.
+def parse_name(name: str) -> Base | Changes | None:
+    """Return what a name says; None for other files."""
+    if found := _BASE.fullmatch(name):
+        history, revision, compacted, auth = map(int, found.groups()[:4])
+        return Base(history, revision, compacted, auth, from_stamp(found[5]))
+    if found := _CHANGES.fullmatch(name):
+        history, first, last = map(int, found.groups()[1:4])
+        return Changes(history, first, last, from_stamp(found[5]), from_stamp(found[6]), found[1] == "late")
+    return None
 
-    Changes that a longer file has, too, are left out: they were joined, and not removed yet.
-    """
-    bases, changes = [], []
-    for name in names:
-        if found := _BASE.fullmatch(name):
-            history, revision, compacted, auth = map(int, found.groups()[:4])
-            bases.append(Base(history, revision, compacted, auth, from_stamp(found[5])))
-        elif found := _CHANGES.fullmatch(name):
-            history, first, last = map(int, found.groups()[1:4])
-            changes.append(
-                Changes(history, first, last, from_stamp(found[5]), from_stamp(found[6]), found[1] == "late")
-            )
-    return sorted(bases), _without_joined(changes)
+
+def read_names(names: Iterable[str]) -> tuple[list[Base], list[Changes], list[Changes]]:
+    """Return snapshots, changes, and the spare changes that a longer file has too, each kind in its order."""
+    named = [parse_name(name) for name in names]
+    changes = [each for each in named if isinstance(each, Changes)]
+    needed = _without_joined(changes)
+    return sorted(each for each in named if isinstance(each, Base)), needed, sorted(set(changes) - set(needed))
 
 
 def _without_joined(changes: list[Changes]) -> list[Changes]:
@@ -96,4 +97,4 @@ def _without_joined(changes: list[Changes]) -> list[Changes]:
 
 def _contains(outer: Changes, inner: Changes) -> bool:
     same_history = outer.history == inner.history
-    return same_history and inner.first >= outer.first and inner.last <= outer.last and inner.until <= outer.until
+    return same_history and inner.first >= outer.first and (inner.last, inner.until) <= (outer.last, outer.until)

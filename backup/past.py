@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Set
 from contextlib import contextmanager
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -24,6 +24,7 @@ class Leases:
 
     seconds: dict[int, int] = field(default_factory=dict)
     living: set[int] = field(default_factory=set)
+    ended: set[int] = field(default_factory=set)
     are_all: bool = False
 
     def take(self, block: ArchiveBlock) -> None:
@@ -34,6 +35,11 @@ class Leases:
         self.seconds |= granted
         self.living |= granted.keys()
         self.living.difference_update(block.ended_leases)
+        self.ended.update(block.ended_leases)
+
+    def living_after(self, of_base: Set[int]) -> Set[int]:
+        """Return the ids of the leases there were, given those of the base."""
+        return self.living if self.are_all else self.living | (of_base - self.ended)
 
 
 @dataclass(frozen=True)
@@ -58,10 +64,12 @@ class Past:
 
         Raises DamagedArchive, FileGone, OSError.
         """
+        known = self.way.base.revision
         for path, block in _blocks(self.archive, self.way):
-            if block.last > self.way.base.revision and block.first <= self.revision:
+            if block.last > known and block.first <= self.revision:
                 for revision, events in changes_of(block, path):
-                    if self.way.base.revision < revision <= self.revision:
+                    if known < revision <= self.revision:
+                        known = revision
                         yield revision, events
 
 

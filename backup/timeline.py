@@ -61,7 +61,7 @@ class Timeline:
     """What is in an archive.  ``quiet``: the end of it, when nothing has changed since the last file."""
 
     def __init__(self, names: Iterable[str], quiet: Quiet | None = None) -> None:
-        self.bases, self.changes = read_names(names)
+        self.bases, self.changes, self.spare = read_names(names)
         self.quiet = quiet
         self.runs = _runs(self.changes)
 
@@ -161,9 +161,14 @@ class Timeline:
 
     def gaps(self) -> list[Gap]:
         """Return what is missing, oldest first."""
-        late = [Gap(each.since, each.until) for each in self.changes if each.late]
+        late = {Gap(each.since, self._mark_after(each.since)) for each in self.changes if each.late}
         stretches = self.stretches()
         return sorted([*late, *(gap for pair in pairwise(stretches) if (gap := _between(*pair)))])
+
+    def _mark_after(self, moment: int) -> int:
+        """Return the next moment at which a file ends: a long backlog comes in several that all begin at one."""
+        at = bisect_right(self.changes, moment, key=lambda each: each.until)
+        return self.changes[at].until if at < len(self.changes) else self.until
 
     # -- a moment ----------------------------------------------------------------------------------------------------
 
@@ -185,10 +190,10 @@ class Timeline:
 
 
 def _runs(changes: list[Changes]) -> list[list[Changes]]:
-    """Split changes where revisions are missing."""
+    """Split changes where revisions are missing.  Files overlap where one of a replaced writer has arrived late."""
     runs: list[list[Changes]] = []
     for each in changes:
-        if runs and (each.history, each.first) == (runs[-1][-1].history, runs[-1][-1].last + 1):
+        if runs and each.history == runs[-1][-1].history and each.first <= runs[-1][-1].last + 1:
             runs[-1].append(each)
         else:
             runs.append([each])

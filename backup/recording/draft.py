@@ -116,8 +116,9 @@ class Draft:
             marks = [self.opening, *(each for each in self._marks if each.revision <= self.last)]
             self._marks = self._marks[len(marks) - 1 :]
             self.opening = marks[-1]
-            facts = self._bodies, self._compacted, self._leases, self._ended, self._has_all_leases, self._hashes
-            if not (always or any(facts)):
+            facts = self._compacted, self._leases, self._ended, self._has_all_leases, self._hashes
+            has_length = marks[-1].moment > marks[0].moment  # else its name would lie within that of a neighbour
+            if not (always or self._bodies or (has_length and any(facts))):
                 return None
             block = self._block(marks)
             self._clear()

@@ -9,12 +9,11 @@ from collections.abc import Callable
 from pathlib import Path
 from threading import Event
 
-from pyetcd.pb.backup_pb2 import ArchiveBlock
 from pyetcd.source.client import ClusterClient
 from pyetcd.source.troubles import Troubles
 
 from .. import times
-from ..archive import Archive, read_quiet
+from ..archive import Archive
 from ..dating import Mark, marks_of
 from ..names import Changes
 from ..storage.storage import Storage
@@ -30,7 +29,10 @@ ARCHIVE = "the archive"
 class Recorder:
     """Records the cluster with the id ``cluster`` into ``storage``, which has to be owned.
 
-    ``revisions_of`` reads a snapshot file.  ``gaps``: their number since the start.
+    ``revisions_of`` reads a snapshot file.  ``gaps``: those that the archive had at the start, and all since.
+    ``safe_until``: the last moment that can be restored from ``storage``, in milliseconds since 1970.
+
+    Raises DamagedArchive, OSError when the archive cannot be read, and SourceError without a source.
     """
 
     def __init__(
@@ -40,6 +42,7 @@ class Recorder:
         storage: Storage,
         revisions_of: Callable[[Path], Revisions],
         troubles: Troubles,
+        stopped: Event,
     ) -> None:
         self.source = source
         self.cluster = cluster
@@ -48,15 +51,13 @@ class Recorder:
         self.troubles = troubles
         self.writer = Writer(storage, self._report_late)
         self.gaps = 0
-        self.stopped = Event()
-        self._latest = 0
+        self.safe_until = 0
+        self.stopped = stopped
+        self._latest = self._late_since = 0
+        self.session = self._resumed()
 
     def run(self, tell: Callable[[], object]) -> None:
-        """Record until ``stopped`` is set; ``tell`` is called after each second.
-
-        Raises DamagedArchive, OSError when the archive cannot be read at the start, and SourceError without a source.
-        """
-        self.session = self._resumed()
+        """Record until ``stopped`` is set; ``tell`` is called after each second."""
         while not self.stopped.is_set():
             self._wait()
             self.troubles.attempt(ARCHIVE, self._write)
@@ -66,11 +67,6 @@ class Recorder:
         self.session.stop()
         self._write()
         tell()
-
-    @property
-    def safe_until(self) -> int:
-        """The last moment whose state is in the archive, in milliseconds since 1970."""
-        return self.writer.safe_until(self.session.draft)
 
     def clock(self) -> int:
         """Return the present moment; when the system's clock is set back it stands still."""
@@ -86,14 +82,14 @@ class Recorder:
         if newest is None:
             mark = Mark(self.clock(), self.source.revision())
             return self._session(Draft(timeline.history + 1, mark.revision, mark), None)
-        self._latest = timeline.until
+        self._latest, self.gaps = timeline.until, len(timeline.gaps())
         blocks = [block for _, block in archive.blocks(newest)]
         opening = marks_of(blocks)[-1]
-        if (quiet := read_quiet(self.storage)) and quiet[:2] == (newest.history, newest.last):
+        if (quiet := timeline.quiet) and quiet[:2] == (newest.history, newest.last):
             opening = max(opening, Mark(quiet.until, newest.last))
         has_base = any(stretch.last == newest.last for stretch in timeline.stretches()[-1:])
         auth = timeline.bases[-1].auth if has_base else None
-        return self._session(Draft(newest.history, newest.last, opening, _changes_in(blocks)), auth)
+        return self._session(Draft(newest.history, newest.last, opening, _last_changes(archive)), auth)
 
     def _session(self, draft: Draft, auth: int | None) -> Session:
         return Session(
@@ -116,13 +112,14 @@ class Recorder:
             draft = Draft(ended.draft.history + 1, self.source.revision(), Mark(opening.moment, 0))
             cause = f"the source was restored from an older backup: its revisions begin anew at {draft.last}"
         self.session = self._session(draft, None)
-        self._report_gap(cause)
+        if (draft.history, draft.last) != (ended.draft.history, last + 1):  # that one is in the new snapshot
+            self._report_gap(cause)
 
     def _report_late(self, changes: Changes) -> None:
-        since, until = times.shown(changes.since), times.shown(changes.until)
-        self._report_gap(
-            f"changes between {since} and {until} came late: their revisions are known, their times are not"
-        )
+        if changes.since != self._late_since:  # a long backlog comes in several files
+            self._late_since = changes.since
+            since = times.shown(changes.since)
+            self._report_gap(f"changes since {since} came late: their revisions are known, their times are not")
 
     def _report_gap(self, cause: str) -> None:
         self.gaps += 1
@@ -132,14 +129,22 @@ class Recorder:
 
     def _wait(self) -> None:
         """Return after a second, or when much has come."""
+        if self.troubles.why(ARCHIVE):  # a full draft would end each wait at once
+            self.stopped.wait(WRITE_SECONDS)
+            return
         draft = self.session.draft
         with draft.changed:
             draft.changed.wait_for(lambda: draft.bytes >= FULL_BYTES or self.stopped.is_set(), WRITE_SECONDS)
 
     def _write(self) -> None:
         self.writer.write(self.session.draft)
+        if self.session.has_base:
+            self.safe_until = self.writer.safe_until
 
 
-def _changes_in(blocks: list[ArchiveBlock]) -> bytes:
-    """Return the last changes, as a WatchResponse."""
-    return next((block.changes for block in reversed(blocks) if block.changes), b"")
+def _last_changes(archive: Archive) -> bytes:
+    """Return the last changes as a WatchResponse, by which the source's history is recognised."""
+    for changes in reversed(archive.timeline.runs[-1]):
+        if changes.last >= changes.first:
+            return [block.changes for _, block in archive.blocks(changes) if block.changes][-1]
+    return b""

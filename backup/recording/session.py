@@ -53,7 +53,7 @@ class Session:
     """Records into ``draft`` until ``ending`` says that another session is needed, or until ``stop``.
 
     ``auth``: the state of users and roles in the last base; None when there is no base yet for this piece.
-    ``revisions_of`` reads a snapshot file.
+    ``auth_of_source``: the same as the source told it last.  ``revisions_of`` reads a snapshot file.
     """
 
     def __init__(
@@ -70,7 +70,7 @@ class Session:
         self.source = source
         self.draft = draft
         self.storage = storage
-        self.auth = auth
+        self.auth = self.auth_of_source = auth
         self.clock = clock
         self.revisions_of = revisions_of
         self.troubles = troubles
@@ -119,7 +119,7 @@ class Session:
 
     def _have_base(self) -> None:
         """Get a snapshot when there is none yet, and when users have changed: their passwords are in snapshots only."""
-        auth = auth_state(self.source)
+        auth = self.auth_of_source = auth_state(self.source)
         if self.auth is not None and auth in (self.auth, 0):
             return
         moment = self.clock()

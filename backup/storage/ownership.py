@@ -3,69 +3,109 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Iterator
-from contextlib import contextmanager
+import secrets
+from collections.abc import Collection, Iterator
+from contextlib import contextmanager, suppress
+from typing import NamedTuple
 
-from ..errors import DamagedArchive, ForeignArchive
+from ..errors import DamagedArchive, FileGone, ForeignArchive, WrongKey
+from .cipher import Cipher
 from .storage import INCOMING, LOCK, Storage
 
 RECORD = "archive.json"
-FORMAT = 1
-OF_A_BEGINNING = frozenset((LOCK, f"{INCOMING}-{RECORD}"))
-"""What a process leaves that is killed before it has written the record."""
+PLAIN, ENCRYPTED = 1, 2
+"""The formats."""
 
 
-def cluster_of(storage: Storage) -> int | None:
-    """Return the id of the cluster whose archive this is; None for an empty place.
+class Record(NamedTuple):
+    """What an archive says of itself.  Early ones have no ``id``, and only encrypted ones have a ``key_check``."""
 
-    Raises ForeignArchive, DamagedArchive.
-    """
-    names = storage.sizes().keys()
-    if RECORD in names:
-        return _read(storage)
-    if strangers := sorted(names - OF_A_BEGINNING):
-        raise ForeignArchive(f"{storage} is no archive: it has files of others, such as {strangers[0]}")
+    cluster: int
+    id: str
+    key_check: str
+
+
+def record_of(storage: Storage) -> Record | None:
+    """Return None for an empty place.  Raises ForeignArchive, DamagedArchive."""
+    with suppress(FileGone):
+        return _parsed(storage.read(RECORD), f"{storage}/{RECORD}")
+    if stranger := stranger_among(storage.sizes(), RECORD):
+        raise ForeignArchive(f"{storage} is no archive: it has files of others, such as {stranger}")
     return None
 
 
-def _read(storage: Storage) -> int:
-    where = f"{storage}/{RECORD}"
+def stranger_among(names: Collection[str], record: str) -> str:
+    """Return a file that no process leaves before it has written its ``record``; empty when there is none."""
+    return "" if record in names else min(set(names) - {LOCK, f"{INCOMING}-{record}"}, default="")
+
+
+def cluster_of(storage: Storage) -> int | None:
+    """Return the id of the cluster whose archive this is; None for an empty place.  Raises as record_of does."""
+    record = record_of(storage)
+    return record.cluster if record else None
+
+
+def _parsed(data: bytes, where: str) -> Record:
     try:
-        record = json.loads(storage.read(RECORD))
-        version, cluster = int(record["format"]), int(record["cluster"], 16)
+        fields = json.loads(data)
+        if (version := int(fields["format"])) not in (PLAIN, ENCRYPTED):
+            raise ForeignArchive(f"{where}: the archive has format {version}, and this version reads up to {ENCRYPTED}")
+        key_check = fields["key_check"] if version == ENCRYPTED else ""
+        return Record(int(fields["cluster"], 16), fields.get("id", ""), key_check)
     except (ValueError, KeyError, TypeError) as problem:
         raise DamagedArchive(f"{where} is damaged: {type(problem).__name__}: {problem}") from None
-    if version != FORMAT:
-        raise ForeignArchive(f"{where}: the archive has format {version}, and this version reads format {FORMAT} only")
-    return cluster
 
 
-def must_exist(storage: Storage) -> None:
-    """Raises ForeignArchive for a place without an archive, and as cluster_of does."""
-    if cluster_of(storage) is None:
+def must_exist(storage: Storage) -> Record:
+    """Raises ForeignArchive for a place without an archive, and as record_of does."""
+    record = record_of(storage)
+    if record is None:
         raise ForeignArchive(f"{storage} is no archive: there is no {RECORD}")
+    return record
+
+
+def cipher_of(storage: Storage, record: Record, key: bytes) -> Cipher | None:
+    """Return None for an archive that is not encrypted, whose key is empty.  Raises WrongKey."""
+    if key and not record.key_check:
+        raise WrongKey(f"{storage} is not encrypted: leave out --key-file, or begin a new archive with it")
+    if record.key_check and not key:
+        raise WrongKey(f"{storage} is encrypted: give its --key-file")
+    cipher = Cipher(key, record.id) if key else None
+    if cipher and cipher.key_check != record.key_check:
+        raise WrongKey(f"{storage} is encrypted with another key than the one in --key-file")
+    return cipher
 
 
 @contextmanager
-def owned(storage: Storage, cluster: int) -> Iterator[None]:
+def owned(storage: Storage, cluster: int, key: bytes = b"") -> Iterator[Record]:
     """Be the only writer of this cluster's archive; an empty place becomes one.
 
-    Raises ForeignArchive, DamagedArchive, ArchiveInUse.
+    Raises ForeignArchive, DamagedArchive, WrongKey, ArchiveInUse.
     """
-    _refuse_other(storage, cluster)
+    refuse_other(storage, cluster, key)
     with storage.claimed():
-        if _refuse_other(storage, cluster) is None:
-            record = {"format": FORMAT, "cluster": f"{cluster:x}"}
-            storage.write(RECORD, json.dumps(record).encode() + b"\n")
+        record = refuse_other(storage, cluster, key) or _begin(storage, cluster, key)
         storage.remove_leftovers()
-        yield
+        yield record
 
 
-def _refuse_other(storage: Storage, cluster: int) -> int | None:
-    known = cluster_of(storage)
-    if known not in (None, cluster):
+def _begin(storage: Storage, cluster: int, key: bytes) -> Record:
+    archive = secrets.token_hex(16)
+    record = Record(cluster, archive, Cipher(key, archive).key_check if key else "")
+    kind = {"format": ENCRYPTED, "key_check": record.key_check} if key else {"format": PLAIN}
+    storage.write(RECORD, json.dumps({**kind, "cluster": f"{cluster:x}", "id": archive}).encode() + b"\n")
+    return record
+
+
+def refuse_other(storage: Storage, cluster: int | None, key: bytes) -> Record | None:
+    """Return the record if it fits the key, and the cluster once that is known.  Raises as ``owned`` does."""
+    record = record_of(storage)
+    if record is None:
+        return None
+    if cluster not in (None, record.cluster):
         raise ForeignArchive(
-            f"{storage} is the archive of cluster {known:x}, and the source is cluster {cluster:x}: "
+            f"{storage} is the archive of cluster {record.cluster:x}, and the source is cluster {cluster:x}: "
             "give each cluster an archive of its own"
         )
-    return known
+    cipher_of(storage, record, key)
+    return record

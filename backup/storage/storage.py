@@ -47,3 +47,43 @@ class Storage(Protocol):
 
     def remove(self, name: str) -> None:
         """Remove a file; nothing when it is gone."""
+
+
+class Layer:
+    """A Storage that passes everything on to ``inner``; subclasses change a part of it."""
+
+    def __init__(self, inner: Storage) -> None:
+        self.inner = inner
+
+    def __str__(self) -> str:
+        return str(self.inner)
+
+    def sizes(self) -> dict[str, int]:
+        return self.inner.sizes()
+
+    def read(self, name: str) -> bytes:
+        return self.inner.read(name)
+
+    def opened(self, name: str) -> AbstractContextManager[Path]:
+        return self.inner.opened(name)
+
+    def claimed(self) -> AbstractContextManager[None]:
+        return self.inner.claimed()
+
+    def remove_leftovers(self) -> None:
+        self.inner.remove_leftovers()
+
+    def incoming(self, name: str) -> Path:
+        return self.inner.incoming(name)
+
+    def write(self, name: str, data: bytes) -> None:
+        self.inner.write(name, data)
+
+    def note(self, name: str, data: bytes) -> None:
+        self.inner.note(name, data)
+
+    def take(self, file: Path, name: str) -> None:
+        self.inner.take(file, name)
+
+    def remove(self, name: str) -> None:
+        self.inner.remove(name)

@@ -8,15 +8,19 @@ from collections.abc import Sequence
 from datetime import datetime
 from pathlib import Path
 from typing import Any
+from urllib.request import urlopen
 
 from pyetcd.backup.archive import Archive
 from pyetcd.backup.contents import as_dict
 from pyetcd.backup.storage.folder import Folder
+from pyetcd.backup.storage.place import Place
 
 from pyetcd.launch.etcd_process import PYETCD
+from pyetcd.launch.ports import free_port
 from pyetcd.launch.program import Program
 
 PATIENCE = 120.0
+KEY = bytes(range(32))
 
 
 def backup(*words: str) -> subprocess.CompletedProcess[str]:
@@ -29,24 +33,58 @@ def contents(archive: Path) -> dict[str, Any]:
     return as_dict(Archive(Folder(archive)))
 
 
-class Archiver(Program):
-    """Records ``source`` into ``archive``."""
+def key_flags(folder: Path, key: bytes) -> list[str]:
+    """Save a key, if there is one, and return the flag that names it."""
+    if not key:
+        return []
+    folder.mkdir(parents=True, exist_ok=True)
+    (folder / "key").write_text(f"{key.hex()}\n")
+    return [f"--key-file={folder / 'key'}"]
 
-    def __init__(self, source: str, archive: Path, flags: Sequence[str] = ()) -> None:
+
+def scraped(port: int) -> dict[str, float]:
+    """Return the metrics at a port by their names with labels."""
+    with urlopen(f"http://127.0.0.1:{port}/metrics", timeout=PATIENCE) as answer:
+        lines = [line.rpartition(" ") for line in answer.read().decode().splitlines() if not line.startswith("#")]
+    return {name: float(value) for name, _, value in lines}
+
+
+class Archiver(Program):
+    """Records ``source`` into the folder ``archive``, or into ``bucket``; its other files are beside that folder."""
+
+    pause = 0.1
+
+    def __init__(
+        self, source: str, archive: Path, flags: Sequence[str] = (), bucket: str = "", key: bytes = b""
+    ) -> None:
         super().__init__(PYETCD, archive.with_name(f"{archive.name}-log"), flags)
         self.source = source
         self.archive = archive
+        self.place = Place(bucket or str(archive), key)
+        self.words = [self.place.name, *key_flags(self.folder, key)]
+        self.spool = self.folder / "spool"
+        self.metrics_port = free_port()
 
     def arguments(self) -> list[str]:
-        return [*self.command, "backup", "run", f"--from={self.source}", str(self.archive), *self.flags]
+        own = [f"--spool={self.spool}", f"--metrics=:{self.metrics_port}"]
+        return [*self.command, "backup", "run", f"--from={self.source}", *self.words, *own, *self.flags]
+
+    def start(self, timeout: float = PATIENCE) -> float:
+        return super().start(timeout)
 
     def is_ready(self) -> bool:
-        """Whether there is something to restore."""
-        return bool(list(self.archive.glob("base_*"))) and bool(list(self.archive.glob("changes_*")))
+        """Whether this process has begun, and there is something to restore."""
+        return "revision" in self.log_text(self.log_start) and bool(self.last_revision() and self.read().timeline.last)
+
+    def read(self) -> Archive:
+        return Archive(self.place.readable())
+
+    def metric(self, name: str) -> float:
+        return scraped(self.metrics_port)[f"pyetcd_backup_{name}"]
 
     def last_revision(self) -> int:
         """Return the newest revision that can be restored."""
-        return max((each["last_revision"] for each in contents(self.archive)["restorable"]), default=0)
+        return max((each.last for each in self.read().timeline.stretches()), default=0)
 
     def wait_for(self, revision: int) -> None:
         """Return when a revision is in the archive."""
@@ -58,6 +96,6 @@ class Archiver(Program):
     def wait_until(self, moment: float) -> None:
         """Return when the archive knows how it was at a moment, in seconds since 1970."""
         give_up = time.monotonic() + PATIENCE
-        while datetime.fromisoformat(contents(self.archive)["safe_until"]).timestamp() <= moment:
+        while datetime.fromisoformat(as_dict(self.read())["safe_until"]).timestamp() <= moment:
             assert time.monotonic() < give_up, f"the archive does not get on: {self.log_text()}"
             time.sleep(0.2)

@@ -39,6 +39,8 @@ def delete(key: str, end: str = "") -> rpc.RequestOp:
 class Load(threading.Thread):
     """Writes until ``stop``, and notes ``hashes``; compacts up to the revision that ``may_go`` names."""
 
+    pause = 0.01
+
     def __init__(self, endpoint: str, seed: int, may_go: Callable[[], int]) -> None:
         super().__init__(daemon=True)
         self.client = Client(endpoint)
@@ -59,14 +61,20 @@ class Load(threading.Thread):
         self.join()
 
     def run(self) -> None:
-        while not self._stopped.wait(0.002):
+        while not self._stopped.wait(self.pause):
             with suppress(grpc.RpcError):  # the source may be away
                 self._write()
                 self.writes += 1
                 if self.writes % 10 == 0:
                     self._note_hash()
                 if self.writes % 50 == 0:
-                    self.client.compact(self.may_go())
+                    self.compact(self.may_go())
+
+    def compact(self, revision: int) -> None:
+        """Compact, except where a key was born again: official etcd would drop that living key from its own disk."""
+        found = self.client.call(KV + "Range", rpc.RangeRequest(key=b"z/again", revision=revision), rpc.RangeResponse)
+        if revision and all(kv.mod_revision != revision for kv in found.kvs):
+            self.client.compact(revision)
 
     def _write(self) -> None:
         self.client.call(KV + "Txn", rpc.TxnRequest(success=self._operations()), rpc.TxnResponse)

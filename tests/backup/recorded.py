@@ -10,6 +10,7 @@ from pyetcd.backup.dating import Mark
 from pyetcd.backup.names import Base
 from pyetcd.backup.recording.draft import Draft
 from pyetcd.backup.recording.writing import Writer
+from pyetcd.backup.storage.encrypted import unlocked
 from pyetcd.backup.storage.folder import Folder
 from pyetcd.backup.storage.ownership import owned
 
@@ -85,13 +86,12 @@ class Source:
 class Recording:
     """Writes an archive of ``source`` as the recorder does, step by step."""
 
-    def __init__(self, source: Source, folder: Path) -> None:
+    def __init__(self, source: Source, folder: Path, key: bytes = b"") -> None:
         self.source = source
-        self.storage = Folder(folder)
+        with owned(Folder(folder), CLUSTER, key):
+            self.storage = unlocked(Folder(folder), key, Folder(folder.parent))
         self.writer = Writer(self.storage, lambda _: None)
         self.compacted = 0
-        with owned(self.storage, CLUSTER):
-            pass
         self.draft = Draft(1, source.revision, Mark(source.now, source.revision))
         self.draft.leases({}, (), are_all=True)
         self.base()
@@ -116,6 +116,14 @@ class Recording:
     def write(self, *, ends: bool = False) -> None:
         """Have what has come on the disk."""
         self.writer.write(self.draft, ends=ends)
+
+    def second(self, *writes: Write) -> None:
+        """Record one more second with this transaction."""
+        self.source.now += 1000
+        self.source.write(writes)
+        self.hear()
+        self.ask()
+        self.write()
 
     def lose(self, compacted: int) -> None:
         """Go on after a compaction has overtaken the watch."""

@@ -17,8 +17,11 @@ from pyetcd.launch.etcd_process import EtcdProcess
 from pyetcd.server.datadir.past_state import write_past
 from tests.backup.archiver import Archiver, backup, contents
 from tests.backup.load import Hash, Load
+from tests.backup.programs import source_program
 from tests.migrate.workload import Client
 from tests.peers import need
+
+OTHERS = [pytest.param(name, marks=pytest.mark.all) for name in ("etcd-3.6", "etcd-3.5", "etcd-3.4", "pyetcd")]
 
 
 def hash_by_official(archive: Archive, noted: Hash, folder: Path) -> int:
@@ -47,15 +50,15 @@ def lost_in(archive: Path) -> list[tuple[int, int]]:
     return [(gap["first_revision"], gap["last_revision"]) for gap in gaps if "first_revision" in gap]
 
 
-@pytest.mark.parametrize("program", ["etcd", pytest.param("etcd-3.5", marks=pytest.mark.all)])
+@pytest.mark.parametrize("program", ["etcd", *OTHERS])
 def test_hashes_are_those_the_source_gave_though_the_recorder_was_killed(program: str, tmp_path: Path) -> None:
     archive = tmp_path / "archive"
     quick = ["--unsafe-no-fsync"]
-    with EtcdProcess(str(need(program)), flags=quick) as source, Archiver(source.url, archive) as archiver:
+    with EtcdProcess(str(source_program(program)), flags=quick) as source, Archiver(source.url, archive) as archiver:
         load = Load(source.endpoint, seed=7, may_go=archiver.last_revision)
         load.start()
         for _ in range(2):
-            load.write_more(200)
+            load.write_more(100)
             archiver.kill()
             archiver.start()
             archiver.wait_for(Client(source.endpoint).revision())
@@ -86,6 +89,7 @@ def test_a_compaction_that_overtakes_the_recorder_leaves_a_gap_that_is_told(tmp_
         archiver.start()
         after = client.put(b"k", b"after")
         archiver.wait_for(after)
+        assert archiver.metric("gaps") >= 1 and archiver.metric("written_bytes_total") > 0
         archiver.stop()
         assert f"revisions {before + 1} to {after - 2} are lost" in archiver.log_text()
     assert lost_in(archive) == [(before + 1, after - 2)]

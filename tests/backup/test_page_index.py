@@ -13,6 +13,7 @@ from pyetcd.backup.page.listing import COUNTED, PAGE, Question, entries, only_fo
 from pyetcd.backup.page.reading import Reading
 from pyetcd.backup.page.versions import value_of, versions
 from pyetcd.backup.recording.draft import Draft
+from pyetcd.backup.recording.joining import join_small
 from pyetcd.backup.storage.storage import Storage
 
 from pyetcd.cli.backup.run import PlainLog
@@ -70,6 +71,7 @@ def test_an_archive_that_grows_is_read_on_also_when_its_files_are_joined(tmp_pat
         recording.ask()
         recording.write()
         if n % 60 == 0:
+            join_small(recording.storage)
             reading.read()
     reading.read()
     assert state_at(reading, reading.index.last.number) == values(source.states[-1])

@@ -66,9 +66,9 @@ def test_there_is_one_writer_at_a_time(archive: Path) -> None:
 
 
 def test_an_archive_of_a_later_version_is_refused(archive: Path, capsys: pytest.CaptureFixture[str]) -> None:
-    (archive / "archive.json").write_text(json.dumps({"format": 2, "cluster": "cdf8"}))
+    (archive / "archive.json").write_text(json.dumps({"format": 3, "cluster": "cdf8"}))
     assert restore(archive, "--revision=5") == 1
-    assert f"{archive}/archive.json: the archive has format 2" in capsys.readouterr().err
+    assert f"{archive}/archive.json: the archive has format 3" in capsys.readouterr().err
 
 
 @pytest.mark.parametrize("damage", ["cut", "changed", "foreign", "empty"])

@@ -6,11 +6,15 @@ from pathlib import Path
 
 import pytest
 from pyetcd.backup.archive import Archive
+from pyetcd.backup.past import past
+from pyetcd.backup.recording import retention
 from pyetcd.backup.recording.retention import thin_out
 
 from pyetcd.cli.backup.base import BaseMaker
 from pyetcd.cli.backup.check import hash_of
+from pyetcd.cli.backup.moment import state_of
 from pyetcd.pb.backup_pb2 import SourceHash
+from pyetcd.state.lease.lease import from_record
 from tests.backup.recorded import NOON, Recording, Source
 from tests.backup.test_any_history import restored
 
@@ -71,3 +75,25 @@ def test_removal_that_was_cut_short_is_gone_on_with(recording: Recording, monkey
     thin_out(recording.storage, NOON + 21 * SECOND, 5 * SECOND, BaseMaker(str(recording.storage)))
     (stretch,) = Archive(recording.storage).timeline.stretches()
     assert stretch.since == NOON + 21 * SECOND
+
+
+def test_a_restore_begins_at_a_snapshot_made_after_many_changes(
+    recording: Recording, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(retention, "BASE_REVISIONS", 15)
+    for seconds, auth in ((10, 2), (18, 4), (20, 2), (25, 2)):  # too few; other users; due; too few again
+        retention.add_base(recording.storage, NOON + seconds * SECOND, auth, BaseMaker(str(recording.storage)))
+    archive = Archive(recording.storage)
+    assert [base.revision for base in archive.timeline.bases] == [2, 22]
+    assert archive.timeline.way_to(30).base.revision == 22
+    assert [restored(archive, revision) for revision in (5, 30)] == recording.source.states[5:31:25]
+
+
+def test_leases_come_and_go_after_a_snapshot_that_was_made(recording: Recording) -> None:
+    for granted, ended in (({1: 10, 2: 20}, []), ({}, []), ({}, []), ({3: 30}, [1])):
+        recording.draft.leases(granted, ended)
+        recording.second((b"k", b"v"))
+    thin_out(recording.storage, NOON + 32 * SECOND, 0, BaseMaker(str(recording.storage)))
+    archive = Archive(recording.storage)
+    with past(archive, archive.timeline.way_to(recording.source.revision)) as found:
+        assert [from_record(row, 0).ttl for _, row in state_of(found).rows("lease")] == [20, 30]

@@ -7,9 +7,13 @@ from pathlib import Path
 
 import pytest
 from pyetcd.backup.archive import Archive
+from pyetcd.backup.history import history_of
+from pyetcd.backup.past import past
 from pyetcd.backup.recording import draft as drafts
-from pyetcd.backup.recording.joining import COUNT
+from pyetcd.backup.recording.joining import COUNT, join_small
 
+from pyetcd.pb.rpc_pb2 import WatchResponse
+from pyetcd.server.datadir.past_state import key_rows
 from tests.backup.recorded import Recording, Source
 from tests.backup.test_any_history import restored
 
@@ -65,7 +69,39 @@ def test_small_files_are_joined(recording: Recording) -> None:
     for number in range(2 * COUNT + 5):
         step(recording, number)
         recording.write()
+    parts = recording.storage.sizes().keys()
+    join_small(recording.storage)
+    assert recording.storage.sizes().keys() > parts  # for readers that have listed them
+    join_small(recording.storage)
     archive = Archive(recording.storage)
-    assert len(archive.timeline.changes) < COUNT and not archive.timeline.gaps()
+    assert len(archive.sizes) < COUNT and not archive.timeline.gaps()
     for revision in range(2, recording.source.revision, 50):
         assert restored(archive, revision) == recording.source.states[revision]
+
+
+@pytest.mark.parametrize("last", [3, 4, 5, 6])
+def test_a_late_file_of_a_replaced_writer_changes_nothing(recording: Recording, last: int) -> None:
+    source, replaced = recording.source, drafts.Draft(1, 2, recording.draft.opening)
+    for number in range(3):
+        source.write([(b"b", b"%d" % number)])
+        recording.second((b"a", b"%d" % number))
+    for revision in range(3, last + 1):
+        replaced.add(
+            source.times[revision], revision, WatchResponse(events=source.events[revision]).SerializeToString()
+        )
+    recording.writer.write(replaced)
+    archive = Archive(recording.storage)
+    with past(archive, archive.timeline.way_to(8)) as found:
+        assert [revision for revision, _ in found.changes()] == list(range(3, 9))
+    assert [each.revision for each in history_of(archive, bool, key_rows)] == list(range(2, 9))
+    assert not archive.timeline.gaps()
+
+
+def test_a_lease_that_comes_just_after_a_file_is_not_lost(recording: Recording) -> None:
+    recording.second((b"a", b"1"))
+    recording.draft.leases({7: 500}, ())
+    recording.write()
+    recording.second((b"a", b"2"))
+    archive = Archive(recording.storage)
+    with past(archive, archive.timeline.way_to(4)) as found:
+        assert found.leases.seconds == {7: 500}

@@ -3,20 +3,17 @@
 from __future__ import annotations
 
 import argparse
-from pathlib import Path
-from typing import TYPE_CHECKING
 
-if TYPE_CHECKING:
-    from pyetcd.backup.storage.storage import Storage
+from pyetcd.backup.storage.key_file import read_key
+from pyetcd.backup.storage.place import Place
+from pyetcd.backup.storage.storage import Storage
 
 
 def storage_of(given: argparse.Namespace) -> Storage:
-    """Return the place of the archive that the command line names."""
-    return storage_at(given.archive)
+    """Return the archive that the command line names, to be read.  Raises BackupError, OSError."""
+    return Place(given.archive, key_of(given)).readable()
 
 
-def storage_at(archive: str) -> Storage:
-    """Return the place with this name."""
-    from pyetcd.backup.storage.folder import Folder
-
-    return Folder(Path(archive))
+def key_of(given: argparse.Namespace) -> bytes:
+    """Return the key of --key-file; empty without that flag.  Raises WrongKey, OSError."""
+    return b"" if given.key_file is None else read_key(given.key_file)

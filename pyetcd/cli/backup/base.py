@@ -1,21 +1,24 @@
 """A new snapshot of an archive, made in a process of its own: it takes a processor and memory that recording needs.
 
 ``python -m pyetcd.cli.backup.base ARCHIVE HISTORY REVISION MOMENT FILE`` prints the compact revision.
+The key of an encrypted archive comes on standard input, in hex.
 """
 
 from __future__ import annotations
 
 import os
+import signal
 import subprocess
 import sys
 from pathlib import Path
+from subprocess import PIPE
 
 from pyetcd.backup.archive import Archive
 from pyetcd.backup.errors import BackupError
 from pyetcd.backup.names import Base
 from pyetcd.backup.past import past
+from pyetcd.backup.storage.place import Place
 from pyetcd.backup.storage.storage import Storage
-from pyetcd.cli.backup.archive import storage_at
 from pyetcd.cli.backup.moment import state_of
 from pyetcd.server.datadir.past_state import write_past
 
@@ -25,7 +28,8 @@ NICE = 10
 class BaseMaker:
     """Makes snapshots of an archive one at a time, until ``stop``."""
 
-    def __init__(self, archive: str) -> None:
+    def __init__(self, archive: str, key: bytes = b"") -> None:
+        self._key = key
         self.archive = archive
         self._process: subprocess.Popen[str] | None = None
 
@@ -33,10 +37,11 @@ class BaseMaker:
         """Write the state that a base is to have; return its compact revision.  Raises BackupError, OSError."""
         words = [str(each) for each in (self.archive, base.history, base.revision, base.moment, target)]
         command = [sys.executable, "-m", __name__, *words]
-        with subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True) as self._process:
-            printed, problem = self._process.communicate()
+        with subprocess.Popen(command, stdin=PIPE, stdout=PIPE, stderr=PIPE, text=True) as self._process:
+            printed, problem = self._process.communicate(self._key.hex())
         if self._process.returncode:
-            raise BackupError(f"no new snapshot could be made: {problem.strip().splitlines()[-1:] or 'it was ended'}")
+            cause = problem.strip().rpartition("\n")[2] or "it was killed"
+            raise BackupError(f"no new snapshot could be made: {cause}")
         return int(printed)
 
     def stop(self) -> None:
@@ -57,5 +62,7 @@ def make(storage: Storage, history: int, revision: int, moment: int, target: Pat
 
 if __name__ == "__main__":
     os.nice(NICE)
+    signal.signal(signal.SIGTERM, lambda *_: sys.exit("it was ended"))  # removes temporary copies
     place, history, revision, moment, file = sys.argv[1:]
-    print(make(storage_at(place), int(history), int(revision), int(moment), Path(file)))
+    storage = Place(place, bytes.fromhex(sys.stdin.read())).readable()
+    print(make(storage, int(history), int(revision), int(moment), Path(file)))

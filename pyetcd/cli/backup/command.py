@@ -11,7 +11,6 @@ from pathlib import Path
 from types import FrameType
 from typing import TYPE_CHECKING, Any, NoReturn
 
-from pyetcd.cli.backup.archive import storage_of
 from pyetcd.cli.migrate_flags import access_flags
 from pyetcd.command_parser import CommandParser
 
@@ -19,6 +18,7 @@ if TYPE_CHECKING:
     from pyetcd.backup.archive import Archive
 
 FAILED = 1
+SPOOL_BYTES = 1 << 30
 SERVED = "http://127.0.0.1:2399"
 
 
@@ -33,7 +33,9 @@ def main(arguments: Sequence[str]) -> int:
     from pyetcd.source.errors import SourceError
     from pyetcd.storage.bbolt.reader import BrokenFile
 
-    signal.signal(signal.SIGTERM, _end)  # `run` and `serve` have ways of their own
+    for number in (signal.SIGTERM, signal.SIGHUP):  # `run` and `serve` have ways of their own
+        if signal.getsignal(number) is not signal.SIG_IGN:
+            signal.signal(number, _end)
     try:
         run: Callable[[argparse.Namespace], int] = given.run
         return run(given)
@@ -50,10 +52,7 @@ def _end(number: int, _: FrameType | None) -> NoReturn:
 def _parser() -> argparse.ArgumentParser:
     parser = CommandParser(prog="pyetcd backup", description="Record a living etcd, and have any revision of it again.")
     verbs = parser.add_subparsers(required=True, metavar="run|list|restore|serve|page|history|check")
-    run = _verb(verbs, "run", _run, "record a cluster until Ctrl-C; started again, it goes on where it was")
-    run.add_argument("--from", dest="source", required=True, metavar="URL[,URL]", help="endpoints of the cluster")
-    access_flags(run, "", "the cluster")
-    run.add_argument("--keep", default="", metavar="TIME", help="remove what is older, such as 30d (default: keep all)")
+    _run_flags(_verb(verbs, "run", _run, "record a cluster until Ctrl-C; started again, it goes on where it was"))
     listing = _verb(verbs, "list", _list, "what an archive can give back, and what is missing")
     listing.add_argument("--json", action="store_true")
     restore = _verb(verbs, "restore", _restore, "write a snapshot file of a moment, for `etcdutl snapshot restore`")
@@ -77,9 +76,21 @@ def _parser() -> argparse.ArgumentParser:
 
 def _verb(verbs: Any, name: str, run: Callable[[argparse.Namespace], int], text: str) -> argparse.ArgumentParser:
     verb: argparse.ArgumentParser = verbs.add_parser(name, allow_abbrev=False, help=text, description=text)
-    verb.add_argument("archive", metavar="ARCHIVE", help="a folder")
+    verb.add_argument("archive", metavar="ARCHIVE", help="a folder, s3://BUCKET/PREFIX, gs://… or az://…")
+    verb.add_argument("--key-file", metavar="FILE", help="the key that encrypts the archive: `openssl rand -hex 32`")
     verb.set_defaults(run=run)
     return verb
+
+
+def _run_flags(parser: argparse.ArgumentParser) -> None:
+    add = parser.add_argument
+    add("--from", dest="source", required=True, metavar="URL[,URL]", help="endpoints of the cluster")
+    access_flags(parser, "", "the cluster")
+    add("--keep", default="", metavar="TIME", help="remove what is older, such as 30d (default: keep all)")
+    add("--metrics", default="", metavar="[HOST]:PORT", help="serve metrics for Prometheus")
+    waiting = "where files wait for upload or encryption (default: below ~/.local/state/pyetcd)"
+    add("--spool", default="", metavar="FOLDER", help=waiting)
+    add("--spool-bytes", type=int, default=SPOOL_BYTES, metavar="N", help="of changes that may wait (default: 1 GiB)")
 
 
 def _moment_flags(parser: argparse.ArgumentParser) -> None:
@@ -101,6 +112,7 @@ def _run(given: argparse.Namespace) -> int:
 def _list(given: argparse.Namespace) -> int:
     from pyetcd.backup.archive import Archive
     from pyetcd.backup.contents import as_dict, as_text
+    from pyetcd.cli.backup.archive import storage_of
     from pyetcd.golang.sizes import human_bytes
 
     archive = Archive(storage_of(given))
@@ -115,6 +127,7 @@ def _list(given: argparse.Namespace) -> int:
 def _restore(given: argparse.Namespace) -> int:
     from pyetcd.backup.archive import with_archive
     from pyetcd.backup.past import past
+    from pyetcd.cli.backup.archive import storage_of
     from pyetcd.cli.backup.moment import ProgressLine, dated_by, state_of
     from pyetcd.server.datadir.past_state import refuse_existing, write_past
 

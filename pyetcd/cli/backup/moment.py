@@ -52,9 +52,8 @@ class ProgressLine:
 def state_of(found: Past, progress: ProgressLine | None = None) -> PastState:
     """Return what the server's side needs to write or serve a state."""
     leases = found.leases
-    living = leases.living if leases.are_all else None
 
     def changes() -> Iterator[Change]:
         return progress.over(found.changes(), found.revision) if progress else found.changes()
 
-    return PastState(found.base, changes, found.revision, found.compacted, leases.seconds, living)
+    return PastState(found.base, changes, found.revision, found.compacted, leases.seconds, leases.living_after)

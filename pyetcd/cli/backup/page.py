@@ -5,6 +5,7 @@ from __future__ import annotations
 import argparse
 import signal
 import threading
+from contextlib import closing
 from pathlib import Path
 
 from pyetcd.backup.errors import BackupError, DamagedArchive
@@ -12,8 +13,9 @@ from pyetcd.backup.page.answers import Answers
 from pyetcd.backup.page.index import Index
 from pyetcd.backup.page.reading import Reading
 from pyetcd.backup.page.site import Site
+from pyetcd.backup.storage.copies import KeptOpen
 from pyetcd.cli.backup.archive import storage_of
-from pyetcd.cli.backup.run import PlainLog
+from pyetcd.cli.backup.log import PlainLog
 from pyetcd.local_page.address import PageError
 from pyetcd.pb.kv_pb2 import KeyValue
 from pyetcd.server.datadir.past_state import key_at, key_rows
@@ -23,11 +25,17 @@ from pyetcd.storage.bbolt.reader import BrokenFile
 
 def serve_page(given: argparse.Namespace) -> int:
     """Serve until a signal comes.  Raises BackupError, OSError."""
+    with closing(KeptOpen(storage_of(given))) as storage:
+        _serve(given, storage)
+    return 0
+
+
+def _serve(given: argparse.Namespace, storage: KeptOpen) -> None:
     over, log = threading.Event(), PlainLog()
     for number in (signal.SIGINT, signal.SIGTERM):
         signal.signal(number, lambda *_: over.set())
     index = Index()
-    reading = Reading(storage_of(given), index, key_rows, Troubles(log, "backup"))
+    reading = Reading(storage, index, key_rows, Troubles(log, "backup"))
     answers = Answers(given.archive, reading, index, _key_at)
     try:
         site = Site(given.ui, answers, lambda problem: log.error("the page could not answer", problem=problem))
@@ -38,7 +46,6 @@ def serve_page(given: argparse.Namespace) -> int:
     over.wait()
     site.close()
     reading.stop()
-    return 0
 
 
 def _key_at(snapshot: Path, revision: int, key: bytes) -> KeyValue | None:

@@ -83,7 +83,7 @@ class PastState:
     changes   gives what happened behind the snapshot: revisions, ascending, with their events (mvccpb.Event)
     revision, compacted  of the state that is wanted
     seconds   granted seconds of leases by id; the snapshot knows others
-    living    ids of the leases there were; None: those of the snapshot
+    living    gives the ids of the leases there were, from those of the snapshot
     is_dense  leaves out the rows that the compaction drops anyway
     """
 
@@ -92,7 +92,7 @@ class PastState:
     revision: int
     compacted: int
     seconds: Mapping[int, int] = field(default_factory=dict)
-    living: Set[int] | None = None
+    living: Callable[[Set[int]], Set[int]] = frozenset
     is_dense: bool = False
     _bound: dict[bytes, int] = field(default_factory=dict, init=False)
     _newest: dict[bytes, bytes] | None = field(default=None, init=False)
@@ -157,7 +157,7 @@ class PastState:
     def _leases(self, rows: list[Row]) -> Iterator[Row]:
         """Return those there were, and every one that a living key names: without its lease the key would never end."""
         known = {lease.id: lease.ttl for lease in (from_record(row, 0) for _, row in rows)}
-        living = known.keys() if self.living is None else self.living
+        living = self.living(known.keys())
         seconds = known | dict(self.seconds)
         for each in sorted({*living, *self._bound.values()}, key=record_key):
             yield record_key(each), Lease(each, seconds.get(each, UNKNOWN_SECONDS)).record()

@@ -1,0 +1,35 @@
+"""Serves the numbers of a command to Prometheus."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from contextlib import ExitStack, contextmanager
+from socketserver import BaseServer
+
+from prometheus_client import CollectorRegistry, start_http_server
+from pyetcd.errors import reason
+from pyetcd.local_page.address import PageError, parse
+
+from .errors import BackupError
+
+
+@contextmanager
+def metrics_at(address: str) -> Iterator[CollectorRegistry]:
+    """Serve a new registry at ``[HOST]:PORT``, or nowhere when that is empty.  Raises BackupError."""
+    registry = CollectorRegistry()
+    with ExitStack() as serving:
+        if address:
+            server = _listening(address, registry)
+            serving.callback(server.server_close)
+            serving.callback(server.shutdown)
+        yield registry
+
+
+def _listening(address: str, registry: CollectorRegistry) -> BaseServer:
+    try:
+        host, port = parse(address)
+        return start_http_server(port, host, registry)[0]
+    except PageError:
+        raise BackupError(f"--metrics wants [HOST]:PORT, not {address!r}") from None
+    except OSError as problem:
+        raise BackupError(f"--metrics cannot listen on {address}: {reason(problem)}") from None

@@ -1,0 +1,1 @@
+"""Archives in object storage, by way of the library obstore."""

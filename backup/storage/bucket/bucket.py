@@ -1,0 +1,66 @@
+"""A prefix of a bucket as the place of an archive."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator
+from contextlib import AbstractContextManager, contextmanager
+from functools import cached_property
+from pathlib import Path
+
+from ..copies import temporary_copy
+from ..spool_folder import SpoolFolder
+from .lock import BucketLock
+from .objects import Objects
+
+
+class Bucket:
+    """Files by name, changed only under the lock.  ``local`` is used for writing, and has to be claimed first."""
+
+    def __init__(self, url: str, local: SpoolFolder, tell: Callable[[str], object]) -> None:
+        self._objects = Objects(url)
+        self._local = local
+        self._tell = tell
+
+    def __str__(self) -> str:
+        return self._objects.url
+
+    def sizes(self) -> dict[str, int]:
+        return self._objects.sizes()
+
+    def read(self, name: str) -> bytes:
+        return self._objects.get(name)[0]
+
+    def opened(self, name: str) -> AbstractContextManager[Path]:
+        return temporary_copy(name, self._objects.pieces(name))
+
+    @cached_property
+    def lock(self) -> BucketLock:
+        return BucketLock(self._objects, self._local.writer, self._tell)
+
+    @contextmanager
+    def claimed(self) -> Iterator[None]:
+        self.lock.acquire()
+        try:
+            yield
+        finally:
+            self.lock.release()
+
+    def remove_leftovers(self) -> None:
+        """Do nothing: an object appears whole or not at all."""
+
+    def incoming(self, name: str) -> Path:
+        return self._local.incoming(name)
+
+    def write(self, name: str, data: bytes | Path) -> None:
+        self.lock.hold()
+        self._objects.put(name, data)
+
+    note = write
+
+    def take(self, file: Path, name: str) -> None:
+        self.write(name, file)
+        file.unlink()
+
+    def remove(self, name: str) -> None:
+        self.lock.hold()
+        self._objects.delete(name)

@@ -1,0 +1,65 @@
+"""Empties the spool into the bucket, and keeps the lock alive meanwhile."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+
+from pyetcd.source.supervised import Supervised
+from pyetcd.source.troubles import Troubles
+
+from ...errors import ArchiveInUse
+from ..spool import Spool
+from .lock import BucketLock
+
+PAUSE_SECONDS = 0.5
+END_SECONDS = 10.0
+"""The time that the last files get; what is left waits for the next start."""
+
+
+class Uploading:
+    """Sends snapshots beside the changes, which they would hold up.  ``give_up`` is called when the lock is lost."""
+
+    def __init__(self, spool: Spool, lock: BucketLock, troubles: Troubles, give_up: Callable[[], object]) -> None:
+        self._spool = spool
+        self._lock = lock
+        self._give_up = give_up
+        self._lost: ArchiveInUse | None = None
+        self._work = [
+            Supervised("the upload of changes", self._send_changes, troubles, on_failure=self._failed),
+            Supervised(
+                "the upload of snapshots", spool.send_bases, troubles, every=PAUSE_SECONDS, on_failure=self._failed
+            ),
+        ]
+
+    @contextmanager
+    def running(self) -> Iterator[None]:
+        """Raises ArchiveInUse at its end when the lock was lost."""
+        for each in self._work:
+            each.start()
+        try:
+            yield
+            self._finish()
+        finally:
+            for each in self._work:
+                each.stop()
+
+    def _finish(self) -> None:
+        end = time.monotonic() + END_SECONDS
+        while not (self._spool.is_sent or self._lost) and time.monotonic() < end:
+            time.sleep(0.02)
+        if self._lost:
+            raise self._lost
+
+    def _send_changes(self) -> None:
+        self._lock.hold()
+        self._spool.has_news.clear()
+        self._spool.send_changes()
+        self._spool.has_news.wait(PAUSE_SECONDS)
+
+    def _failed(self, problem: Exception) -> float:
+        if isinstance(problem, ArchiveInUse):
+            self._lost = problem
+            self._give_up()
+        return PAUSE_SECONDS

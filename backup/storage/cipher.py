@@ -1,0 +1,62 @@
+"""Encrypts files with AES-256-GCM in pieces, each file under a key of its own (docs/backup-format.md#encryption)."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Iterator
+from itertools import count
+from typing import BinaryIO
+
+from cryptography.exceptions import InvalidTag
+from cryptography.hazmat.primitives.ciphers.aead import AESGCM
+from cryptography.hazmat.primitives.hashes import SHA256
+from cryptography.hazmat.primitives.kdf.hkdf import HKDF
+
+from ..errors import DamagedArchive
+
+HEADING = b"pyetcd encrypted 1\n"
+KEY_BYTES, SALT_BYTES, TAG_BYTES = 32, 32, 16
+PIECE_BYTES = 1 << 20
+
+
+class Cipher:
+    """Binds each file to its name and to the id of its ``archive``, so that none can stand in for another."""
+
+    def __init__(self, key: bytes, archive: str) -> None:
+        self._key = key
+        self._archive = archive
+
+    @property
+    def key_check(self) -> str:
+        """A public value that tells a wrong key from a damaged file."""
+        return self._derived(None, "key check").hex()
+
+    def encrypted(self, name: str, plain: BinaryIO) -> Iterator[bytes]:
+        salt = os.urandom(SALT_BYTES)
+        aes = AESGCM(self._derived(salt, name))
+        yield HEADING + salt
+        for nonce, piece in _pieces(plain, PIECE_BYTES):
+            yield aes.encrypt(nonce, piece, HEADING)
+
+    def decrypted(self, name: str, file: BinaryIO, place: object) -> Iterator[bytes]:
+        """Return the pieces of a file in ``place``.  Raises DamagedArchive."""
+        heading = file.read(len(HEADING))
+        aes = AESGCM(self._derived(file.read(SALT_BYTES), name))
+        try:
+            for nonce, piece in _pieces(file, PIECE_BYTES + TAG_BYTES):
+                yield aes.decrypt(nonce, piece, heading)
+        except InvalidTag:
+            raise DamagedArchive(f"{place}/{name} cannot be decrypted: it was changed, cut off or renamed") from None
+
+    def _derived(self, salt: bytes | None, name: str) -> bytes:
+        return HKDF(SHA256(), KEY_BYTES, salt, f"{self._archive}/{name}".encode()).derive(self._key)
+
+
+def _pieces(file: BinaryIO, size: int) -> Iterator[tuple[bytes, bytes]]:
+    """Return each piece with its nonce.  The last one is shorter and marked, so that a missing end is noticed."""
+    for number in count():
+        piece = file.read(size)
+        is_last = len(piece) < size
+        yield number.to_bytes(11, "big") + bytes([is_last]), piece
+        if is_last:
+            return

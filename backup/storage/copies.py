@@ -1,0 +1,43 @@
+"""Temporary copies of snapshots that cannot be read where they are."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator
+from contextlib import ExitStack, contextmanager
+from pathlib import Path
+from tempfile import TemporaryDirectory
+from threading import Lock
+
+from pyetcd.errors import naming
+
+from .storage import Layer, Storage
+
+
+@contextmanager
+def temporary_copy(name: str, pieces: Iterable[bytes]) -> Iterator[Path]:
+    """Have these bytes as a file that only this user can read."""
+    with TemporaryDirectory(prefix="pyetcd-backup-") as folder:
+        path = Path(folder, name)
+        with naming(path), path.open("wb") as file:
+            file.writelines(pieces)
+        yield path
+
+
+class KeptOpen(Layer):
+    """Keeps each opened file until ``close``, so that it is downloaded and decrypted once."""
+
+    def __init__(self, inner: Storage) -> None:
+        super().__init__(inner)
+        self._paths: dict[str, Path] = {}
+        self._open = ExitStack()
+        self._lock = Lock()
+
+    @contextmanager
+    def opened(self, name: str) -> Iterator[Path]:
+        with self._lock:
+            if name not in self._paths or not self._paths[name].exists():
+                self._paths[name] = self._open.enter_context(self.inner.opened(name))
+        yield self._paths[name]
+
+    def close(self) -> None:
+        self._open.close()

@@ -1,0 +1,32 @@
+"""Reads the key of an encrypted archive, however an editor or a shell has saved it."""
+
+from __future__ import annotations
+
+import codecs
+import re
+from base64 import b64decode
+
+from ..errors import WrongKey
+
+LONGEST = 4096
+_HEX = re.compile(r"[0-9a-fA-F]{64}")
+_BASE64 = re.compile(r"[0-9a-zA-Z+/_-]{43}=")
+
+
+def read_key(path: str) -> bytes:
+    """Return the 32 bytes that a file has in hex or base64.  Raises WrongKey, OSError."""
+    with open(path, "rb") as file:
+        text = "".join(_decoded(file.read(LONGEST)).split())
+    if _HEX.fullmatch(text):
+        return bytes.fromhex(text)
+    if _BASE64.fullmatch(text):
+        return b64decode(text.replace("-", "+").replace("_", "/"))
+    raise WrongKey(
+        f"{path} holds no key: it must have 32 random bytes in hex or base64 and nothing else, "
+        "as `openssl rand -hex 32` prints them"
+    )
+
+
+def _decoded(content: bytes) -> str:
+    is_wide = content.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE))  # as PowerShell's > writes
+    return content.decode("utf-16" if is_wide else "utf-8-sig", errors="replace")

@@ -1,0 +1,94 @@
+"""Puts the parts of a Storage together for an ARCHIVE as people name it."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Callable, Iterator
+from contextlib import ExitStack, contextmanager
+from importlib.util import find_spec
+from pathlib import Path
+from typing import TYPE_CHECKING, NamedTuple
+
+from pyetcd.source.troubles import Troubles
+
+from ..errors import BackupError
+from .encrypted import unlocked
+from .folder import Folder
+from .ownership import owned, refuse_other
+from .spool import Spool
+from .spool_folder import SpoolFolder, default_spool
+from .storage import Storage
+
+if TYPE_CHECKING:
+    from .bucket.bucket import Bucket
+
+SCHEMES = ("s3://", "gs://", "az://")
+
+
+class Writable(NamedTuple):
+    """An owned ``archive``.  New files go to ``inbox``, which for a bucket leads through a ``spool``."""
+
+    archive: Storage
+    inbox: Storage
+    spool: Spool | None = None
+
+
+class Place:
+    """A folder or the URL of a bucket, with the ``key`` of an encrypted archive.  Raises BackupError, OSError.
+
+    ``spool``: the writer's own folder.  ``tell`` hears why a writer waits.
+    """
+
+    def __init__(self, name: str, key: bytes = b"", spool: str = "", tell: Callable[[str], object] = print) -> None:
+        self.name = name.rstrip("/") if "://" in name else os.path.abspath(name)
+        self.key = key
+        self._local = SpoolFolder(Path(spool) if spool else default_spool(self.name))
+        self._bucket = _bucket(self.name, self._local, tell) if "://" in name else None
+        self._files: Storage = self._bucket or Folder(Path(name))
+
+    def readable(self) -> Storage:
+        """Raises ForeignArchive, DamagedArchive, WrongKey, OSError."""
+        return unlocked(self._files, self.key, self._local)
+
+    def refuse_other(self, cluster: int | None = None) -> None:
+        """Raise as ``readable`` does, except for an empty place."""
+        refuse_other(self._files, cluster, self.key)
+
+    @contextmanager
+    def writable(
+        self, cluster: int, limit: int, troubles: Troubles, give_up: Callable[[], object]
+    ) -> Iterator[Writable]:
+        """Be the only writer; ``limit`` is that of Spool, ``give_up`` that of Uploading.  Raises as ``owned`` does."""
+        with self._owned(cluster):
+            archive = self.readable()
+            if self._bucket is None:
+                yield Writable(archive, archive)
+                return
+            from .bucket.uploading import Uploading
+
+            spool = Spool(self._bucket, self._local, limit)
+            with Uploading(spool, self._bucket.lock, troubles, give_up).running():
+                yield Writable(archive, unlocked(spool, self.key, self._local), spool)
+
+    @contextmanager
+    def _owned(self, cluster: int) -> Iterator[None]:
+        self.refuse_other(cluster)
+        with ExitStack() as held:
+            if self._bucket or self.key:
+                held.enter_context(self._local.claimed())
+            record = held.enter_context(owned(self._files, cluster, self.key))
+            if self._bucket:
+                self._local.dedicate(record)
+            yield
+
+
+def _bucket(url: str, local: SpoolFolder, tell: Callable[[str], object]) -> Bucket:
+    if "@" in url or "?" in url:
+        raise BackupError("the URL of an archive takes no credentials or options: they come from the environment")
+    if not url.startswith(SCHEMES):
+        raise BackupError(f"{url} is neither a folder nor a bucket: s3://BUCKET/PREFIX, gs://… or az://…")
+    if find_spec("obstore") is None:
+        raise BackupError(f"{url} needs the package obstore, the extra `buckets`: pip install obstore")
+    from .bucket.bucket import Bucket
+
+    return Bucket(url, local, tell)

@@ -1,0 +1,111 @@
+"""Files wait on the local disk until a distant archive has them, so that recording never waits for the network."""
+
+from __future__ import annotations
+
+from errno import ENOSPC
+from pathlib import Path
+from threading import Event, Lock
+
+from ..errors import FileGone
+from ..names import Base, Changes, parse_name
+from .spool_folder import SpoolFolder
+from .storage import Layer, Storage
+
+
+class Spool(Layer):
+    """Keeps what is written in ``local`` until it is sent, up to ``limit`` bytes of changes and as many of snapshots.
+
+    ``safe_until``: the last moment given to ``reached`` before which everything is in the archive.
+    """
+
+    def __init__(self, inner: Storage, local: SpoolFolder, limit: int) -> None:
+        super().__init__(inner)
+        self.local = local
+        self.safe_until = 0
+        self.has_news = Event()
+        self._limit = limit
+        self._lock = Lock()
+        self._bases, self._changes = _waiting(local, Base), _waiting(local, Changes)
+        self._notes: dict[str, bytes] = {}
+        self._sent_notes: dict[str, bytes] = {}
+        self._reached = 0
+
+    @property
+    def waiting_bytes(self) -> int:
+        with self._lock:
+            return sum(self._bases.values()) + sum(self._changes.values())
+
+    @property
+    def is_sent(self) -> bool:
+        return self.safe_until == self._reached and not self.waiting_bytes
+
+    def sizes(self) -> dict[str, int]:
+        return self.local.waiting() | self.inner.sizes()  # in this order a file that moves is not missed
+
+    def read(self, name: str) -> bytes:
+        try:
+            return self.local.read(name)
+        except FileGone:
+            return self.inner.read(name)
+
+    def write(self, name: str, data: bytes) -> None:
+        self._refuse_when_full(self._changes)
+        self.local.write(name, data)
+        with self._lock:
+            self._changes[name] = len(data)
+
+    def note(self, name: str, data: bytes) -> None:
+        with self._lock:
+            self._notes[name] = data
+
+    def take(self, file: Path, name: str) -> None:
+        size = file.stat().st_size
+        self.local.take(file, name)
+        with self._lock:
+            self._bases[name] = size
+
+    def incoming(self, name: str) -> Path:
+        self._refuse_when_full(self._bases)
+        return self.local.incoming(name)
+
+    def _refuse_when_full(self, waiting: dict[str, int]) -> None:
+        with self._lock:
+            if waiting and sum(waiting.values()) >= self._limit:
+                raise OSError(ENOSPC, f"--spool-bytes={self._limit} is reached", str(self.local.path))
+
+    def reached(self, moment: int) -> None:
+        """Note that all which this moment needs has been written here."""
+        self._reached = moment
+        self.has_news.set()
+
+    def send_changes(self) -> None:
+        """Send changes in their order, so that the archive never has a hole, and then the notes that follow them."""
+        with self._lock:
+            moment, names = self._reached, list(self._changes)
+            notes = dict(self._notes.items() - self._sent_notes.items())
+        self._send(names, self._changes)
+        for name, data in notes.items():
+            self.inner.note(name, data)
+            self._sent_notes[name] = data
+        if not self._bases:
+            self.safe_until = moment
+
+    def send_bases(self) -> None:
+        with self._lock:
+            names = list(self._bases)
+        self._send(names, self._bases)
+
+    def _send(self, names: list[str], waiting: dict[str, int]) -> None:
+        for name in names:
+            self.inner.take(self.local.path / name, name)
+            with self._lock:
+                del waiting[name]
+
+
+def _waiting(local: SpoolFolder, kind: type[Base | Changes]) -> dict[str, int]:
+    """Return the bytes of the files of one kind that an earlier run has left, oldest first."""
+    sizes = local.waiting()
+    return {
+        each.name: sizes[each.name]
+        for each in sorted(each for each in map(parse_name, sizes) if isinstance(each, kind))
+    }

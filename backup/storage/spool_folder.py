@@ -1,0 +1,68 @@
+"""The recorder's own folder, for files that are not uploaded or not encrypted yet."""
+
+from __future__ import annotations
+
+import hashlib
+import json
+import os
+import secrets
+from collections.abc import Iterator
+from contextlib import contextmanager
+from pathlib import Path
+
+from ..errors import DamagedArchive, FileGone, ForeignArchive
+from ..names import parse_name
+from .folder import Folder
+from .ownership import Record, stranger_among
+
+RECORD = "spool.json"
+
+
+def default_spool(archive: str) -> Path:
+    """Return a folder for this archive alone that outlives a reboot."""
+    state = os.environ.get("XDG_STATE_HOME") or os.path.expanduser("~/.local/state")
+    return Path(state, "pyetcd", "backup", hashlib.sha256(os.fsencode(archive)).hexdigest()[:16])
+
+
+class SpoolFolder(Folder):
+    """Once it is claimed, ``writer`` names all processes that have it one after the other."""
+
+    writer = ""
+    _archive = ""
+
+    def __str__(self) -> str:
+        return f"the spool {self.path}"
+
+    @contextmanager
+    def claimed(self) -> Iterator[None]:
+        """Raises ArchiveInUse, ForeignArchive, DamagedArchive."""
+        if stranger := stranger_among(self.sizes(), RECORD):
+            raise ForeignArchive(f"{self} has files of others, such as {stranger}: give --spool an empty folder")
+        with super().claimed():
+            self._load()
+            self.remove_leftovers()
+            yield
+
+    def waiting(self) -> dict[str, int]:
+        """Return the bytes of the files that belong into the archive, by name."""
+        return {name: size for name, size in self.sizes().items() if parse_name(name)}
+
+    def dedicate(self, record: Record) -> None:
+        """Note the archive that files here are for.  Raises ForeignArchive while some wait for another one."""
+        archive = f"{record.cluster:x}/{record.id}"
+        if archive != self._archive and self.waiting():
+            raise ForeignArchive(f"{self} has files that wait for another archive: give --spool an empty folder")
+        self._save(self.writer, archive)
+
+    def _load(self) -> None:
+        try:
+            fields = json.loads(self.read(RECORD))
+            self.writer, self._archive = fields["writer"], fields["archive"]
+        except FileGone:
+            self._save(secrets.token_hex(16), "")
+        except (ValueError, KeyError, TypeError) as problem:
+            raise DamagedArchive(f"{self.path / RECORD} is damaged: {type(problem).__name__}: {problem}") from None
+
+    def _save(self, writer: str, archive: str) -> None:
+        self.write(RECORD, json.dumps({"writer": writer, "archive": archive}).encode() + b"\n")
+        self.writer, self._archive = writer, archive

@@ -1,0 +1,24 @@
+"""The log of the verbs that run until they are stopped."""
+
+from __future__ import annotations
+
+import sys
+from typing import Any
+
+from pyetcd.backup.times import now, shown
+from pyetcd.errors import sentence
+
+
+class PlainLog:
+    """Writes lines for people to standard error, over the status line where there is one."""
+
+    def info(self, text: str, /, **fields: Any) -> None:
+        said = ", ".join(f"{name.replace('_', ' ')}: {_plain(value)}" for name, value in fields.items())
+        clear = "\r\033[K" if sys.stderr.isatty() else ""
+        print(f"{clear}{shown(now())}  {text}{f' ({said})' if said else ''}", file=sys.stderr, flush=True)
+
+    warn = error = info
+
+
+def _plain(value: object) -> str:
+    return sentence(value) if isinstance(value, BaseException) else str(value)

@@ -1,0 +1,80 @@
+"""How far a recorder is, as a line for people and as metrics."""
+
+from __future__ import annotations
+
+import shutil
+import sys
+import time
+from collections.abc import Iterator
+
+from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, Metric
+from prometheus_client.registry import Collector
+
+from pyetcd.backup.recording.recorder import Recorder
+from pyetcd.backup.storage.spool import Spool
+from pyetcd.backup.times import shown
+from pyetcd.cli.backup.log import PlainLog
+from pyetcd.golang.sizes import human_bytes
+
+QUIET_SECONDS = 600.0
+"""Between two lines about progress where no terminal shows the present one."""
+BEHIND_MILLISECONDS = 3000
+"""The line names the spool when the bucket is so far behind."""
+
+
+class Status(Collector):
+    """Counts as safe only what is in the archive itself, not what waits in its ``spool``."""
+
+    def __init__(self, recorder: Recorder, spool: Spool | None, log: PlainLog) -> None:
+        self.recorder = recorder
+        self.spool = spool
+        self.log = log
+        self._due = 0.0
+        self._phase = (False, False)
+
+    @property
+    def safe_until(self) -> int:
+        return (self.spool or self.recorder).safe_until
+
+    @property
+    def waiting_bytes(self) -> int:
+        return self.spool.waiting_bytes if self.spool else 0
+
+    def tell(self) -> None:
+        """Write the line: on a terminal each time, else now and then."""
+        phase = self.recorder.session.has_base, bool(self.safe_until)
+        if sys.stderr.isatty():
+            line = self._line()[: shutil.get_terminal_size().columns - 1]
+            print(f"\r\033[K{line}", end="", file=sys.stderr, flush=True)
+        elif time.monotonic() >= self._due or phase != self._phase:
+            self.log.info(self._line())
+            self._due, self._phase = time.monotonic() + QUIET_SECONDS, phase
+
+    def tell_end(self) -> None:
+        safe = f"everything until {shown(self.safe_until)}" if self.safe_until else "no new moment"
+        self.log.info(f"ended; {safe} is in {self.recorder.storage}")
+        if self.spool and self.waiting_bytes:
+            self.log.warn(f"{human_bytes(self.waiting_bytes)} wait in {self.spool.local}; the next start sends them")
+
+    def _line(self) -> str:
+        recorder, session = self.recorder, self.recorder.session
+        if not session.has_base:
+            done = human_bytes(session.progress.done)
+            return f"reading a first snapshot, {done} so far; changes are recorded up to revision {session.draft.last}"
+        safe = f"safe until {shown(self.safe_until)}" if self.safe_until else "nothing new is safe yet"
+        if recorder.safe_until - self.safe_until > BEHIND_MILLISECONDS:
+            safe += f", {human_bytes(self.waiting_bytes)} to upload"
+        gaps = f"{recorder.gaps or 'no'} gap{'' if recorder.gaps == 1 else 's'}"
+        return f"{safe}, revision {session.draft.last}, {human_bytes(recorder.writer.bytes)} written, {gaps}"
+
+    def collect(self) -> Iterator[Metric]:
+        recorder = self.recorder
+        for name, text, value in (
+            ("safe_until_timestamp_seconds", "The last moment that can be restored.", self.safe_until / 1000),
+            ("revision", "The newest revision that has come from the source.", recorder.session.draft.last),
+            ("gaps", "Gaps that the archive had at the start, and all since.", recorder.gaps),
+            ("spool_bytes", "Bytes that wait for their upload.", self.waiting_bytes),
+            ("standstills", "Parts of the work that fail at present.", len(recorder.troubles.standing())),
+        ):
+            yield GaugeMetricFamily(f"pyetcd_backup_{name}", text, value)
+        yield CounterMetricFamily("pyetcd_backup_written_bytes", "Bytes of changes written.", recorder.writer.bytes)

@@ -1,0 +1,152 @@
+"""Archives in a real object store, behind a network that fails."""
+
+from __future__ import annotations
+
+import json
+import os
+import random
+import time
+from collections.abc import Iterator
+from pathlib import Path
+from unittest.mock import patch
+
+import pytest
+from pyetcd.backup.errors import ArchiveInUse, BackupError, ForeignArchive
+from pyetcd.backup.storage.bucket import lock as locks
+from pyetcd.backup.storage.bucket.lock import BucketLock
+from pyetcd.backup.storage.bucket.objects import PIECE_BYTES, Objects
+from pyetcd.backup.storage.place import Place
+
+from pyetcd.launch.etcd_process import EtcdProcess
+from tests.backup.archiver import KEY, PATIENCE, Archiver, backup
+from tests.backup.storage.bad_gateway import DOWN, FLAKY, GOOD, BadGateway
+from tests.backup.storage.object_store import ObjectStore
+from tests.backup.test_any_history import restored
+from tests.migrate.workload import Client, until
+from tests.peers import need
+
+pytestmark = pytest.mark.all
+
+
+@pytest.fixture(scope="module")
+def store() -> Iterator[ObjectStore]:
+    with ObjectStore() as started:
+        yield started
+
+
+@pytest.fixture
+def objects(store: ObjectStore) -> Iterator[Objects]:
+    with store.in_environment():
+        yield Objects(store.new_url())
+
+
+@pytest.fixture
+def gateway(store: ObjectStore) -> Iterator[BadGateway]:
+    with BadGateway(store.endpoint) as started:
+        yield started
+
+
+def acquired(objects: Objects, writer: str) -> BucketLock:
+    lock = BucketLock(objects, writer, print)
+    lock.acquire()
+    return lock
+
+
+def test_an_outage_and_a_kill_lose_nothing_though_the_source_compacts(
+    objects: Objects, gateway: BadGateway, tmp_path: Path
+) -> None:
+    with EtcdProcess(str(need("etcd"))) as source:
+        client, archiver = Client(source.endpoint), Archiver(source.url, tmp_path / "a", bucket=objects.url, key=KEY)
+        archiver.environment["AWS_ENDPOINT_URL"] = gateway.url
+        with archiver:
+            gateway.faults = DOWN
+            written = {client.put(b"k", b"%d" % number): b"%d" % number for number in range(20)}
+            moment = time.time()
+            assert until(lambda: any(archiver.spool.glob(f"[cl]*_{max(written):012}_2*")))
+            assert until(lambda: archiver.metric("standstills") and archiver.metric("spool_bytes"))
+            assert archiver.metric("safe_until_timestamp_seconds") <= moment
+            archiver.kill()
+            client.compact(max(written))
+            gateway.faults = GOOD
+            archiver.start()
+            gateway.faults = FLAKY
+            assert until(lambda: archiver.metric("safe_until_timestamp_seconds") > moment)
+    assert {revision: restored(archiver.read(), revision)[b"k"].value for revision in written} == written
+    assert backup("check", *archiver.words).returncode == 0
+
+
+def test_a_recorder_that_has_lost_the_lock_ends(objects: Objects, tmp_path: Path) -> None:
+    with EtcdProcess(str(need("etcd"))) as source, Archiver(source.url, tmp_path / "a", bucket=objects.url) as archiver:
+        acquired(objects, json.loads(objects.get("lock")[0])["writer"])
+        assert archiver.process.wait(PATIENCE) == 1
+        assert "has taken it over" in archiver.log_text().splitlines()[-1]
+
+
+def test_a_living_writer_keeps_others_out(objects: Objects, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(locks, "SECONDS", 1e-6)
+    first = acquired(objects, "first")
+    with pytest.raises(ArchiveInUse, match="is written to by process"):
+        BucketLock(objects, "second", lambda _: first.hold()).acquire()
+
+
+def test_a_silent_writer_is_replaced_and_cannot_free_the_lock(
+    objects: Objects, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(locks, "SECONDS", 1e-6)
+    first, second = acquired(objects, "first"), acquired(objects, "second")
+    with pytest.raises(ArchiveInUse, match="has taken it over"):
+        first.hold()
+    first.release()
+    second.hold()
+
+
+def test_a_freed_lock_and_ones_own_are_not_waited_for(objects: Objects) -> None:
+    waits = list[str]()
+    acquired(objects, "first").release()
+    for _ in range(2):
+        BucketLock(objects, "second", waits.append).acquire()
+    assert not waits
+
+
+@pytest.mark.parametrize("fault", ["lost answer", "lost request", "error"])
+def test_the_lock_is_taken_though_its_write_fails_once(objects: Objects, gateway: BadGateway, fault: str) -> None:
+    gateway.next_puts = [fault]
+    with patch.dict(os.environ, AWS_ENDPOINT_URL=gateway.url):
+        acquired(Objects(objects.url), "first")
+    assert gateway.done[fault] == 1 and b'"first"' in objects.get("lock")[0]
+
+
+def test_a_store_without_conditions_is_refused(objects: Objects, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(objects, "swap", lambda name, data, _: not objects.put(name, data))
+    with pytest.raises(BackupError, match="ignores conditional writes"):
+        acquired(objects, "first")
+
+
+@pytest.mark.parametrize("name", ["letter.txt", "photos/cat.png", "lock"])
+def test_objects_of_others_are_left_alone(objects: Objects, name: str) -> None:
+    objects.put(name, b"mine")
+    with pytest.raises(ForeignArchive, match=name.partition("/")[0]):
+        Place(objects.url).refuse_other()
+        acquired(objects, "first")
+    assert objects.get(name)[0] == b"mine" and len(objects.sizes()) == 1
+
+
+def test_a_large_file_goes_there_and_back(objects: Objects, tmp_path: Path) -> None:
+    data = random.randbytes(2 * PIECE_BYTES + 1)
+    (tmp_path / "large").write_bytes(data)
+    objects.put("large", tmp_path / "large")
+    assert b"".join(objects.pieces("large")) == data
+
+
+@pytest.mark.parametrize(
+    ("wrong", "said"),
+    [
+        ({"AWS_SECRET_ACCESS_KEY": "mistyped"}, "SignatureDoesNotMatch"),
+        ({"AWS_ALLOW_HTTP": "false"}, "AWS_ALLOW_HTTP=true"),
+    ],
+)
+def test_a_wrong_setting_is_named_in_one_line(objects: Objects, wrong: dict[str, str], said: str) -> None:
+    with patch.dict(os.environ, wrong):
+        done = backup("list", objects.url)
+    (line,) = done.stderr.splitlines()
+    assert done.returncode == 1 and objects.url in line and said in line

@@ -1,0 +1,102 @@
+"""With a key nothing can be read or changed unnoticed, and everything is given back."""
+
+from __future__ import annotations
+
+from base64 import b64encode
+from io import BytesIO
+from pathlib import Path
+
+import pytest
+from pyetcd.backup.archive import Archive
+from pyetcd.backup.errors import DamagedArchive, WrongKey
+from pyetcd.backup.recording.retention import thin_out
+from pyetcd.backup.storage import cipher as ciphers
+from pyetcd.backup.storage.cipher import HEADING, PIECE_BYTES, Cipher
+from pyetcd.backup.storage.copies import KeptOpen
+from pyetcd.backup.storage.key_file import read_key
+
+from pyetcd.cli.backup.base import BaseMaker
+from pyetcd.cli.main import main
+from tests.backup.archiver import KEY, key_flags
+from tests.backup.recorded import NOON, Recording, Source
+from tests.backup.test_any_history import restored
+
+CIPHER = Cipher(KEY, "archive")
+HEX = KEY.hex()
+
+
+def decrypted(data: bytes, name: str = "file", cipher: Cipher = CIPHER) -> bytes:
+    return b"".join(cipher.decrypted(name, BytesIO(data), "here"))
+
+
+@pytest.mark.parametrize("size", [0, 1, PIECE_BYTES - 1, PIECE_BYTES, 2 * PIECE_BYTES + 1])
+def test_any_size_comes_back_and_never_looks_the_same(size: int) -> None:
+    one, other = (b"".join(CIPHER.encrypted("file", BytesIO(bytes(size)))) for _ in range(2))
+    assert one[-16:] != other[-16:] and decrypted(one) == bytes(size)
+
+
+def test_every_change_of_a_file_is_noticed(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(ciphers, "PIECE_BYTES", 4)
+    heading, first, second, last = CIPHER.encrypted("file", BytesIO(b"0123456789"))
+    whole = heading + first + second + last
+    cut = [whole[:at] for at in range(len(whole))]
+    changed = [whole[:at] + bytes([byte ^ 1]) + whole[at + 1 :] for at, byte in enumerate(whole)]
+    for data in (*cut, *changed, whole + b"x", heading + second + first + last):
+        with pytest.raises(DamagedArchive, match="here/file"):
+            decrypted(data)
+
+
+@pytest.mark.parametrize(("name", "archive"), [("other", "archive"), ("file", "other")])
+def test_a_file_cannot_stand_in_for_another(name: str, archive: str) -> None:
+    with pytest.raises(DamagedArchive):
+        decrypted(b"".join(CIPHER.encrypted("file", BytesIO(b"x"))), name, Cipher(KEY, archive))
+
+
+@pytest.mark.parametrize(
+    "saved",
+    [HEX.encode(), f" {HEX.upper()}\r\n\r\n".encode("utf-8-sig"), f"{HEX}\r\n".encode("utf-16"), b64encode(KEY)],
+)
+def test_a_key_is_the_same_however_it_was_saved(saved: bytes, tmp_path: Path) -> None:
+    (tmp_path / "key").write_bytes(saved)
+    assert read_key(str(tmp_path / "key")) == KEY
+
+
+@pytest.mark.parametrize("saved", ["", "my password", HEX[:32], HEX[:-1], f"{HEX}\n{HEX}"])
+def test_what_is_no_key_is_refused(saved: str, tmp_path: Path) -> None:
+    (tmp_path / "key").write_text(saved)
+    with pytest.raises(WrongKey, match="openssl rand -hex 32"):
+        read_key(str(tmp_path / "key"))
+
+
+@pytest.mark.parametrize("verb", [["list"], ["run", "--from=unix:///missing"]])
+@pytest.mark.parametrize(
+    ("key", "given", "said"),
+    [(KEY, b"", "give its --key-file"), (KEY, bytes(32), "another key"), (b"", KEY, "not encrypted")],
+)
+def test_the_key_has_to_fit(
+    verb: list[str], key: bytes, given: bytes, said: str, tmp_path: Path, capsys: pytest.CaptureFixture[str]
+) -> None:
+    Recording(Source(), tmp_path / "archive", key)
+    assert main(["backup", *verb, str(tmp_path / "archive"), *key_flags(tmp_path, given)]) == 1
+    assert said in capsys.readouterr().err
+
+
+def test_a_thinned_archive_has_nothing_in_the_clear(tmp_path: Path) -> None:
+    recording = Recording(Source(), tmp_path / "archive", KEY)
+    for number in range(6):
+        recording.second((b"k%d" % number, b"hush-hush"))
+    thin_out(recording.storage, NOON + 4000, 0, BaseMaker(str(recording.storage), KEY))
+    files = {path.name: path.read_bytes() for path in tmp_path.rglob("*") if path.is_file()}
+    assert {name for name, data in files.items() if not data.startswith(HEADING)} == {"archive.json", "lock"}
+    archive = Archive(recording.storage)
+    assert [base.revision for base in archive.timeline.bases] == [5]
+    assert restored(archive, 7) == recording.source.states[7] and b"hush-hush" not in b"".join(files.values())
+
+
+def test_a_decrypted_snapshot_is_private_and_made_once(tmp_path: Path) -> None:
+    storage = KeptOpen(Recording(Source(), tmp_path / "archive", KEY).storage)
+    (base,) = Archive(storage).timeline.bases
+    with storage.opened(base.name) as first, storage.opened(base.name) as second:
+        assert first == second and first.parent.stat().st_mode & 0o777 == 0o700
+    storage.close()
+    assert not first.parent.exists()

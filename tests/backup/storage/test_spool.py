@@ -1,0 +1,78 @@
+"""Files wait on the local disk, in order and within bounds, until the archive takes them."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+from pyetcd.backup.errors import BackupError, ForeignArchive
+from pyetcd.backup.names import Base, Changes
+from pyetcd.backup.storage.folder import Folder
+from pyetcd.backup.storage.ownership import Record
+from pyetcd.backup.storage.place import Place
+from pyetcd.backup.storage.spool import Spool
+from pyetcd.backup.storage.spool_folder import SpoolFolder
+
+NAMES = [Changes(1, number, number, number, number + 1, late=number == 2).name for number in (2, 3, 4)]
+
+
+@pytest.fixture
+def spool(tmp_path: Path) -> Iterator[Spool]:
+    """A full spool before an archive whose folder is missing."""
+    local = SpoolFolder(tmp_path / "spool")
+    with local.claimed():
+        local.dedicate(Record(1, "first", ""))
+        made = Spool(Folder(tmp_path / "archive"), local, limit=20)
+        for name in NAMES[:2]:
+            made.write(name, bytes(10))
+        made.note("latest.json", b"{}")
+        made.reached(5)
+        yield made
+
+
+def test_a_moment_is_safe_when_its_changes_and_its_snapshot_have_arrived(spool: Spool, tmp_path: Path) -> None:
+    with pytest.raises(FileNotFoundError):
+        spool.send_changes()
+    (tmp_path / "archive").mkdir()
+    spool.incoming("base").write_bytes(b"snapshot")
+    spool.take(spool.incoming("base"), Base(1, 1, 0, 0, 1).name)
+    spool.send_changes()
+    assert spool.safe_until == 0
+    spool.send_bases()
+    spool.send_changes()
+    assert (spool.safe_until, spool.waiting_bytes, len(spool.inner.sizes())) == (5, 0, 4)
+
+
+def test_a_full_spool_takes_no_more(spool: Spool) -> None:
+    with pytest.raises(OSError, match="--spool-bytes=20"):
+        spool.write(NAMES[2], b"x")
+    assert spool.sizes().keys() == set(NAMES[:2])
+
+
+def test_the_next_run_sends_what_is_left_in_order(spool: Spool, monkeypatch: pytest.MonkeyPatch) -> None:
+    sent = list[str]()
+    monkeypatch.setattr(spool.inner, "take", lambda _, name: sent.append(name))
+    Spool(spool.inner, spool.local, 20).send_changes()
+    assert sent == NAMES[:2]
+
+
+def test_files_never_go_to_another_archive(spool: Spool) -> None:
+    with pytest.raises(ForeignArchive, match="wait for another archive"):
+        spool.local.dedicate(Record(1, "second", ""))
+
+
+def test_a_folder_with_files_of_others_is_left_alone(tmp_path: Path) -> None:
+    (tmp_path / "incoming-mail").write_text("mine")
+    with pytest.raises(ForeignArchive, match="incoming-mail"), SpoolFolder(tmp_path).claimed():
+        pass
+    assert [path.name for path in tmp_path.iterdir()] == ["incoming-mail"]
+
+
+@pytest.mark.parametrize(
+    ("url", "said"), [("ftp://127.0.0.1/a", "neither a folder"), ("ftp://me:hush@127.0.0.1", "no credentials")]
+)
+def test_a_url_that_names_no_bucket_is_refused(url: str, said: str) -> None:
+    with pytest.raises(BackupError, match=said) as refusal:
+        Place(url)
+    assert "hush" not in str(refusal.value)
