@@ -6,19 +6,29 @@ import threading
 import time
 from collections import defaultdict
 from collections.abc import Iterable, Iterator
-from dataclasses import dataclass
-from typing import Any
+from dataclasses import astuple, dataclass, replace
+from itertools import chain
 
 import grpc
+from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, Metric
+from prometheus_client.registry import Collector
 from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.pb.kv_pb2 import Event
-from pyetcd.source.client import WATCH, ClusterClient, details
+from pyetcd.source.client import WATCH, ClusterClient
 from pyetcd.source.errors import SourceError, SourceLost
+from pyetcd.source.troubles import described
 
-from .readable import shown_key
+from .prefixes import place_of
 
-PARTS = 2
-"""So many pieces of a key between slashes name its place: /registry/pods."""
+LABELS, OTHERS = 1000, "(others)"
+"""Metrics tell so many places apart, and count the rest together."""
+AGAIN_SECONDS = 1.0
+FAMILIES = (
+    ("writes", CounterMetricFamily, "writes", "Keys written."),
+    ("deletes", CounterMetricFamily, "deletes", "Keys deleted."),
+    ("bytes", CounterMetricFamily, "written_bytes", "Bytes of the keys and values written."),
+    ("growth", GaugeMetricFamily, "key_growth", "Keys created since the start, less those deleted."),
+)
 
 
 @dataclass
@@ -30,42 +40,38 @@ class Churn:
     bytes: int = 0
     growth: int = 0
 
+    def count(self, event: Event) -> None:
+        if event.type == Event.DELETE:
+            self.deletes += 1
+            self.growth -= 1
+        else:
+            self.writes += 1
+            self.bytes += len(event.kv.key) + len(event.kv.value)
+            self.growth += event.kv.version == 1
+
 
 def total(parts: Iterable[Churn]) -> Churn:
-    """Return the sum of several."""
-    whole = Churn()
-    for each in parts:
-        whole.writes += each.writes
-        whole.deletes += each.deletes
-        whole.bytes += each.bytes
-        whole.growth += each.growth
-    return whole
-
-
-def place_of(key: bytes) -> str:
-    """Return the part of the key space that a key is in."""
-    text = shown_key(key)
-    pieces = text.split("/")
-    begin = PARTS + text.startswith("/")
-    return "/".join(pieces[:begin]) if len(pieces) > begin else "/".join(pieces[:-1]) or "(no slash)"
+    return Churn(*map(sum, zip(*map(astuple, parts), strict=True)))
 
 
 class ChurnCounter:
-    """Counts what one watch brings, on a thread of its own; ``problem`` says why it has ended, "" while it has not."""
+    """Counts what a watch brings, on a thread of its own; ``problem`` says why there is none at present."""
 
     def __init__(self, source: ClusterClient) -> None:
         self.source = source
-        self.problem = ""
+        self.problem = f"{source.endpoint} does not answer"
         self._lock = threading.Lock()
-        self._counts: defaultdict[str, Churn] = defaultdict(Churn)
+        self._counts, self._totals = defaultdict[str, Churn](Churn), defaultdict[str, Churn](Churn)
         self._since = time.monotonic()
-        self._begun = threading.Event()
+        self._has_stood = False
+        self._tried = threading.Event()
         threading.Thread(target=self._run, name="watch", daemon=True).start()
 
     def wait(self, seconds: float) -> None:
         """Return when the watch stands.  Raises SourceError."""
-        if not self._begun.wait(seconds) or self.problem:
-            raise SourceError(self.problem or f"{self.source.endpoint} does not answer")
+        self._tried.wait(seconds)
+        if not self._has_stood:
+            raise SourceError(self.problem)
 
     def take(self) -> tuple[float, dict[str, Churn]]:
         """Return what was counted since the last time, and in how many seconds."""
@@ -75,41 +81,56 @@ class ChurnCounter:
             counts, self._counts = self._counts, defaultdict(Churn)
         return seconds, counts
 
-    def _run(self) -> None:
-        try:
-            for response in self._responses():
-                with self._lock:
-                    for event in response.events:
-                        self._count(event)
-            self.problem = f"{self.source.endpoint} ended the watch"
-        except grpc.RpcError as error:
-            self.problem = f"{self.source.endpoint}: {details(error)}"
-        except SourceError as error:
-            self.problem = str(error)
-        self._begun.set()
+    def totals(self) -> dict[str, Churn]:
+        """Return what was counted since the start."""
+        with self._lock:
+            return {place: replace(churn) for place, churn in self._totals.items()}
 
-    def _responses(self) -> Iterator[rpc.WatchResponse]:
+    def count(self, events: Iterable[Event]) -> None:
+        with self._lock:
+            for event in events:
+                place = place_of(event.kv.key)
+                self._counts[place].count(event)
+                self._totals[place if place in self._totals or len(self._totals) < LABELS else OTHERS].count(event)
+
+    def _run(self) -> None:
+        """Try each endpoint once, and for ever after a watch has stood."""
+        for _ in self.source.endpoints:
+            self._watch_until_lost()
+        self._tried.set()
+        while self._has_stood:
+            time.sleep(AGAIN_SECONDS)
+            self._watch_until_lost()
+
+    def _watch_until_lost(self) -> None:
+        endpoint = self.source.endpoint
+        try:
+            self._watch()
+        except (grpc.RpcError, SourceError, OSError) as error:
+            self.problem = f"{endpoint}: {described(error)}"
+        self.source.forget_login()
+        self.source.next_endpoint(endpoint)
+
+    def _watch(self) -> None:
         create = rpc.WatchCreateRequest(key=b"\0", range_end=b"\0", fragment=True)
-        request = rpc.WatchRequest(create_request=create).SerializeToString()
-        for body in self.source.stream(WATCH, _asked_once(request)):
+        for body in chain.from_iterable(self.source.bulk(WATCH, rpc.WatchRequest(create_request=create))):
             response = rpc.WatchResponse.FromString(body)
             if response.canceled:
-                raise SourceLost(f"{self.source.endpoint} refuses the watch: {response.cancel_reason}")
-            self._begun.set()
-            yield response
-
-    def _count(self, event: Any) -> None:
-        churn = self._counts[place_of(event.kv.key)]
-        if event.type == Event.DELETE:
-            churn.deletes += 1
-            churn.growth -= 1
-            return
-        churn.writes += 1
-        churn.bytes += len(event.kv.key) + len(event.kv.value)
-        churn.growth += event.kv.version == 1
+                raise SourceLost(f"the watch is refused: {response.cancel_reason or 'a compaction has overtaken it'}")
+            self.problem, self._has_stood = "", True
+            self._tried.set()
+            self.count(response.events)
 
 
-def _asked_once(request: bytes) -> Iterator[bytes]:
-    """Send one request, and leave the stream open."""
-    yield request
-    threading.Event().wait()
+class ChurnMetrics(Collector):
+    def __init__(self, counter: ChurnCounter) -> None:
+        self._counter = counter
+
+    def collect(self) -> Iterator[Metric]:
+        totals = self._counter.totals()
+        for field, kind, name, text in FAMILIES:
+            family = kind(f"pyetcd_top_{name}", text, labels=["prefix"])
+            for place, churn in totals.items():
+                family.add_metric([place], getattr(churn, field))
+            yield family
+        yield GaugeMetricFamily("pyetcd_top_watching", "1 while changes are counted.", not self._counter.problem)

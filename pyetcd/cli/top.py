@@ -12,7 +12,7 @@ from pyetcd.cli.migrate_flags import access_flags, access_of, endpoints_in
 from pyetcd.command_parser import CommandParser
 
 if TYPE_CHECKING:
-    from pyetcd.backup.churn import Churn
+    from pyetcd.backup.churn import Churn, ChurnCounter
 
 FAILED = 1
 BEGIN_SECONDS = 15.0
@@ -23,24 +23,32 @@ UNSEEN = "Changes only: a watch sees neither reads nor who the clients are."
 def main(arguments: Sequence[str]) -> int:
     """Print a table now and then until Ctrl-C, or so many; the result is the exit status."""
     given = _parser().parse_args(arguments)
-    from pyetcd.backup.churn import ChurnCounter
+    from pyetcd.backup.churn import ChurnCounter, ChurnMetrics
+    from pyetcd.backup.errors import BackupError
+    from pyetcd.backup.metrics_port import metrics_at
     from pyetcd.source.client import ClusterClient
     from pyetcd.source.errors import SourceError
 
     try:
-        counter = ChurnCounter(ClusterClient(endpoints_in(given.source), access_of(given)))
-        counter.wait(BEGIN_SECONDS)
-        counter.take()
-        while given.count != 0 and not counter.problem:
-            time.sleep(given.every)
-            print(f"{CLEAR if sys.stdout.isatty() else ''}{table(*counter.take(), given.lines)}", flush=True)
-            given.count -= 1
-        if counter.problem:
-            raise SourceError(counter.problem)
-    except SourceError as error:
+        with metrics_at(given.metrics) as metrics:
+            counter = ChurnCounter(ClusterClient(endpoints_in(given.source), access_of(given)))
+            metrics.register(ChurnMetrics(counter))
+            _show(counter, given)
+    except (SourceError, BackupError) as error:
         print(f"Error: {error}", file=sys.stderr)
         return FAILED
-    return 0
+    return FAILED if counter.problem else 0
+
+
+def _show(counter: ChurnCounter, given: argparse.Namespace) -> None:
+    counter.wait(BEGIN_SECONDS)
+    counter.take()
+    while given.count != 0:
+        time.sleep(given.every)
+        print(f"{CLEAR if sys.stdout.isatty() else ''}{table(*counter.take(), given.lines)}", flush=True)
+        if counter.problem:
+            print(f"Nothing is counted at present: {counter.problem}", file=sys.stderr, flush=True)
+        given.count -= 1
 
 
 def _parser() -> argparse.ArgumentParser:
@@ -51,6 +59,7 @@ def _parser() -> argparse.ArgumentParser:
     add("--every", type=float, default=2.0, metavar="SECONDS", help="between two tables (default: 2)")
     add("--count", type=int, default=-1, metavar="N", help="end after so many tables")
     add("--lines", type=int, default=20, metavar="N", help="places in a table (default: 20)")
+    add("--metrics", default="", metavar="[HOST]:PORT", help="serve the counts to Prometheus, too")
     return parser
 
 

@@ -4,14 +4,16 @@ from __future__ import annotations
 
 import subprocess
 import threading
+from contextlib import ExitStack
 
 import pytest
-from pyetcd.backup.churn import place_of
+from pyetcd.backup.prefixes import place_of
 
 from pyetcd.cli.main import main
 from pyetcd.launch.etcd_process import PYETCD, EtcdProcess
 from pyetcd.launch.ports import free_port
-from tests.migrate.workload import Client
+from tests.backup.archiver import scraped
+from tests.migrate.workload import Client, until
 from tests.peers import need
 
 
@@ -19,6 +21,7 @@ from tests.peers import need
     ("key", "place"),
     [
         (b"/registry/pods/default/web", "/registry/pods"),
+        (b"/registry/example.com/widgets/default/a", "/registry/example.com/widgets"),
         (b"/registry/health", "/registry"),
         (b"service/batman/leader", "service/batman"),
         (b"greeting", "(no slash)"),
@@ -59,3 +62,20 @@ def test_a_cluster_that_does_not_answer_is_an_error(capsys: pytest.CaptureFixtur
     port = free_port()
     assert main(["top", f"http://127.0.0.1:{port}", "--count=1"]) == 1
     assert f"127.0.0.1:{port}" in capsys.readouterr().err
+
+
+@pytest.mark.all
+def test_metrics_go_on_after_the_cluster_was_away() -> None:
+    port = free_port()
+    with EtcdProcess(str(need("etcd"))) as etcd:
+        words = [*PYETCD, "top", etcd.url, "--every=1", f"--metrics=:{port}"]
+        with subprocess.Popen(words, stdout=subprocess.PIPE) as top, ExitStack() as ending:
+            ending.callback(top.kill)
+            top.stdout.readline()
+            etcd.kill()
+            assert until(lambda: not scraped(port)["pyetcd_top_watching"])
+            etcd.start()
+            assert until(lambda: scraped(port)["pyetcd_top_watching"])
+            Client(etcd.endpoint).txn({b"/a/b/1": b"four", b"/a/b/2": b"four"}, [])
+            assert until(lambda: scraped(port).get('pyetcd_top_writes_total{prefix="/a/b"}') == 2)
+            assert scraped(port)['pyetcd_top_written_bytes_total{prefix="/a/b"}'] == 20
