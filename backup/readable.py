@@ -1,4 +1,4 @@
-"""Keys and values for people: text as it is, JSON in lines, and of other objects the words that are in them.
+"""Keys and values for people: text as it is, JSON in lines, and Kubernetes' objects field by field.
 
 Nothing of it can act on a terminal: what is no plain character is written as an escape.
 """
@@ -11,7 +11,8 @@ from collections.abc import Iterator
 from contextlib import suppress
 from difflib import SequenceMatcher
 
-KUBERNETES = b"k8s\0"
+from .kubernetes.fields import MAGIC, object_lines
+
 _SECRETS = re.compile(rb"/?[^/]+/secrets/")
 """API servers keep them below /registry, or what their ``--etcd-prefix`` says."""
 HIDDEN = "(a Secret: --show-secrets shows it)"
@@ -36,8 +37,9 @@ def readable(key: bytes, value: bytes, *, show_secrets: bool = False) -> list[st
     """Return the lines of a value."""
     if is_secret(key) and not show_secrets:
         return [HIDDEN]
-    if value.startswith(KUBERNETES):
-        return [f"({len(value)} bytes of protobuf, with these words)", *_words_in(value)]
+    if value.startswith(MAGIC):
+        lines = [_plain(line) for line in object_lines(value)]
+        return lines or [f"({len(value)} bytes of protobuf, with these words)", *_words_in(value)]
     try:
         text = value.decode()
     except UnicodeDecodeError:

@@ -11,7 +11,7 @@ from pyetcd.backup.archive import Archive
 from pyetcd.backup.past import past
 from pyetcd.backup.storage.folder import Folder
 
-from pyetcd.cli.backup.check import hash_of
+from pyetcd.cli.backup.check.archive import hash_of
 from pyetcd.cli.backup.moment import state_of
 from pyetcd.launch.etcd_process import EtcdProcess
 from pyetcd.server.datadir.past_state import write_past

@@ -11,7 +11,7 @@ from pyetcd.backup.recording import retention
 from pyetcd.backup.recording.retention import thin_out
 
 from pyetcd.cli.backup.base import BaseMaker
-from pyetcd.cli.backup.check import hash_of
+from pyetcd.cli.backup.check.archive import hash_of
 from pyetcd.cli.backup.moment import state_of
 from pyetcd.pb.backup_pb2 import SourceHash
 from pyetcd.state.lease.lease import from_record

@@ -9,6 +9,7 @@ import pytest
 
 from pyetcd.launch.etcd_process import PYETCD
 from pyetcd.launch.ports import free_port
+from tests.backup.archiver import backup
 from tests.backup.recorded import Recording, Source
 from tests.migrate.workload import Client
 
@@ -44,3 +45,9 @@ def test_an_etcd_as_it_was_takes_writes_and_forgets_them(archive: Path) -> None:
             finally:
                 server.terminate()
     assert before == {path.name: path.read_bytes() for path in archive.iterdir()}
+
+
+def test_it_ends_with_its_api_server(archive: Path) -> None:
+    url = f"http://127.0.0.1:{free_port()}"
+    done = backup("serve", str(archive), "--revision=3", f"--listen-client-urls={url}", "--kube-apiserver=false")
+    assert done.returncode == 1 and "Error: false has ended" in done.stderr

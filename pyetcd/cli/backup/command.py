@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import argparse
 import json
+import shutil
 import signal
 import sys
 from collections.abc import Callable, Sequence
@@ -60,17 +61,14 @@ def _parser() -> argparse.ArgumentParser:
     restore.add_argument("--output", required=True, metavar="FILE", help="the file to write; it must not exist")
     serve = _verb(verbs, "serve", _serve, "an etcd as it was at a moment, in memory; flags of the server may be added")
     _moment_flags(serve)
+    _kubernetes_flags(serve)
     serve.add_argument("--listen-client-urls", default=SERVED, metavar="URL[,URL]", help=f"default: {SERVED}")
     page = _verb(verbs, "page", _page, "a web page to look into an archive: a time line to drag, keys, differences")
     page.add_argument("--ui", default=":0", metavar="[HOST]:PORT", help="where (default: a free port of this machine)")
-    history = _verb(verbs, "history", _history, "every change of a key, also of one that is gone")
-    history.add_argument("key", metavar="KEY")
-    history.add_argument("--prefix", action="store_true", help="all keys that begin with KEY")
-    history.add_argument("--since", default="", metavar="TIME", help="leave out what is older")
-    history.add_argument("--until", default="", metavar="TIME", help="leave out what is newer")
-    history.add_argument("--show-secrets", action="store_true", help="values of Kubernetes' Secrets, too")
-    history.add_argument("--json", action="store_true", help="a line for each change, values in base64")
-    _verb(verbs, "check", _check, "read all of an archive, and hold it against hashes that the cluster gave")
+    _history_flags(_verb(verbs, "history", _history, "every change of a key, also of one that is gone"))
+    _kubernetes_flags(
+        _verb(verbs, "check", _check, "restore an archive or a snapshot file, and prove that it is whole")
+    )
     return parser
 
 
@@ -91,6 +89,29 @@ def _run_flags(parser: argparse.ArgumentParser) -> None:
     waiting = "where files wait for upload or encryption (default: below ~/.local/state/pyetcd)"
     add("--spool", default="", metavar="FOLDER", help=waiting)
     add("--spool-bytes", type=int, default=SPOOL_BYTES, metavar="N", help="of changes that may wait (default: 1 GiB)")
+
+
+def _history_flags(parser: argparse.ArgumentParser) -> None:
+    add = parser.add_argument
+    add("key", metavar="KEY")
+    add("--prefix", action="store_true", help="all keys that begin with KEY")
+    add("--since", default="", metavar="TIME", help="leave out what is older")
+    add("--until", default="", metavar="TIME", help="leave out what is newer")
+    add("--show-secrets", action="store_true", help="values of Kubernetes' Secrets, too")
+    add("--json", action="store_true", help="a line for each change, values in base64")
+
+
+def _kubernetes_flags(parser: argparse.ArgumentParser) -> None:
+    add = parser.add_argument
+    add("--kube-apiserver", type=_program, metavar="PATH", help="start this API server on the state")
+    example = "for the API server, as in --kube-flag=--encryption-provider-config=FILE; may be repeated"
+    add("--kube-flag", dest="kube_flags", action="append", default=[], metavar="FLAG", help=example)
+
+
+def _program(name: str) -> str:
+    if shutil.which(name) is None:
+        raise argparse.ArgumentTypeError(f"there is no program {name}")
+    return name
 
 
 def _moment_flags(parser: argparse.ArgumentParser) -> None:
@@ -163,6 +184,6 @@ def _history(given: argparse.Namespace) -> int:
 
 
 def _check(given: argparse.Namespace) -> int:
-    from pyetcd.cli.backup.check import check
+    from pyetcd.cli.backup.check.command import check
 
     return check(given)

@@ -5,18 +5,28 @@ from __future__ import annotations
 import argparse
 import gc
 import sys
+from contextlib import ExitStack
+from functools import partial
+from pathlib import Path
 from urllib.parse import urlsplit
 
 from pyetcd.backup.archive import Archive, with_archive
+from pyetcd.backup.errors import BackupError
+from pyetcd.backup.kubernetes.api_server import PastAPIServer
+from pyetcd.backup.packed import unpacked
 from pyetcd.backup.past import past
-from pyetcd.cli.backup.archive import storage_of
-from pyetcd.cli.backup.moment import dated_by, state_of
+from pyetcd.cli.backup.archive import is_snapshot_file, storage_of
+from pyetcd.cli.backup.kubernetes import Companion
+from pyetcd.cli.backup.moment import LATEST, dated_by, state_of
+from pyetcd.cli.backup.served import SERVING
+from pyetcd.cli.ending import on_end
 from pyetcd.cli.last_line import end_as
 from pyetcd.operations.config.command_line import HelpWanted, UsageError, parse_command_line
 from pyetcd.operations.config.config import Config
 from pyetcd.operations.config.load import load_config
 from pyetcd.operations.config.settings import FatalExit
 from pyetcd.operations.logs.logger import Logger
+from pyetcd.server.datadir.past_state import state_in
 from pyetcd.server.memory import MemoryState
 from pyetcd.server.past_member import PastServer, in_memory, load_from
 from pyetcd.server.process.serve import Process, serve
@@ -26,7 +36,7 @@ from pyetcd.server.server import build
 PEERS = "http://127.0.0.1:0"
 """It has none; any free port does."""
 LOOPBACK = ("127.0.0.1", "::1", "localhost")
-BAD_USAGE = 2
+FAILED, BAD_USAGE = 1, 2
 
 
 def serve_past(given: argparse.Namespace) -> int:
@@ -42,17 +52,46 @@ def serve_past(given: argparse.Namespace) -> int:
     urls = given.listen_client_urls
     if not all(urlsplit(each).hostname in LOOPBACK for each in urls.split(",")):
         print("Warning: whoever reaches it can read everything, secrets too: it has no logins", file=sys.stderr)
-    revision, backend = with_archive(storage_of(given), lambda archive: _load(archive, given))
+    with ExitStack() as companions:
+        status = serve(config, log, partial(_past_server, given, *_loaded(given), companions))
+    end_process(status)
 
+
+def _past_server(
+    given: argparse.Namespace, revision: int, backend: MemoryState, companions: ExitStack, process: Process
+) -> PastServer:
     def serving() -> None:
-        print(f"{urls} serves revision {revision} until Ctrl-C; what is written there is forgotten", flush=True)
+        on_end(lambda: None)  # a closed terminal ends it in order, too
+        if given.kube_apiserver:
+            companions.callback(_api_server(given, process).close)
+        print(
+            f"{given.listen_client_urls} {SERVING} {revision} until Ctrl-C; what is written there is forgotten",
+            flush=True,
+        )
 
-    def past_server(process: Process) -> PastServer:
-        load = load_from(backend)
-        server = build(process.config, process.log, process.reactor, crash=process.crash, left=process.stop, load=load)
-        return PastServer(server, serving)
+    load = load_from(backend)
+    server = build(process.config, process.log, process.reactor, crash=process.crash, left=process.stop, load=load)
+    return PastServer(server, serving)
 
-    end_process(serve(config, log, past_server))
+
+def _api_server(given: argparse.Namespace, process: Process) -> Companion:
+    def fail(problem: str) -> None:
+        print(f"Error: {problem}", file=sys.stderr)
+        process.exit_status = FAILED
+        process.stop()
+
+    server = PastAPIServer(given.listen_client_urls, given.kube_apiserver, given.kube_flags)
+    return Companion(server, partial(process.reactor.callFromThread, fail))
+
+
+def _loaded(given: argparse.Namespace) -> tuple[int, MemoryState]:
+    if not is_snapshot_file(given):
+        return with_archive(storage_of(given), lambda archive: _load(archive, given))
+    if given.at != LATEST:
+        raise BackupError(f"{given.archive} is a single snapshot: it is served with --at {LATEST}")
+    with unpacked(Path(given.archive)) as path:
+        state = state_in(path)
+        return state.revision, in_memory(state)
 
 
 def _load(archive: Archive, given: argparse.Namespace) -> tuple[int, MemoryState]:

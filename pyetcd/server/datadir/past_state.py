@@ -163,6 +163,11 @@ class PastState:
             yield record_key(each), Lease(each, seconds.get(each, UNKNOWN_SECONDS)).record()
 
 
+def state_in(snapshot: Path) -> PastState:
+    """Return the newest state of a snapshot file.  Raises BrokenFile, OSError."""
+    return PastState(snapshot, list, *revisions_of(snapshot))
+
+
 def write_past(state: PastState, target: Path) -> None:
     """Write the state as a snapshot file for its owner; the name appears when the file is whole.
 

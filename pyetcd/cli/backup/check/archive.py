@@ -1,17 +1,16 @@
-"""``pyetcd backup check``: proves that an archive can be restored, and that it gives back what the cluster had."""
+"""Reads every file of an archive, and holds restored states against the hashes that the cluster gave."""
 
 from __future__ import annotations
 
-import argparse
 import dataclasses
 from collections.abc import Callable, Iterator
 from typing import NamedTuple
 
-from pyetcd.backup.archive import Archive, with_archive
+from pyetcd.backup.archive import Archive
 from pyetcd.backup.blocks import changes_of
-from pyetcd.backup.errors import BackupError, DamagedArchive
+from pyetcd.backup.errors import DamagedArchive, NotArchived
 from pyetcd.backup.past import past
-from pyetcd.cli.backup.archive import storage_of
+from pyetcd.cli.backup.check.findings import Findings
 from pyetcd.cli.backup.moment import state_of
 from pyetcd.pb.backup_pb2 import SourceHash
 from pyetcd.server.past_member import in_memory
@@ -19,7 +18,6 @@ from pyetcd.state.mvcc.store import Store
 from pyetcd.storage.bbolt.reader import BrokenFile
 from pyetcd.storage.bbolt.snapshot_file import check_digest, read_status
 
-WHOLE, DAMAGED = 0, 1
 COMPARED = 5
 """So many hashes at most, from the first to the last: for each a whole state is restored in memory."""
 
@@ -31,56 +29,42 @@ class Given(NamedTuple):
     answer: SourceHash
 
 
-def check(given: argparse.Namespace) -> int:
-    """Print what is proven, part by part; the status is 1 when something is damaged or not as it was.
-
-    Raises ForeignArchive, DamagedArchive, OSError.
-    """
-    problems = with_archive(storage_of(given), _check)
-    print("NOT whole" if problems else "whole")
-    return DAMAGED if problems else WHOLE
-
-
-def _check(archive: Archive) -> int:
-    """Return the number of problems.  Raises FileGone, OSError."""
+def check_archive(archive: Archive, findings: Findings) -> None:
+    """Raises FileGone, OSError."""
     hashes: list[Given] = []
     timeline = archive.timeline
-    problems = _told(f"{len(timeline.bases)} snapshots", _snapshots(archive))
-    problems += _told(f"{len(timeline.changes)} files of changes", _changes(archive, hashes.append))
-    if problems == 0:
-        problems = _compare(archive, hashes[:: max(1, -(-len(hashes) // COMPARED))])
+    findings.judge(f"{len(timeline.bases)} snapshots", _snapshots(archive))
+    findings.judge(f"{len(timeline.changes)} files of changes", _changes(archive, hashes.append))
+    if not findings.problems:
+        _compare(archive, [each for each in hashes if is_comparable(archive, each.answer, each.history)], findings)
     for gap in timeline.gaps():
-        print(f"gap     {gap.cause}")
-    return problems
+        findings.say("gap", gap.cause)
 
 
-def _compare(archive: Archive, hashes: list[Given]) -> int:
-    """Hold restored states against the cluster's hashes; return the number of problems."""
+def is_comparable(archive: Archive, answer: SourceHash, history: int = 0) -> bool:
+    """Tell whether the archive claims to have all the history that a hash was made of."""
+    try:
+        return archive.timeline.way_to(answer.revision, history).base.compacted <= answer.compacted
+    except NotArchived:
+        return False
+
+
+def _compare(archive: Archive, hashes: list[Given], findings: Findings) -> None:
     if not hashes:
-        print("-       no hash of the cluster is in the archive yet, with which a restored state could be compared")
-        return 0
-    return _told(f"{len(hashes)} restored states have the hashes that the cluster gave", _states(archive, hashes))
-
-
-def _told(part: str, problems: Iterator[str]) -> int:
-    """Print how a part is, and every problem; returns how many there are."""
-    found = 0
-    for problem in problems:
-        print(f"FAILED  {problem}", flush=True)
-        found += 1
-    if not found:
-        print(f"ok      {part}", flush=True)
-    return found
+        findings.say("-", "no hash of the cluster is in the archive yet, with which a restored state could be compared")
+        return
+    chosen = hashes[:: -len(hashes) // COMPARED]  # from the newest one backwards
+    findings.judge(f"{len(chosen)} restored states have the hashes that the cluster gave", _states(archive, chosen))
 
 
 def _snapshots(archive: Archive) -> Iterator[str]:
     for base in archive.timeline.bases:
-        with archive.storage.opened(base.name) as path:
-            try:
+        try:
+            with archive.storage.opened(base.name) as path:
                 check_digest(str(path))
                 read_status(str(path))
-            except BrokenFile as damage:
-                yield str(damage)
+        except (BrokenFile, DamagedArchive) as damage:
+            yield str(damage)
 
 
 def _changes(archive: Archive, note: Callable[[Given], object]) -> Iterator[str]:
@@ -101,7 +85,7 @@ def _states(archive: Archive, hashes: list[Given]) -> Iterator[str]:
     for history, answer in hashes:
         try:
             restored = hash_of(archive, answer, history)
-        except (BackupError, BrokenFile) as problem:
+        except (DamagedArchive, BrokenFile) as problem:
             yield f"revision {answer.revision} cannot be restored: {problem}"
             continue
         if restored != answer.hash:

@@ -1,0 +1,28 @@
+"""A kube-apiserver on a past state, kept away from the cluster that the state describes."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Sequence
+
+from pyetcd.launch.kube_apiserver import KubeAPIServer
+
+WEBHOOKS = "MutatingAdmissionWebhook,ValidatingAdmissionWebhook"
+
+
+class PastAPIServer(KubeAPIServer):
+    """Reaches only its etcd: the webhooks, aggregated APIs and nodes that its objects name may be alive."""
+
+    def __init__(self, etcd_url: str, program: str, flags: Sequence[str]) -> None:
+        super().__init__(etcd_url, [program])
+        egress = self.folder / "egress.json"
+        egress.write_text(json.dumps(self._dead_ends()))
+        self.flags = (f"--egress-selector-config-file={egress}", f"--disable-admission-plugins={WEBHOOKS}", *flags)
+
+    def _dead_ends(self) -> dict[str, object]:
+        nowhere = {"proxyProtocol": "HTTPConnect", "transport": {"uds": {"udsName": str(self.folder / "no-way-out")}}}
+        return {
+            "apiVersion": "apiserver.k8s.io/v1beta1",
+            "kind": "EgressSelectorConfiguration",
+            "egressSelections": [{"name": name, "connection": nowhere} for name in ("cluster", "controlplane")],
+        }

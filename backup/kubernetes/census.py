@@ -1,0 +1,50 @@
+"""Has an API server list its objects, which proves that it can decrypt and decode them."""
+
+from __future__ import annotations
+
+import json
+import ssl
+from contextlib import closing
+from http import HTTPStatus
+from http.client import HTTPSConnection
+from typing import Any
+from urllib.parse import urlencode
+
+from pyetcd.launch.kube_apiserver import KubeAPIServer
+
+from ..errors import BackupError
+
+GROUPS = ("/api/v1", "/apis/apps/v1", "/apis/apiextensions.k8s.io/v1")
+PAGE = 500
+ANSWER_SECONDS = 90.0
+
+
+def count_objects(server: KubeAPIServer) -> int:
+    """Return the number of core objects, workloads and CRDs.  Raises BackupError, OSError."""
+    return sum(
+        _count(server, f"{group}/{each['name']}")
+        for group in GROUPS
+        for each in _get(server, group)["resources"]
+        if "watch" in each["verbs"]  # the others are not stored
+    )
+
+
+def _count(server: KubeAPIServer, path: str) -> int:
+    count, token = 0, ""
+    while True:
+        page = _get(server, f"{path}?{urlencode({'limit': PAGE, 'continue': token})}")
+        count, token = count + len(page["items"]), page["metadata"].get("continue")
+        if not token:
+            return count
+
+
+def _get(server: KubeAPIServer, path: str) -> Any:
+    trusted = ssl.create_default_context(cafile=server.certificate)
+    with closing(HTTPSConnection("127.0.0.1", server.port, timeout=ANSWER_SECONDS, context=trusted)) as connection:
+        connection.request("GET", path, headers={"Authorization": f"Bearer {server.token}"})
+        answer = connection.getresponse()
+        if answer.status != HTTPStatus.OK:
+            raise BackupError(
+                f"the API server cannot list {path}: {answer.read(1000).decode(errors='replace').strip()}"
+            )
+        return json.load(answer)

@@ -1,0 +1,54 @@
+"""Snapshot files as other programs leave them: plain, zip (k3s, RKE2), gzip or zlib (Gardener)."""
+
+from __future__ import annotations
+
+import gzip
+import zipfile
+import zlib
+from collections.abc import Callable, Iterator
+from contextlib import AbstractContextManager, nullcontext
+from pathlib import Path
+
+from .errors import DamagedArchive
+from .storage.copies import temporary_copy
+
+PIECE_BYTES = 1 << 16
+
+
+def unpacked(path: Path) -> AbstractContextManager[Path]:
+    """Have the snapshot in a file, which is told by its content and never changed.  Raises DamagedArchive, OSError."""
+    with path.open("rb") as file:
+        beginning = file.read(2)
+    for magic, unpack in ((b"PK", _of_zip), (b"\x1f\x8b", _of_gzip), (b"\x78", _of_zlib)):
+        if beginning.startswith(magic):
+            return temporary_copy(path.name, _checked(path, unpack))
+    return nullcontext(path)
+
+
+def _checked(path: Path, unpack: Callable[[Path], Iterator[bytes]]) -> Iterator[bytes]:
+    try:
+        yield from unpack(path)
+    except (zipfile.BadZipFile, gzip.BadGzipFile, zlib.error, EOFError, RuntimeError) as problem:
+        raise DamagedArchive(f"{path} cannot be unpacked: {problem}") from None
+
+
+def _of_zip(path: Path) -> Iterator[bytes]:
+    with zipfile.ZipFile(path) as packed:
+        names = [name for name in packed.namelist() if not name.endswith("/") and not name.startswith("__MACOSX/")]
+        if len(names) != 1:
+            raise DamagedArchive(f"{path} has {len(names)} files instead of one snapshot")
+        with packed.open(names[0]) as file:
+            yield from iter(lambda: file.read(PIECE_BYTES), b"")
+
+
+def _of_gzip(path: Path) -> Iterator[bytes]:
+    with gzip.open(path) as file:
+        yield from iter(lambda: file.read(PIECE_BYTES), b"")
+
+
+def _of_zlib(path: Path) -> Iterator[bytes]:
+    stream = zlib.decompressobj()
+    with path.open("rb") as file:
+        yield from map(stream.decompress, iter(lambda: file.read(PIECE_BYTES), b""))
+    if not stream.eof:
+        raise EOFError("it is cut off")

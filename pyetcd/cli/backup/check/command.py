@@ -1,0 +1,84 @@
+"""The order of a check, and its verdict."""
+
+from __future__ import annotations
+
+import argparse
+from pathlib import Path
+from tempfile import TemporaryDirectory
+
+from pyetcd.backup.archive import Archive, with_archive
+from pyetcd.backup.errors import BackupError, DamagedArchive, NotArchived
+from pyetcd.backup.kubernetes.api_server import PastAPIServer
+from pyetcd.backup.kubernetes.census import count_objects
+from pyetcd.backup.packed import unpacked
+from pyetcd.backup.past import past
+from pyetcd.cli.backup.archive import is_snapshot_file, storage_of
+from pyetcd.cli.backup.check.archive import check_archive
+from pyetcd.cli.backup.check.findings import Findings
+from pyetcd.cli.backup.check.snapshot import check_snapshot, count_keys
+from pyetcd.cli.backup.moment import state_of
+from pyetcd.cli.backup.served import ServedPast
+from pyetcd.launch.program import NotReady
+from pyetcd.server.datadir.past_state import write_past
+from pyetcd.storage.bbolt.reader import BrokenFile
+
+WHOLE, DAMAGED = 0, 1
+
+
+def check(given: argparse.Namespace) -> int:
+    """Print what is proven; the status is 1 when something is damaged.  Raises BackupError, OSError."""
+    findings = Findings()
+    try:
+        _check(given, findings)
+    except (BrokenFile, DamagedArchive, NotArchived) as problem:
+        findings.fail(problem)
+    print("NOT whole" if findings.problems else "whole")
+    return DAMAGED if findings.problems else WHOLE
+
+
+def _check(given: argparse.Namespace, findings: Findings) -> None:
+    if is_snapshot_file(given):
+        with unpacked(Path(given.archive)) as path:
+            _drill(path, given, findings)
+    else:
+        with_archive(storage_of(given), lambda archive: _check_archive(archive, given, findings))
+
+
+def _check_archive(archive: Archive, given: argparse.Namespace, findings: Findings) -> None:
+    check_archive(archive, findings)
+    if not findings.problems:
+        with TemporaryDirectory(prefix="pyetcd-backup-") as folder:
+            _drill(_newest_state(archive, Path(folder, "newest.db")), given, findings)
+
+
+def _newest_state(archive: Archive, target: Path) -> Path:
+    timeline = archive.timeline
+    ends = [(each.history, each.last) for each in timeline.changes] + [each[:2] for each in timeline.bases]
+    history, revision = max(ends, default=(0, 1))
+    with past(archive, timeline.way_to(revision, history)) as found:
+        write_past(state_of(found), target)
+    return target
+
+
+def _drill(snapshot: Path, given: argparse.Namespace, findings: Findings) -> None:
+    check_snapshot(snapshot, findings)
+    prefixes = count_keys(snapshot, findings)
+    if not given.kube_apiserver:
+        return
+    if any(each.endswith("/namespaces") for each in prefixes):
+        _ask_api_server(snapshot, given, findings)
+    else:
+        findings.fail("there are no namespaces: an API server would begin an empty cluster")
+
+
+def _ask_api_server(snapshot: Path, given: argparse.Namespace, findings: Findings) -> None:
+    try:
+        with (
+            ServedPast([str(snapshot), "--at=latest"]) as etcd,
+            PastAPIServer(etcd.url, given.kube_apiserver, given.kube_flags) as server,
+        ):
+            findings.say("ok", f"an API server is ready on it, and lists {count_objects(server)} objects")
+    except NotReady as problem:
+        findings.fail(problem.sentence)
+    except BackupError as problem:
+        findings.fail(problem)

@@ -1,0 +1,27 @@
+"""The lines of a check."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+
+
+class Findings:
+    """Prints each line at once, and counts the ``problems``."""
+
+    def __init__(self) -> None:
+        self.problems = 0
+
+    def say(self, verdict: str, text: object) -> None:
+        print(f"{verdict:<8}{text}", flush=True)
+
+    def fail(self, problem: object) -> None:
+        self.problems += 1
+        self.say("FAILED", problem)
+
+    def judge(self, part: str, problems: Iterable[str]) -> None:
+        """Print every problem of a part, or that it has none."""
+        before = self.problems
+        for problem in problems:
+            self.fail(problem)
+        if self.problems == before:
+            self.say("ok", part)

@@ -1,0 +1,58 @@
+"""Checks one snapshot file, restored from an archive or made by another program, and counts its keys by prefix."""
+
+from __future__ import annotations
+
+from collections import Counter
+from pathlib import Path
+
+from pyetcd.backup.prefixes import place_of
+from pyetcd.cli.backup.check.findings import Findings
+from pyetcd.golang.sizes import human_bytes
+from pyetcd.server.datadir.past_state import key_rows, state_in
+from pyetcd.server.past_member import in_memory
+from pyetcd.state.mvcc.backend import Bucket
+from pyetcd.state.mvcc.store import Store
+from pyetcd.storage.bbolt.reader import BboltReader, BrokenFile
+from pyetcd.storage.bbolt.snapshot_file import check_digest, has_digest, read_status
+
+LINES = 30
+
+
+def check_snapshot(path: Path, findings: Findings) -> None:
+    """Read all of the file, and load it as a server would.  Raises BrokenFile, OSError."""
+    _check_file(str(path), findings)
+    state = state_in(path)
+    store = Store(in_memory(state))
+    store.load()
+    findings.say("ok", f"revision {state.revision} is restored, with HashKV {store.hash_kv(0).hash}")
+
+
+def _check_file(path: str, findings: Findings) -> None:
+    with BboltReader(path) as reader:
+        if Bucket.KEY not in reader.buckets:
+            raise BrokenFile(f"{path}: a bbolt database, but not one of etcd")
+    if has_digest(path):
+        check_digest(path)
+    else:
+        findings.say("-", "the file has no SHA-256 at its end: a changed value cannot be noticed")
+    read_status(path)
+
+
+def count_keys(path: Path, findings: Findings) -> Counter[str]:
+    """Print the living keys and their bytes by prefix, and return the former."""
+    keys, sizes = _by_prefix(path)
+    largest = [(name, count, sizes[name]) for name, count in keys.most_common(LINES)]
+    for name, count, size in [("all", keys.total(), sizes.total()), *largest]:
+        findings.say("", f"{count:>9} keys {human_bytes(size):>8}  {name}")
+    if len(keys) > LINES:
+        findings.say("", f"and {len(keys) - LINES} smaller prefixes")
+    return keys
+
+
+def _by_prefix(path: Path) -> tuple[Counter[str], Counter[str]]:
+    last = {kv.key: 0 if is_delete else len(kv.key) + len(kv.value) for is_delete, kv in key_rows(path)}
+    keys, sizes = Counter[str](), Counter[str]()
+    for place, size in ((place_of(key), size) for key, size in last.items() if size):
+        keys[place] += 1
+        sizes[place] += size
+    return keys, sizes

@@ -1,0 +1,34 @@
+"""``pyetcd backup serve`` as a child process."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from pyetcd.launch.etcd_process import PYETCD
+from pyetcd.launch.ports import free_port
+from pyetcd.launch.program import Program
+
+SERVING = "serves revision"
+LOAD_SECONDS = 1800.0
+
+
+class ServedPast(Program):
+    """Serves on a free port of 127.0.0.1; ``words`` name the backup and the moment."""
+
+    def __init__(self, words: Sequence[str]) -> None:
+        super().__init__((*PYETCD, "backup", "serve"), None, words)
+        self.endpoint = f"127.0.0.1:{free_port()}"
+        self.url = f"http://{self.endpoint}"
+
+    def arguments(self) -> list[str]:
+        return [*self.command, *self.flags, f"--listen-client-urls={self.url}"]
+
+    def start(self, timeout: float = LOAD_SECONDS) -> float:
+        return super().start(timeout)
+
+    def is_ready(self) -> bool:
+        return SERVING in self.log_text(self.log_start)
+
+    def close(self) -> None:
+        self.stop()  # a kill would leave its API server behind
+        super().close()

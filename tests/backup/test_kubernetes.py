@@ -1,0 +1,108 @@
+"""Kubernetes' own API server writes and compacts; what was deleted there comes back with kubectl."""
+
+from __future__ import annotations
+
+import json
+import re
+import select
+import socket
+import subprocess
+from collections.abc import Iterator
+from pathlib import Path
+from typing import NamedTuple
+
+import pytest
+
+from pyetcd.cli.backup.served import ServedPast
+from pyetcd.launch.etcd_process import EtcdProcess
+from pyetcd.launch.kube_apiserver import KubeAPIServer
+from tests.backup.archiver import PATIENCE, Archiver, backup
+from tests.backup.programs import from_conda
+from tests.migrate.workload import Client, until
+from tests.peers import need
+
+pytestmark = pytest.mark.all
+FLAGS = ["--etcd-compaction-interval=2s", "--service-cluster-ip-range=10.96.0.0/16"]
+
+
+class Accident(NamedTuple):
+    """A cluster in which a Deployment was deleted after ``revision``, and which has compacted that."""
+
+    kubeconfig: Path
+    archive: str
+    revision: int
+
+
+def kubectl(kubeconfig: Path, words: str, given: str = "", status: int = 0) -> str:
+    own = [f"--kubeconfig={kubeconfig}", f"--cache-dir={kubeconfig.parent}"]
+    done = subprocess.run(
+        [from_conda("kubectl"), *own, *words.split()], input=given, capture_output=True, text=True, timeout=PATIENCE
+    )
+    assert done.returncode == status, done.stderr
+    return done.stdout or done.stderr
+
+
+@pytest.fixture(scope="module")
+def accident(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Accident]:
+    with (
+        EtcdProcess(str(need("etcd"))) as etcd,
+        Archiver(etcd.url, tmp_path_factory.mktemp("kubernetes") / "archive") as archiver,
+        KubeAPIServer(etcd.url, [str(from_conda("kube-apiserver"))], flags=FLAGS) as server,
+    ):
+        kubectl(server.kubeconfig, "create deployment shop --image=shop:1 --replicas=2")
+        kubectl(server.kubeconfig, "scale deployment shop --replicas=7")
+        client = Client(etcd.endpoint)
+        revision = client.revision()
+        kubectl(server.kubeconfig, "delete deployment shop")
+        assert until(lambda: client.hash_kv().compact_revision > revision)
+        archiver.wait_for(client.revision())
+        yield Accident(server.kubeconfig, str(archiver.archive), revision)
+
+
+@pytest.fixture(scope="module")
+def past(accident: Accident) -> Iterator[Path]:
+    """The kubeconfig of the moment before."""
+    words = [accident.archive, f"--revision={accident.revision}", f"--kube-apiserver={from_conda('kube-apiserver')}"]
+    with ServedPast(words) as served:
+        assert until(lambda: re.search("get namespaces|Error", served.log_text()), 240)
+        found = re.search(r"--kubeconfig (\S+)", served.log_text())
+        assert found, served.log_text()
+        yield Path(found[1])
+    assert not Path(found[1]).exists()
+
+
+def test_history_shows_the_field_that_changed(accident: Accident) -> None:
+    told = backup("history", accident.archive, "/registry/deployments/default/shop").stdout
+    assert {"apps/v1 Deployment", "metadata.name: shop", "-2.1: 2", "+2.1: 7"} <= {
+        line.strip() for line in told.splitlines()
+    }
+
+
+def test_check_has_an_api_server_list_the_objects(accident: Accident) -> None:
+    done = backup("check", accident.archive, f"--kube-apiserver={from_conda('kube-apiserver')}")
+    assert done.returncode == 0, done.stdout + done.stderr
+    assert re.search(r"4 keys .* /registry/namespaces", done.stdout) and re.search(
+        r"lists [1-9]\d* objects", done.stdout
+    )
+
+
+def test_what_was_deleted_is_applied_again(accident: Accident, past: Path) -> None:
+    found = kubectl(past, "get deployment shop -o yaml")
+    assert "+  replicas: 7" in kubectl(accident.kubeconfig, "diff -f -", found, status=1)
+    kubectl(accident.kubeconfig, "apply -f -", found)
+    assert kubectl(accident.kubeconfig, "get deployment shop -o jsonpath={.spec.replicas}") == "7"
+
+
+def test_the_past_does_not_reach_the_nodes_that_it_knows(past: Path) -> None:
+    with socket.create_server(("127.0.0.1", 0)) as kubelet:
+        port = {"kubeletEndpoint": {"Port": kubelet.getsockname()[1]}}
+        status = {"addresses": [{"type": "InternalIP", "address": "127.0.0.1"}], "daemonEndpoints": port}
+        kubectl(
+            past,
+            "create -f -",
+            json.dumps({"apiVersion": "v1", "kind": "Node", "metadata": {"name": "n"}, "status": status}),
+        )
+        kubectl(past, "create serviceaccount default")
+        kubectl(past, 'run web --image=web --overrides={"spec":{"nodeName":"n"}}')
+        assert "no-way-out" in kubectl(past, "logs web", status=1)
+        assert not select.select([kubelet], [], [], 0)[0]
