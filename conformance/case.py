@@ -113,6 +113,11 @@ class Case:
         return [part.strip() for part in self.headers.get("rule", "").split(",") if part.strip()]
 
     @property
+    def kubernetes(self) -> str:
+        """What a difference does to Kubernetes; only cases with the calls of its API server say that."""
+        return self.headers.get("kubernetes", "")
+
+    @property
     def flags(self) -> list[str]:
         return self.headers.get("server", "").split()
 

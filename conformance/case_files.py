@@ -26,4 +26,4 @@ def load_all(root: Path = CASES, only: list[str] | None = None) -> list[Case]:
 
 
 def matches(case: Case, pattern: str) -> bool:
-    return case.group == pattern or case.name == pattern or fnmatch.fnmatch(case.name, pattern)
+    return pattern in (case.group, case.name.partition("/")[0], case.name) or fnmatch.fnmatch(case.name, pattern)

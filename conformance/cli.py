@@ -71,6 +71,7 @@ def _add_run(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--allow-dirty", action="store_true", help="delete everything in the endpoint's store first")
     _add_selection(parser)
     _add_reports(parser)
+    parser.add_argument("--kubernetes", action="store_true", help="judge only what an API server asks and reads")
     parser.add_argument("--any-release", action="store_true", help="judge also an endpoint whose version is not 3.7")
     _add_reach(parser)
 

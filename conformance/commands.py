@@ -3,28 +3,31 @@
 from __future__ import annotations
 
 import argparse
+import shlex
 from collections.abc import Callable, Generator, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
 from pathlib import Path
 
+import grpc
 from pyetcd.dial.credentials import BadCertificate
 from rich.console import Console
 from rich.progress import BarColumn, MofNCompleteColumn, Progress, TextColumn, TimeElapsedColumn
 
 from .case import Case
 from .case_files import CASES, load_all, matches
+from .client import connect
 from .duel.command import duel
 from .hunt.command import hunt
 from .parse import CaseError
-from .probe import CannotJudge
+from .probe import ONLY_KUBERNETES, CannotJudge, probe, serves_only_kubernetes
 from .record import RELEASE
 from .record import record as record_case
 from .report import Report, write_html, write_json, write_junit
 from .report.files import must_be_writable, write_reports
 from .runner import CaseResult, play
 from .stress.command import stress
-from .target import ManagedTarget, Target, given_back, remote_targets, version_of
+from .target import ManagedTarget, Target, given_back, remote_targets, started, version_of
 from .terminal import terminal
 
 SILENT_MAX = 3
@@ -41,8 +44,10 @@ def run(arguments: argparse.Namespace) -> int:
     console = terminal()
     with given_back(target):
         results = _play_all(arguments, cases, target, console)
-    report = Report(arguments.title or target.name, version, results)
+    report = Report(arguments.title or target.name, version, results, arguments.kubernetes, _command(arguments))
     write_reports(arguments, report, json=write_json, junit=write_junit, html=write_html)
+    for case, effect, command in report.effects():
+        console.print(f"{case}: {effect}\n  {command}")
     console.print("\n".join([report.summary(), *report.left_out()]))
     if not report.judged:
         raise CannotJudge("no case could be played on this server: " + report.first_reason())
@@ -53,7 +58,7 @@ def _play_all(arguments: argparse.Namespace, cases: list[Case], target: Target, 
     """Play all cases.  Raises CannotJudge when the server has gone."""
     jobs = arguments.jobs if target.managed else 1
     results: list[CaseResult] = []
-    for result in _progress(console, cases, lambda case: play(case, target), jobs):
+    for result in _progress(console, cases, lambda case: play(case, target, kubernetes=arguments.kubernetes), jobs):
         results.append(result)
         _say(console, result)
         if len(results) >= SILENT_MAX and all(one.broken and not one.steps for one in results[-SILENT_MAX:]):
@@ -91,15 +96,34 @@ def _cases(arguments: argparse.Namespace) -> list[Case]:
 def _target(arguments: argparse.Namespace) -> tuple[Target, str]:
     if arguments.server:
         target = ManagedTarget(arguments.server, arguments.server)
-        return target, version_of(target)
+        with started(target) as channel:
+            _notice_kubernetes(arguments, channel)
+            return target, probe(channel).version
     url = arguments.endpoint
     (remote,) = remote_targets([url], arguments)
     version = remote.check(arguments.allow_dirty).version
-    if not version.startswith("3.7.") and not arguments.any_release:
+    with connect(remote.address, remote.credentials) as channel:
+        _notice_kubernetes(arguments, channel)
+    if not (version.startswith("3.7.") or arguments.any_release or arguments.kubernetes):
         raise CannotJudge(
             f"{url} says it is release {version}; the recordings are of 3.7.1 (--any-release judges it anyway)"
         )
     return remote, version
+
+
+def _notice_kubernetes(arguments: argparse.Namespace, channel: grpc.Channel) -> None:
+    if not arguments.kubernetes and serves_only_kubernetes(channel):
+        arguments.kubernetes = True
+        terminal().print(ONLY_KUBERNETES)
+
+
+def _command(arguments: argparse.Namespace) -> str:
+    """Return the command that judges the same server in the same way; certificates and passwords are left out."""
+    where = ["--server", arguments.server] if arguments.server else ["--endpoint", arguments.endpoint]
+    how = ["--kubernetes"] * arguments.kubernetes + ["--any-release"] * arguments.any_release
+    return shlex.join(
+        ["pyetcd", "conformance", "run", *where, *how, *["--cases", arguments.cases] * bool(arguments.cases)]
+    )
 
 
 def _progress(

@@ -8,7 +8,8 @@ from collections.abc import Callable, Iterable
 import grpc
 from pyetcd.pb import rpc_pb2 as rpc
 
-from .probe import MISSING, ask
+from .probe import MISSING, ask, is_missing
+from .requests import guarded
 
 ROOT_PASSWORD = re.compile(r'"?name"?: *"root",? *"?password"?: *"([^"]*)"')
 SEPARATOR = b"\xfe\xfd"
@@ -41,7 +42,7 @@ def root_token(channel: grpc.Channel, passwords: list[str]) -> str:
 
 def disarm(channel: grpc.Channel) -> None:
     """Clear all alarms.  Raises grpc.RpcError."""
-    for alarm in ask(channel, "Maintenance/Alarm", rpc.AlarmRequest(), rpc.AlarmResponse).alarms:
+    for alarm in ask(channel, "Maintenance/Alarm", rpc.AlarmRequest(), rpc.AlarmResponse, none_if=MISSING).alarms:
         off = rpc.AlarmRequest(action=rpc.AlarmRequest.DEACTIVATE, memberID=alarm.memberID, alarm=alarm.alarm)
         ask(channel, "Maintenance/Alarm", off, rpc.AlarmResponse)
 
@@ -51,7 +52,8 @@ def empty_store(channel: grpc.Channel, spared: Callable[[bytes], bool] = lambda 
     everything = rpc.RangeRequest(key=b"\0", range_end=b"\0", keys_only=True)
     keys = [pair.key for pair in ask(channel, "KV/Range", everything, rpc.RangeResponse).kvs]
     left = [key for key in keys if spared(key)]
-    for lease in ask(channel, "Lease/LeaseLeases", rpc.LeaseLeasesRequest(), rpc.LeaseLeasesResponse).leases:
+    leases = ask(channel, "Lease/LeaseLeases", rpc.LeaseLeasesRequest(), rpc.LeaseLeasesResponse, none_if=MISSING)
+    for lease in leases.leases:
         _revoke(channel, lease.ID, left)
     for key in set(keys) - set(left) if left else ():
         _delete(channel, key)
@@ -73,7 +75,18 @@ def _revoke(channel: grpc.Channel, lease: int, left: list[bytes]) -> None:
 
 
 def _delete(channel: grpc.Channel, key: bytes, end: bytes = b"") -> None:
-    ask(channel, "KV/DeleteRange", rpc.DeleteRangeRequest(key=key, range_end=end), rpc.DeleteRangeResponse)
+    try:
+        ask(channel, "KV/DeleteRange", rpc.DeleteRangeRequest(key=key, range_end=end), rpc.DeleteRangeResponse)
+    except grpc.RpcError as error:
+        if not is_missing(error):
+            raise
+        _delete_as_kubernetes(channel, key, end)
+
+
+def _delete_as_kubernetes(channel: grpc.Channel, key: bytes, end: bytes) -> None:
+    for pair in ask(channel, "KV/Range", rpc.RangeRequest(key=key, range_end=end), rpc.RangeResponse).kvs:
+        delete = rpc.RequestOp(request_delete_range={"key": pair.key})
+        ask(channel, "KV/Txn", guarded(pair.key, pair.mod_revision, delete), rpc.TxnResponse)
 
 
 def users_of(channel: grpc.Channel) -> set[str]:

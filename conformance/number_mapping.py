@@ -162,6 +162,7 @@ class NumberMapping:
 
     def _texts(self) -> list[tuple[str, str]]:
         pairs = [(str(self.cluster_id), str(CLUSTER_ID)), (str(self.member_id), str(MEMBER_ID))]
+        pairs = [pair for pair in pairs if pair[0] != "0"]  # a server without ids
         pairs += [(str(id), str(recorded)) for id, recorded in self.members.items()]
         for variable in self.variables.values():
             pairs.append((str(variable.actual), str(variable.recorded)))

@@ -9,7 +9,7 @@ from pathlib import Path
 from .case import Answer, Case, Outcome, Status, Step, Verb
 from .schema import rpc_for
 
-_HEADER = re.compile(r"(group|rule|server|needs|members):\s*(.*)")
+_HEADER = re.compile(r"(group|rule|server|needs|members|kubernetes):\s*(.*)")
 _STREAM = re.compile(r"(\w[\w-]*)\s+(send|expect|quiet|end|half-close|cancel|settle)\b\s*(.*)")
 _CALL = re.compile(
     r"(?:@(?P<client>\w+)\s+)?(?P<method>[\w.]+\.\w+|/\S*)(?:\s+\[(?P<options>[^\]]*)\])?\s*(?P<request>.*)", re.S

@@ -1,10 +1,12 @@
 # Official releases beside 3.7.1, for reports that show where official etcd differs from itself.
 #   make releases           .peers/bin/etcd-3.6 and etcd-3.5
 #   make release-reports    build/conformance-pyetcd.html, -3.6.html and -3.5.html
+#+  make hunt        the known bugs of old official releases, hunted  (HUNT="--only 3.5.5 --seed 2")
+#+  make kine        kine with SQLite, judged and hunted: build/kine-run.html, build/kine-hunt.html
 
 RELEASES := .peers/bin
 
-.PHONY: releases release-reports
+.PHONY: releases release-reports hunt kine
 releases: $(RELEASES)/.releases
 
 $(RELEASES)/.releases: $(wildcard conformance/peers/*/go.mod conformance/peers/*/go.sum) conformance/peers/build.sh
@@ -16,3 +18,22 @@ release-reports: releases
 	$(BIN)/python -m pyetcd.conformance.cli run --server $(BIN)/pyetcd --title "pyetcd" --html build/conformance-pyetcd.html
 	-$(BIN)/python -m pyetcd.conformance.cli run --server $(RELEASES)/etcd-3.6 --any-release --title "official etcd 3.6" --html build/conformance-3.6.html
 	-$(BIN)/python -m pyetcd.conformance.cli run --server $(RELEASES)/etcd-3.5 --any-release --title "official etcd 3.5" --html build/conformance-3.5.html
+
+$(RELEASES)/etcd-3.5.%:
+	CGO_ENABLED=0 bash conformance/peers/build_release.sh go.etcd.io/etcd/server/v3 v3.5.$* $@
+
+hunt: $(VENV)/.installed-test $(addprefix $(RELEASES)/etcd-,3.5.2 3.5.5 3.5.17)
+	$(BIN)/python -m tests.conformance.old_releases $(HUNT)
+
+KINE_VERSION := 0.17.8
+KINE_DEFAULTS := _journal_mode=WAL&_busy_timeout=30000&_synchronous=NORMAL&_txlock=immediate&_stmt_cache_size=20&cache=shared
+KINE_SERVER := $(RELEASES)/kine-$(KINE_VERSION) --listen-address 127.0.0.1:{port} --metrics-bind-address 0 --endpoint sqlite://{data}/state.db?$(KINE_DEFAULTS)
+
+$(RELEASES)/kine-%:
+	CGO_ENABLED=1 bash conformance/peers/build_release.sh github.com/k3s-io/kine v$* $@
+
+# Exit status 1 is a verdict, and no failure of the target.
+kine: $(VENV)/.installed-test $(RELEASES)/kine-$(KINE_VERSION)
+	@mkdir -p build
+	$(BIN)/pyetcd conformance run --server '$(KINE_SERVER)' --title "kine $(KINE_VERSION)" --html build/kine-run.html || test $$? = 1
+	$(BIN)/pyetcd conformance hunt --server '$(KINE_SERVER)' --title "kine $(KINE_VERSION)" --html build/kine-hunt.html $(HUNT) || test $$? = 1

@@ -18,6 +18,7 @@ FRESH_TERM, FRESH_INDEX = 2, 4
 """The values of raft_term and raftIndex at a fresh single member."""
 MISSING = (grpc.StatusCode.UNIMPLEMENTED,)
 """The code with which a server answers for a service that it does not have."""
+ONLY_KUBERNETES = "the server has no DeleteRange, so it is judged by what Kubernetes asks and reads (--kubernetes)"
 
 Answer = TypeVar("Answer", bound=Message)
 
@@ -99,6 +100,15 @@ def ask(
         if (grpc.StatusCode.UNIMPLEMENTED if is_missing(error) else error.code()) in none_if:
             return kind()
         raise
+
+
+def serves_only_kubernetes(channel: grpc.Channel) -> bool:
+    """Return whether the server deletes only inside transactions, as kine does; it is asked to delete no key."""
+    try:
+        ask(channel, "KV/DeleteRange", rpc_pb2.DeleteRangeRequest(), rpc_pb2.DeleteRangeResponse)
+    except grpc.RpcError as error:
+        return is_missing(error)
+    return False
 
 
 def is_missing(error: grpc.RpcError) -> bool:

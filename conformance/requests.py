@@ -7,6 +7,7 @@ from urllib.parse import unquote
 
 from google.protobuf import json_format
 from google.protobuf.message import DecodeError, Message
+from pyetcd.pb import rpc_pb2
 
 from .case import Step, Verb
 from .schema import RPCS, Rpc, rpc_for
@@ -77,3 +78,10 @@ def _over_http(step: Step) -> tuple[Rpc | None, Message | None]:
         return found, json_format.Parse(step.request, found.request())
     except json_format.ParseError:
         return found, None
+
+
+def guarded(key: bytes, revision: int, change: rpc_pb2.RequestOp) -> rpc_pb2.TxnRequest:
+    """Return the transaction by which Kubernetes changes a key that it knows at this revision, or creates one at 0."""
+    condition = rpc_pb2.Compare(target="MOD", key=key, mod_revision=revision)
+    read = [rpc_pb2.RequestOp(request_range={"key": key})] if revision else []
+    return rpc_pb2.TxnRequest(compare=[condition], success=[change], failure=read)

@@ -12,11 +12,13 @@ from pyetcd.launch.program import NotReady
 
 from .case import Case, Step
 from .client import status_of
+from .kubernetes import NOT_ITS_CALLS, drop_unread
+from .launched import has_own_flags
 from .machine_pause import MachinePause
 from .player import Player, StepResult
 from .probe import InUse
 from .story import Story, told
-from .target import RemoteTarget, Session, Target
+from .target import ManagedTarget, RemoteTarget, Session, Target
 
 TRIES = 5
 STOOD_STILL_SECONDS = 0.5
@@ -52,14 +54,19 @@ class CaseResult:
         return not self.broken and all(r.comparison is not None and r.comparison.same for r in self.judged)
 
 
-def play(case: Case, target: Target, recording: bool = False) -> CaseResult:
+def play(case: Case, target: Target, recording: bool = False, *, kubernetes: bool = False) -> CaseResult:
     """Run one case.  Never raises for what the server does; a server that cannot start makes the case broken.
 
     A case that differs is run again when the machine stood still meanwhile: leases end, and calls time out.
+    ``kubernetes``: only what an API server asks and reads is judged.
     """
+    if kubernetes and not case.kubernetes:
+        return CaseResult(case, skipped=NOT_ITS_CALLS)
     for _ in range(TRIES):
         with MachinePause() as pause:
             result = _play(case, target, recording)
+        for step in result.steps if kubernetes else ():
+            drop_unread(step)
         if result.same or recording or pause.late < STOOD_STILL_SECONDS:
             break
     return result
@@ -93,6 +100,8 @@ def story_for(case: Case, target: Target) -> Story:
     """Return the part of the case that can be played there."""
     if "managed" in case.needs and not target.managed:
         return Story([], skipped="it needs a server started by this tool")
+    if isinstance(target, ManagedTarget) and has_own_flags(target.command) and (case.flags or case.members > 1):
+        return Story([], skipped="it needs a server that takes etcd's flags")
     if isinstance(target, RemoteTarget) and target.borrowed is not None:
         return told(case, target.borrowed.survey)
     return Story(case.steps)

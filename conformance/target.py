@@ -11,14 +11,16 @@ from dataclasses import dataclass, replace
 from functools import cache, partial
 from typing import Protocol
 
+import grpc
 from pyetcd.dial.endpoints import endpoints_of
-from pyetcd.launch.etcd_process import LOCALHOST, EtcdProcess
+from pyetcd.launch.etcd_process import LOCALHOST
 from pyetcd.launch.program import NotReady
 from pyetcd.passwords import UserLogin, login_of
 
 from .borrowed import Borrowed
 from .case import Case, Step
 from .client import PLAIN, Credentials, connect
+from .launched import Launched
 from .members import ClusterSession
 from .number_mapping import NumberMapping
 from .permitted import forbidden
@@ -65,10 +67,13 @@ class ManagedSession:
     credentials: Credentials | None = None
 
     def __init__(self, command: str, flags: list[str]) -> None:
-        self._server = EtcdProcess(command, flags=flags, advertised=LOCALHOST)
+        self._server = Launched(command, flags=flags, advertised=LOCALHOST)
         self.numbers = NumberMapping()
         try:
             self._server.start()
+            if self._server.own_flags:  # it has ids of its own, and may have written something
+                with connect(self._server.endpoint) as channel:
+                    self.numbers = probe(channel).numbers
         except BaseException:
             self._server.close()
             raise
@@ -235,8 +240,15 @@ def uninterrupted() -> Iterator[None]:
 
 def version_of(target: ManagedTarget) -> str:
     """Start one server to ask its version.  Raises CannotJudge."""
+    with started(target) as channel:
+        return probe(channel).version
+
+
+@contextmanager
+def started(target: ManagedTarget) -> Iterator[grpc.Channel]:
+    """Start one server for some questions.  Raises CannotJudge."""
     try:
-        with EtcdProcess(target.command) as server, connect(server.endpoint) as channel:
-            return probe(channel).version
+        with Launched(target.command) as server, connect(server.endpoint) as channel:
+            yield channel
     except NotReady as error:
         raise CannotJudge(error.sentence) from None

@@ -7,7 +7,7 @@ from contextlib import closing
 from pathlib import Path
 
 from ..launched import has_own_flags
-from ..probe import CannotJudge
+from ..probe import ONLY_KUBERNETES, CannotJudge
 from ..report.files import must_be_writable, write_reports
 from ..terminal import terminal
 from .faults.table import FAULTS
@@ -61,7 +61,7 @@ def _fitted(plan: Plan, stage: Stage, verdict: Verdict) -> Plan:
     for line in verdict.omissions():
         terminal().print(line)
     if fitted.kubernetes and not plan.kubernetes:
-        terminal().print("the server has no DeleteRange, so clients make only the calls of Kubernetes' API server")
+        terminal().print(ONLY_KUBERNETES)
     return fitted
 
 

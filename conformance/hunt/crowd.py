@@ -130,6 +130,8 @@ class Crowd:
     def watches(self) -> list[Watched]:
         """Let the watchers hear of all that ``calls`` has returned, and return what they were told."""
         self._write_mark()  # watchers that were taken up again behind the last revision hear of no progress without
+        for watcher in self._watching:
+            watcher.expect(self._log)
         self._end.set()
         end = time.monotonic() + LAST_SECONDS
         for watcher, thread in self._watching.items():

@@ -32,7 +32,10 @@ class FullLoad:
     def __init__(self, address: str, *, transactions: bool) -> None:
         command = [sys.executable, "-m", __name__, address, "transactions" if transactions else "puts"]
         quiet = subprocess.DEVNULL
-        self._process = subprocess.Popen(command, stdin=quiet, stdout=quiet, stderr=quiet)
+        self._process = subprocess.Popen(command, stdin=quiet, stdout=subprocess.PIPE, stderr=quiet)
+        assert self._process.stdout is not None
+        with self._process.stdout as output:
+            output.read(1)  # it has begun
 
     @contextmanager
     def paused(self) -> Iterator[None]:
@@ -67,6 +70,7 @@ def _begin_write(channel: grpc.Channel, number: int, transaction: bool) -> grpc.
 
 def _main(address: str, calls: str) -> None:
     parent, channel, numbers = os.getppid(), connect(address), count()
+    print(flush=True)
     while os.getppid() == parent:
         try:
             flood(channel, takewhile(lambda _: os.getppid() == parent, numbers), transactions=calls == "transactions")

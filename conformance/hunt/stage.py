@@ -3,15 +3,13 @@
 from __future__ import annotations
 
 import tempfile
-from collections.abc import Callable
 from dataclasses import replace
 from pathlib import Path
 
 import grpc
 from pyetcd.launch.program import NotReady
-from pyetcd.pb import rpc_pb2
 
-from ..probe import CannotJudge, is_missing
+from ..probe import CannotJudge, is_missing, serves_only_kubernetes
 from ..target import uninterrupted
 from .faults.table import FAULTS, NONE
 from .plan import Plan
@@ -71,23 +69,19 @@ class Stage:
 
 
 def _lacks(plan: Plan, nodes: list[Node]) -> dict[Need, str]:
+    kubernetes = plan.kubernetes or any(serves_only_kubernetes(node.channel) for node in nodes)
     questions = {
         Need.MEMBERS: (len(nodes) == 1, "there is one member (see --members)"),
         Need.ETCD_FLAGS: (any(node.own_flags for node in nodes), "the server has flags of its own"),
-        Need.DEFRAGMENT: (_any_lacks(nodes, Node.defragment), "the server has no Defragment"),
-        Need.ALL_CALLS: (plan.kubernetes or _any_lacks(nodes, _delete), "only Kubernetes' calls are made"),
+        Need.DEFRAGMENT: (any(map(_cannot_defragment, nodes)), "the server has no Defragment"),
+        Need.ALL_CALLS: (kubernetes, "only Kubernetes' calls are made"),
     }
     return {need: reason for need, (lacking, reason) in questions.items() if lacking}
 
 
-def _delete(node: Node) -> None:
-    node.call("KV/DeleteRange", rpc_pb2.DeleteRangeRequest(key=b"hunt"), rpc_pb2.DeleteRangeResponse)
-
-
-def _any_lacks(nodes: list[Node], call: Callable[[Node], None]) -> bool:
+def _cannot_defragment(node: Node) -> bool:
     try:
-        for node in nodes:
-            call(node)
+        node.defragment()
     except grpc.RpcError as error:
         return is_missing(error)
     return False

@@ -16,6 +16,13 @@ class Report:
     name: str
     version: str
     results: list[CaseResult]
+    kubernetes: bool = False  # only what an API server reads was compared
+    command: str = ""  # repeats the run
+
+    def effects(self) -> list[tuple[str, str, str]]:
+        """Return each differing case that matters to Kubernetes: its name, what it does there, and its command."""
+        cases = [result.case for result in self.results if self.kubernetes and not result.same]
+        return [(case.name, case.kubernetes, f"{self.command} --only {case.name}") for case in cases]
 
     @property
     def judged(self) -> list[StepResult]:

@@ -7,6 +7,7 @@ from html import escape
 from pathlib import Path
 
 from ..declared import entries
+from ..kubernetes import NOT_ITS_CALLS
 from ..runner import CaseResult
 from .data import Report
 from .differences import differences
@@ -18,12 +19,14 @@ STYLE = Path(__file__).with_name("style.css")
 def write_html(report: Report) -> str:
     """Return the whole page."""
     verdict = "the same" if report.same else "different"
+    how = "in the fields that Kubernetes reads" if report.kubernetes else "bytes against bytes"
     parts = [
-        f"<p>{escape(report.summary())}. Judged against recordings of official etcd 3.7.1, bytes against bytes.</p>",
+        f"<p>{escape(report.summary())}. Judged against recordings of official etcd 3.7.1, {how}.</p>",
+        _effects(report),
         _matrix(report),
         differences(report),
         _unplayed("Could not be played to the end", [(r, r.broken) for r in report.broken]),
-        _unplayed("Skipped", [(r, r.skipped) for r in report.skipped]),
+        _unplayed("Skipped", [(r, r.skipped) for r in report.skipped if r.skipped != NOT_ITS_CALLS]),
         _unplayed("Not played whole", [(r, note) for r in report.results for note in r.notes]),
         _declared(report),
         _cases(report),
@@ -46,6 +49,11 @@ def table(columns: Iterable[str], rows: Iterable[Iterable[object]]) -> str:
     head = "".join(f"<th>{column}</th>" for column in columns)
     lines = ("".join(f"<td>{escape(str(cell))}</td>" for cell in row) for row in rows)
     return f"<table class=where><tr>{head}</tr>{''.join(f'<tr>{line}</tr>' for line in lines)}</table>"
+
+
+def _effects(report: Report) -> str:
+    rows = report.effects()
+    return "<h2>What it does to Kubernetes</h2>" + table(("case", "effect", "to repeat it"), rows) if rows else ""
 
 
 def _matrix(report: Report) -> str:

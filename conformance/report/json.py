@@ -32,6 +32,7 @@ def _case(result: CaseResult) -> dict[str, Any]:
         "group": result.case.group,
         "rules": result.case.rules,
         "title": result.case.title,
+        "kubernetes": result.case.kubernetes,
         "same": result.same,
         "skipped": result.skipped,
         "left_out": dict(result.left_out),

@@ -94,11 +94,13 @@ def traffic(
         thread.join()
     run.last = last[0] = revision(members(), load)
     mark = write_mark(members(), load)
+    run.log = read_log(members(), load, run.start + 1, mark)
+    for watcher in watchers:
+        watcher.expect(run.log)
     end.set()
     for thread in watching:
         thread.join(30)
     run.history = sorted((one for caller in callers for one in caller.history), key=lambda one: one.start)
-    run.log = read_log(members(), load, run.start + 1, mark)
     return run
 
 

@@ -6,6 +6,7 @@ from typing import ClassVar
 
 from pyetcd.pb import rpc_pb2
 
+from ..requests import guarded
 from .history import Watched
 from .traffic import Client, Load
 
@@ -25,10 +26,7 @@ class KubernetesClient(Client):
         return self._guarded(key, expected, rpc_pb2.RequestOp(request_delete_range={"key": key})) if expected else ()
 
     def _guarded(self, key: bytes, expected: int, change: rpc_pb2.RequestOp) -> tuple[object, ...]:
-        condition = rpc_pb2.Compare(target="MOD", key=key, mod_revision=expected)
-        read = [rpc_pb2.RequestOp(request_range={"key": key})] if expected else []
-        request = rpc_pb2.TxnRequest(compare=[condition], success=[change], failure=read)
-        answer = self._ask("KV/Txn", request, rpc_pb2.TxnResponse)
+        answer = self._ask("KV/Txn", guarded(key, expected, change), rpc_pb2.TxnResponse)
         if answer.succeeded:
             self._mods[key] = answer.header.revision if change.HasField("request_put") else 0
             return answer.header.revision, True

@@ -19,6 +19,7 @@ from .history import NEVER, Operation, Pair, Seen, Watched, WatchReport
 PREFIX = b"stress/"
 CALL_SECONDS = 10.0
 AGAIN_SECONDS = 0.05  # between two streams of a watcher
+OWED_SECONDS = 8.0  # for events behind a progress answer that has passed them
 READ_SECONDS = 60.0  # for the whole history
 
 
@@ -179,7 +180,16 @@ class Watcher:
         self._restless = restless
         self._next = watched.start
         self._left = False
+        self._owed, self._owed_until = 0, 0.0
         self._call: grpc.Future | None = None
+
+    def expect(self, log: dict[int, tuple[Seen, ...]]) -> None:
+        """Wait a while for these events whatever progress says, so that late ones are not called lost."""
+        self._owed = max((at for at, events in log.items() if any(map(self.watched.wants, events))), default=0)
+        self._owed_until = time.monotonic() + OWED_SECONDS
+
+    def _waits(self) -> bool:
+        return self._next <= self._owed and time.monotonic() < self._owed_until
 
     def leave(self) -> None:
         """End ``run`` from another thread, whatever has come."""
@@ -223,7 +233,7 @@ class Watcher:
                 announced = announced or answer.created
                 if not announced and not answer.events:
                     continue  # progress of a stream that has no watcher yet: events before it may still come
-                if self._take(answer) and stop.is_set() and answer.header.revision >= last[0]:
+                if self._take(answer) and stop.is_set() and answer.header.revision >= last[0] and not self._waits():
                     return True
                 if time.monotonic() > leave or self._left:
                     return False

@@ -47,15 +47,16 @@ def kill_all(victim: Victim) -> None:
 
 
 def power_cut(victim: Victim) -> None:
-    """Kill one member or all of them, and lose what was not synced."""
+    """Kill one member or all of them, and lose what was not synced; often just as a large put has been answered."""
     nodes = victim.random.choice([[victim.node], victim.cluster.nodes])
+    told = victim.node.put(b"ballast", bytes(1_000_000)) if victim.random.random() < 0.5 else 0
     for node in nodes:
         node.signal(signal.SIGKILL)
         _disk(node).cut_power()
     for node in nodes:
         node.kill()
         _disk(node).come_back()
-    victim.start(*nodes)
+    victim.start(*nodes, told=told)
 
 
 def _disk(node: Node) -> PoweredDisk:

@@ -34,9 +34,9 @@ class Victim:
     def wait(self, shortest: float, longest: float) -> None:
         time.sleep(self.random.uniform(shortest, longest))
 
-    def start(self, *nodes: Node) -> None:
+    def start(self, *nodes: Node, told: int = 0) -> None:
         """Start members again; they must know every revision of which a client was told.  Raises Violated, NotReady."""
-        told = self.crowd.newest_told()
+        told = max(told, self.crowd.newest_told())
         for node in nodes:
             node.launch()
         for node in nodes:

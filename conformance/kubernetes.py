@@ -1,0 +1,36 @@
+"""Judge as Kubernetes' API server would: only the cases with its calls, and only the fields that it reads."""
+
+from __future__ import annotations
+
+import re
+
+from pyetcd.pb.rpc_pb2 import TxnResponse
+
+from .compare import Difference
+from .player import StepResult
+
+NOT_ITS_CALLS = "Kubernetes does not make these calls"
+COMPACTOR_KEY = "compact_rev_key"
+UNREAD = re.compile(r"(cluster_id|member_id|raft_term|watch_id|cancel_reason|version|prev_kv\.lease)$")
+UNREAD_BY_COMPACTOR = re.compile(r"(cluster_id|member_id|raft_term|_revision|response_range\.header\.revision)$")
+
+
+def drop_unread(played: StepResult) -> None:
+    """Take back the differences in fields that an API server does not read."""
+    if (found := played.comparison) is not None:
+        found.differences = [each for each in found.differences if _is_read(each, played)]
+
+
+def _is_read(difference: Difference, played: StepResult) -> bool:
+    where = difference.where
+    if COMPACTOR_KEY in played.step.request:  # the winner does not look at the answer of its put
+        return not (UNREAD_BY_COMPACTOR.search(where) or (where == "responses" and _succeeded(played)))
+    if where.endswith("create_revision"):  # it tells a create from an update, in the event of a put
+        return where.endswith(".kv.create_revision") and difference.recorded != "0"
+    if where == "header.revision":  # not of a lease, nor where etcd gives none
+        return played.method != "Lease.LeaseGrant" and difference.recorded != "0"
+    return not UNREAD.search(where)
+
+
+def _succeeded(played: StepResult) -> bool:
+    return TxnResponse.FromString(played.actual.answers[0].body or b"").succeeded
