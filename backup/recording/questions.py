@@ -9,14 +9,15 @@ from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.pb.backup_pb2 import SourceHash
 from pyetcd.source.auth import auth_status
 from pyetcd.source.client import WATCH, ClusterClient, details, is_compacted
-from pyetcd.source.errors import WrongCluster
 from pyetcd.source.leases import describe_leases, lease_ids
 
 from ..dating import Mark
 from .draft import Draft
+from .one_cluster import OneCluster
 from .watching import OtherHistory
 
 HASH_KV = "/etcdserverpb.Maintenance/HashKV"
+PROMPT_MILLISECONDS = 1000
 WATCH_SECONDS = 5.0
 HASH_SECONDS = 15.0
 
@@ -27,11 +28,8 @@ class Questions:
     ``compacted``: as far as the source is known to have compacted.  ``clock`` gives the present moment.
     """
 
-    def __init__(
-        self, source: ClusterClient, cluster: int, draft: Draft, clock: Callable[[], int], compacted: int
-    ) -> None:
+    def __init__(self, source: OneCluster, draft: Draft, clock: Callable[[], int], compacted: int) -> None:
         self.source = source
-        self.cluster = cluster
         self.draft = draft
         self.clock = clock
         self.compacted = compacted
@@ -39,12 +37,20 @@ class Questions:
 
     def ask(self) -> None:
         """Ask for all but the users.  Raises OtherHistory, SourceError, grpc.RpcError."""
-        self.draft.mark(self._mark())
+        self._mark()
         self._ask_for_leases()
 
-    def _mark(self) -> Mark:
-        """Return where the source is: a read that also fails when it has been compacted meanwhile."""
+    def _mark(self) -> None:
+        """Note where the source is.  A slow answer may count changes made long after the question, and is left out."""
         moment, reached = self.clock(), self.draft.last
+        revision = self._revision()
+        if revision < reached:
+            raise OtherHistory
+        if revision == reached or self.clock() - moment <= PROMPT_MILLISECONDS:
+            self.draft.mark(Mark(moment, revision))
+
+    def _revision(self) -> int:
+        """Return it by a read that also fails when the source has been compacted meanwhile."""
         try:
             header = self._header(max(self.compacted, 1))
         except grpc.RpcError as refusal:
@@ -54,11 +60,7 @@ class Questions:
             elif "future revision" not in details(refusal):
                 raise
             header = self._header(0)
-        if header.cluster_id != self.cluster:
-            raise WrongCluster(f"cluster {header.cluster_id:x} answers, and the archive belongs to {self.cluster:x}")
-        if header.revision < reached:
-            raise OtherHistory
-        return Mark(moment, header.revision)
+        return header.revision
 
     def _header(self, revision: int) -> rpc.ResponseHeader:
         return self.source.range(rpc.RangeRequest(key=b"\0", revision=revision, count_only=True)).header

@@ -9,7 +9,6 @@ from collections.abc import Callable
 from pathlib import Path
 from threading import Event
 
-from pyetcd.source.client import ClusterClient
 from pyetcd.source.troubles import Troubles
 
 from .. import times
@@ -18,6 +17,7 @@ from ..dating import Mark, marks_of
 from ..names import Changes
 from ..storage.storage import Storage
 from .draft import FULL_BYTES, Draft
+from .one_cluster import OneCluster
 from .session import Revisions, Session
 from .watching import Overtaken
 from .writing import Writer
@@ -37,7 +37,7 @@ class Recorder:
 
     def __init__(
         self,
-        source: ClusterClient,
+        source: OneCluster,
         cluster: int,
         storage: Storage,
         revisions_of: Callable[[Path], Revisions],

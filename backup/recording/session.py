@@ -9,7 +9,6 @@ from pathlib import Path
 from typing import Protocol
 
 import grpc
-from pyetcd.source.client import ClusterClient
 from pyetcd.source.errors import SourceError
 from pyetcd.source.progress import Progress
 from pyetcd.source.snapshot import download
@@ -19,6 +18,7 @@ from pyetcd.source.troubles import Troubles
 from ..names import Base
 from ..storage.storage import Storage
 from .draft import Draft
+from .one_cluster import OneCluster
 from .questions import Questions, auth_state
 from .watching import OtherHistory, Overtaken, Watching
 
@@ -58,7 +58,7 @@ class Session:
 
     def __init__(
         self,
-        source: ClusterClient,
+        source: OneCluster,
         cluster: int,
         draft: Draft,
         storage: Storage,
@@ -79,7 +79,7 @@ class Session:
         self._other: OtherHistory | None = None
         self._hash_due = 0.0
         self._watching = Watching(source, cluster, draft, clock, troubles)
-        self._questions = Questions(source, cluster, draft, clock, 0)
+        self._questions = Questions(source, draft, clock, 0)
         self._asking = Supervised("the questions to the source", self._ask, troubles, every=ASK_SECONDS)
         self._basing = Supervised("the snapshot of the source", self._have_proof, troubles, every=ASK_SECONDS)
         self._asking.start()

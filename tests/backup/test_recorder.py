@@ -5,6 +5,7 @@ from __future__ import annotations
 import subprocess
 import time
 from collections.abc import Iterator
+from contextlib import closing
 from pathlib import Path
 
 import pytest
@@ -16,7 +17,9 @@ from pyetcd.state.lease.lease import from_record
 from pyetcd.state.mvcc.backend import Bucket
 from pyetcd.storage.bbolt.reader import BboltReader
 from tests.backup.archiver import Archiver, backup, contents
-from tests.migrate.workload import Client
+from tests.migrate.cluster_contents import furnish
+from tests.migrate.proxy import Proxy
+from tests.migrate.workload import Client, until
 from tests.peers import need
 
 AUTH = "/etcdserverpb.Auth/"
@@ -109,3 +112,16 @@ def test_a_source_restored_from_an_older_backup_begins_another_history(source: E
         assert "restored from an older backup" in archiver.log_text()
     assert values_in(restore(tmp_path / "archive", "--at=latest")) == {b"k": b"second"}
     assert values_in(restore(tmp_path / "archive", f"--at={between}")) == {b"k": b"first 4"}
+
+
+@pytest.mark.all
+def test_nothing_is_taken_from_another_cluster_behind_the_address(source: EtcdProcess, tmp_path: Path) -> None:
+    with (
+        EtcdProcess(str(need("etcd"))) as other,
+        closing(Proxy(source.endpoint)) as proxy,
+        Archiver(proxy.endpoint, tmp_path / "archive") as archiver,
+    ):
+        furnish(Client(other.endpoint), "other", keys=3)  # other users would call for a new snapshot
+        proxy.lead(other.endpoint)
+        assert until(lambda: "the snapshot of the source (problem: cluster" in archiver.log_text())
+        assert len(archiver.read().timeline.bases) == 1

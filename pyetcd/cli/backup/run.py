@@ -12,6 +12,7 @@ from types import FrameType
 import grpc
 
 from pyetcd.backup.metrics_port import metrics_at
+from pyetcd.backup.recording.one_cluster import OneCluster
 from pyetcd.backup.recording.recorder import Recorder
 from pyetcd.backup.recording.upkeep import upkeep
 from pyetcd.backup.storage.place import Place, Writable
@@ -46,7 +47,7 @@ def record(given: argparse.Namespace) -> int:
 
 @contextmanager
 def _recorder(given: argparse.Namespace, place: Place, log: PlainLog) -> Iterator[tuple[Recorder, Writable]]:
-    source = ClusterClient(endpoints_in(given.source), access_of(given))
+    source = OneCluster(endpoints_in(given.source), access_of(given))
     cluster, troubles, stopped = _cluster_id(source, log), Troubles(log, "backup"), Event()
     with place.writable(cluster, given.spool_bytes, troubles, stopped.set) as writable:
         _stop_on_signals(stopped)

@@ -1,0 +1,24 @@
+"""An answer of the source dates a revision only when it is known to be of the question's moment."""
+
+from __future__ import annotations
+
+from unittest.mock import Mock
+
+import pytest
+from pyetcd.backup.dating import Mark
+from pyetcd.backup.recording.draft import Draft
+from pyetcd.backup.recording.questions import Questions
+
+from pyetcd.pb import rpc_pb2 as rpc
+
+
+@pytest.mark.parametrize(
+    ("answered", "revision", "safe"), [(1100, 9, Mark(1000, 9)), (9000, 9, Mark(0, 5)), (9000, 5, Mark(1000, 5))]
+)
+def test_a_slow_answer_counts_only_when_nothing_has_changed(answered: int, revision: int, safe: Mark) -> None:
+    source, draft = Mock(), Draft(1, 5, Mark(0, 5))
+    source.range.return_value = rpc.RangeResponse(header=rpc.ResponseHeader(revision=revision))
+    source.call.return_value, source.many.return_value = rpc.LeaseLeasesResponse(), []
+    Questions(source, draft, iter((1000, answered)).__next__, 0).ask()
+    draft.add(answered, revision, b"")
+    assert draft.safe_until == safe
