@@ -50,17 +50,17 @@ def scraped(port: int) -> dict[str, float]:
 
 
 class Archiver(Program):
-    """Records ``source`` into the folder ``archive``, or into ``bucket``; its other files are beside that folder."""
+    """Records ``source`` into the folder ``archive``, or into ``place``; its other files are beside that folder."""
 
     pause = 0.1
 
     def __init__(
-        self, source: str, archive: Path, flags: Sequence[str] = (), bucket: str = "", key: bytes = b""
+        self, source: str, archive: Path, flags: Sequence[str] = (), place: str = "", key: bytes = b""
     ) -> None:
         super().__init__(PYETCD, archive.with_name(f"{archive.name}-log"), flags)
         self.source = source
         self.archive = archive
-        self.place = Place(bucket or str(archive), key)
+        self.place = Place(place or str(archive), key)
         self.words = [self.place.name, *key_flags(self.folder, key)]
         self.spool = self.folder / "spool"
         self.metrics_port = free_port()

@@ -10,6 +10,7 @@ from contextlib import suppress
 from typing import NamedTuple
 
 import grpc
+from pyetcd.backup.times import now
 
 from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.pb.backup_pb2 import SourceHash
@@ -26,6 +27,14 @@ class Hash(NamedTuple):
     @property
     def answer(self) -> SourceHash:
         return SourceHash(revision=self.revision, compacted=self.compacted, hash=self.hash)
+
+
+class Seen(NamedTuple):
+    """A revision that was the newest at some time between two moments."""
+
+    asked: int
+    revision: int
+    answered: int
 
 
 def put(key: str, size: int = 30, lease: int = 0) -> rpc.RequestOp:
@@ -47,6 +56,7 @@ class Load(threading.Thread):
         self.random = random.Random(seed)
         self.may_go = may_go
         self.hashes: list[Hash] = []
+        self.seen: list[Seen] = []
         self.writes = 0
         self._stopped = threading.Event()
 
@@ -94,7 +104,8 @@ class Load(threading.Thread):
         return [put(f"w/{number:03}")] if choice < 0.9 else [delete(f"w/{number:03}")]
 
     def _note_hash(self) -> None:
-        newest = self.client.revision()
+        asked, newest = now(), self.client.revision()
+        self.seen.append(Seen(asked, newest, now()))
         revision = self.random.randint(max(1, newest - 20), newest)
         answer = self.client.hash_kv(revision)
         self.hashes.append(Hash(revision, max(answer.compact_revision, 0), answer.hash))

@@ -56,7 +56,7 @@ def test_an_outage_and_a_kill_lose_nothing_though_the_source_compacts(
     objects: Objects, gateway: BadGateway, tmp_path: Path
 ) -> None:
     with EtcdProcess(str(need("etcd"))) as source:
-        client, archiver = Client(source.endpoint), Archiver(source.url, tmp_path / "a", bucket=objects.url, key=KEY)
+        client, archiver = Client(source.endpoint), Archiver(source.url, tmp_path / "a", place=objects.url, key=KEY)
         archiver.environment["AWS_ENDPOINT_URL"] = gateway.url
         with archiver:
             gateway.faults = DOWN
@@ -76,7 +76,7 @@ def test_an_outage_and_a_kill_lose_nothing_though_the_source_compacts(
 
 
 def test_a_recorder_that_has_lost_the_lock_ends(objects: Objects, tmp_path: Path) -> None:
-    with EtcdProcess(str(need("etcd"))) as source, Archiver(source.url, tmp_path / "a", bucket=objects.url) as archiver:
+    with EtcdProcess(str(need("etcd"))) as source, Archiver(source.url, tmp_path / "a", place=objects.url) as archiver:
         acquired(objects, json.loads(objects.get("lock")[0])["writer"])
         assert archiver.process.wait(PATIENCE) == 1
         assert "has taken it over" in archiver.log_text().splitlines()[-1]

@@ -1,0 +1,61 @@
+"""Recordings of three members while the recorder, the source, the network and the bucket fail at random.
+
+usage: python -m tests.backup.faults [--seeds 20] [--first 1]
+
+A seed chooses the release, the kind of archive and the events; judge.py has what must hold.  One that fails leaves its
+folder, with the archive in it.
+"""
+
+from __future__ import annotations
+
+import argparse
+import shutil
+import sys
+import tempfile
+import time
+import traceback
+from contextlib import ExitStack
+from pathlib import Path
+
+from tests.backup.faults.events import ANYWHERE, OF_BUCKETS
+from tests.backup.faults.judge import judge
+from tests.backup.faults.world import World
+from tests.backup.storage.object_store import ObjectStore
+
+EVENTS = 4
+
+
+def run(seed: int, folder: Path) -> str:
+    with ObjectStore(folder / "store") as store, store.in_environment(), ExitStack() as stack:
+        world = World(seed, folder, store, stack)
+        events = world.random.sample(ANYWHERE + OF_BUCKETS * bool(world.bucket), EVENTS)
+        print(f"seed {seed}: {world}: {', '.join(each.__name__ for each in events)}", flush=True)
+        for event in events:
+            world.load.write_more(20)
+            event(world)
+        return judge(world)
+
+
+def passes(seed: int) -> bool:
+    folder, begun = Path(tempfile.mkdtemp(prefix=f"backup-{seed}-")), time.monotonic()
+    try:
+        print(f"seed {seed}: {run(seed, folder)}, {time.monotonic() - begun:.0f} s", flush=True)
+    except Exception:
+        print(f"seed {seed}: FAILED in {folder}\n{traceback.format_exc()}", flush=True)
+        return False
+    shutil.rmtree(folder, ignore_errors=True)
+    return True
+
+
+def main() -> int:
+    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser.add_argument("--seeds", type=int, default=20)
+    parser.add_argument("--first", type=int, default=1)
+    given = parser.parse_args()
+    passed = sum(map(passes, range(given.first, given.first + given.seeds)))
+    print(f"{passed} of {given.seeds} seeds passed")
+    return int(passed < given.seeds)
+
+
+if __name__ == "__main__":
+    sys.exit(main())

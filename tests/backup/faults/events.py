@@ -1,0 +1,97 @@
+"""What goes wrong.  Each event mends what it has broken, except that the bucket may stay unreliable."""
+
+from __future__ import annotations
+
+import os
+import signal
+import time
+from contextlib import suppress
+
+import grpc
+
+from tests.backup.archiver import PATIENCE
+from tests.backup.faults.world import World
+from tests.backup.storage.bad_gateway import DOWN, FLAKY, GOOD
+
+
+def _a_while(world: World) -> None:
+    time.sleep(world.random.uniform(0.5, 4))
+
+
+def recorder_killed(world: World) -> None:
+    world.archiver.kill()
+    world.archiver.launch()
+    time.sleep(world.random.uniform(0, 2))  # and once more, while it starts
+    world.archiver.kill()
+    _start(world)
+
+
+def _start(world: World) -> None:
+    world.gateway.faults = GOOD  # a start that cannot read the archive ends
+    world.archiver.start()
+    world.gateway.faults = FLAKY
+
+
+def leader_killed(world: World) -> None:
+    world.source.to_the_leader()
+    leader = next(each for each in world.members if each.endpoint == world.source.endpoint)
+    leader.kill()
+    _a_while(world)
+    leader.start()
+
+
+def source_cut_off(world: World) -> None:
+    for proxy in world.proxies:
+        proxy.cut()
+    _a_while(world)
+    for proxy in world.proxies:
+        proxy.mend()
+
+
+def led_to_the_bystander(world: World) -> None:
+    for proxy in world.proxies:
+        proxy.lead(world.other.endpoint)
+    _a_while(world)
+    for proxy, member in zip(world.proxies, world.members, strict=True):
+        proxy.lead(member.endpoint)
+
+
+def overtaken(world: World) -> None:
+    world.catch_up()
+    known = world.archiver.last_revision()
+    world.archiver.kill()
+    world.load.write_more(20)
+    revision = world.source.revision()
+    with suppress(grpc.RpcError):
+        world.load.compact(revision)
+    _start(world)
+    world.catch_up()
+    world.may_be_lost.update(range(known + 1, max(revision, world.archiver.read().timeline.bases[-1].compacted)))
+
+
+def second_recorder(world: World) -> None:
+    rival, world.gateway.faults = world.new_archiver(), GOOD
+    rival.launch()
+    assert rival.process.wait(PATIENCE) == 1 and "is written to by" in rival.log_text(), rival.log_text()
+
+
+def bucket_away(world: World) -> None:
+    world.gateway.faults = DOWN
+    _a_while(world)
+    _a_while(world)
+    if world.random.random() < 0.5:
+        recorder_killed(world)
+    world.gateway.faults = FLAKY
+
+
+def replaced_while_frozen(world: World) -> None:
+    frozen, world.archiver = world.archiver, world.new_archiver()
+    os.kill(frozen.pid, signal.SIGSTOP)
+    time.sleep(3)  # its late requests arrive
+    _start(world)
+    os.kill(frozen.pid, signal.SIGCONT)
+    assert frozen.process.wait(PATIENCE) == 1 and "has taken it over" in frozen.log_text(), frozen.log_text()
+
+
+ANYWHERE = [recorder_killed, leader_killed, source_cut_off, led_to_the_bystander, overtaken, second_recorder] * 2
+OF_BUCKETS = [bucket_away] * 4 + [replaced_while_frozen]

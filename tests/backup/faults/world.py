@@ -1,0 +1,96 @@
+"""A source under load, its recorder and its archive, with bystanders beside both."""
+
+from __future__ import annotations
+
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack, closing
+from pathlib import Path
+from random import Random
+from tempfile import mkdtemp
+
+from pyetcd.backup.storage.bucket.objects import Objects
+
+from pyetcd.launch.etcd_process import EtcdProcess
+from pyetcd.source.client import ClusterClient
+from tests.backup.archiver import KEY, PATIENCE, Archiver
+from tests.backup.load import Load
+from tests.backup.programs import source_program
+from tests.backup.storage.bad_gateway import BadGateway
+from tests.backup.storage.object_store import ObjectStore
+from tests.migrate.cluster_contents import Bystander, furnish
+from tests.migrate.proxy import Proxy
+from tests.migrate.test_three_members import cluster
+from tests.migrate.workload import Client
+from tests.servers import OFFICIAL, Server
+
+PROGRAMS = ("pyetcd", "etcd", "etcd-3.6", "etcd-3.5", "etcd-3.4")
+NEIGHBOUR = "changes_0001_000000000002_000000000003_20200101T000000.000Z_20200101T000001.000Z"
+
+
+class World:
+    """What a seed says; all of it ends with ``stack``.  ``may_be_lost``: revisions compacted early on purpose."""
+
+    def __init__(self, seed: int, folder: Path, store: ObjectStore, stack: ExitStack) -> None:
+        self.random, self.folder, self.stack = Random(seed), folder, stack
+        self.program = PROGRAMS[seed % len(PROGRAMS)]
+        self.bucket = store.new_url() if seed % 4 else ""
+        self.key = KEY if seed % 8 in (0, 1, 3, 6) else b""
+        self.flags = [] if seed % 3 else ["--keep=20s"]
+        self.may_be_lost = set[int]()
+        self.gateway = stack.enter_context(BadGateway(store.endpoint, seed))
+        self._start_source()
+        self._start_bystanders(store)
+        self._start_recording(seed)
+
+    def __str__(self) -> str:
+        return " ".join(
+            [self.program, "to", *["encrypted"] * bool(self.key), "bucket" if self.bucket else "folder", *self.flags]
+        )
+
+    def new_archiver(self) -> Archiver:
+        """Return a recorder as on a machine of its own, not started."""
+        home = Path(mkdtemp(dir=self.folder))
+        endpoints = ",".join(each.endpoint for each in self.proxies)
+        archiver = Archiver(
+            endpoints, home / "recorder", self.flags, self.bucket or str(self.folder / "archive"), self.key
+        )
+        archiver.environment |= {"AWS_ENDPOINT_URL": self.gateway.url, "TMPDIR": str(home)}
+        self.stack.callback(archiver.close)
+        return archiver
+
+    def catch_up(self) -> None:
+        self.archiver.wait_for(self.source.revision())
+
+    def check_bystanders(self) -> None:
+        self._bystander.check()
+        assert self._neighbour.sizes() == {NEIGHBOUR: 4}, "the prefix beside the archive has changed"
+
+    def _start_source(self) -> None:
+        self.members = [
+            self.stack.enter_context(closing(each)) for each in cluster(source_program(self.program), self.folder)
+        ]
+        with ThreadPoolExecutor() as together:
+            list(together.map(Server.start, self.members))
+        self.proxies = [self.stack.enter_context(closing(Proxy(each.endpoint))) for each in self.members]
+        self.source = self.stack.enter_context(closing(ClusterClient([each.endpoint for each in self.members])))
+        self.source.patience = PATIENCE
+
+    def _start_bystanders(self, store: ObjectStore) -> None:
+        self.other = self.stack.enter_context(EtcdProcess(OFFICIAL, self.folder / "other", ["--unsafe-no-fsync"]))
+        furnish(Client(self.other.endpoint), "other", keys=200)
+        self._bystander = Bystander(self.other.endpoint)
+        self._neighbour = Objects(f"{self.bucket or store.new_url()}-old")
+        self._neighbour.put(NEIGHBOUR, b"mine")
+
+    def _start_recording(self, seed: int) -> None:
+        self.archiver = self.new_archiver()
+        self.archiver.start()
+        self.load = Load(self.members[0].endpoint, seed, self._followed)
+        self.load.pause = 0.03
+        self.load.start()
+        self.stack.callback(self.load.stop)
+
+    def _followed(self) -> int:
+        """Return how far the source may compact without a loss."""
+        last = self.archiver.read().timeline.last
+        return last.last if last else 0
