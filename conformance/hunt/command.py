@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import argparse
+import shlex
 from contextlib import closing
 from pathlib import Path
 
@@ -52,8 +53,18 @@ def _check_servers(commands: list[str], members: int) -> None:
     if members == 2 or not len(commands) <= members <= len(NAMES):
         raise CannotJudge(f"--members has to be 1, or 3 to {len(NAMES)}, and at least the number of --server")
     for command in commands:
+        _check_words(command)
         if has_own_flags(command) and members > 1 and not ("{host}" in command and "{cluster}" in command):
             raise CannotJudge(f"`{command}`: one of several members listens on {{host}} and finds the {{cluster}}")
+
+
+def _check_words(command: str) -> None:
+    try:
+        words = shlex.split(command)
+    except ValueError as error:
+        raise CannotJudge(f"--server `{command}`: {error}") from None
+    if not words or "://" in words[0]:
+        raise CannotJudge("--server needs a command: a hunt hurts only servers that it has started")
 
 
 def _fitted(plan: Plan, stage: Stage, verdict: Verdict) -> Plan:

@@ -104,7 +104,7 @@ class Round:
 
     def _judge_watches(self, crowd: Crowd, run: Run) -> None:
         verdicts = watch_verdicts(replace(run, watched=crowd.watches()))
-        self.broken = [Broken(guarantee, f"watcher {sentences[0]}") for guarantee, sentences in verdicts.items()]
+        self.broken = [Broken(guarantee, sentences[0]) for guarantee, sentences in verdicts.items()]
         with suppress(grpc.RpcError):  # or a long hunt would run into the quota
             self._cluster.nodes[0].compact(run.last, physical=True)
         self._cluster.look_after()

@@ -24,7 +24,7 @@ def violation(history: list[Operation], log: Log) -> str:
             if not any(_changed(one) and one.key == event.key for one in here):
                 author = authors.of(event)
                 if author is None:
-                    return f"{event} was written by no client"
+                    return f"{event} was written by no client at that revision"
                 here = [author, *here]
         before, state = state, _after(state, log.get(revision, ()))
         for one in here:

@@ -151,9 +151,9 @@ def watch_verdicts(run: Run) -> dict[str, list[str]]:
     found: dict[str, list[str]] = {}
     for watched in run.watched:
         if not watched.complete and watched.start <= run.last:
-            found.setdefault("bookmarkable", []).append(f"{watched.name}: no progress up to {run.last}")
+            found.setdefault("bookmarkable", []).append(f"watcher {watched.name!r}: no progress up to {run.last}")
         for name, sentence in judge(watched, run.log, run.last, run.compacted).items():
-            found.setdefault(name, []).append(f"{watched.name}: {sentence}")
+            found.setdefault(name, []).append(f"watcher {watched.name!r}: {sentence}")
     return found
 
 

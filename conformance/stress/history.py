@@ -7,6 +7,11 @@ from dataclasses import dataclass, field
 NEVER = float("inf")
 
 
+def shown(data: bytes) -> str:
+    """Return a key or a value for people, without its padding."""
+    return repr(data.rstrip(b".").decode("utf-8", "backslashreplace"))
+
+
 @dataclass(frozen=True, slots=True)
 class Pair:
     """A key-value pair as a client sees it."""
@@ -15,6 +20,9 @@ class Pair:
     create: int
     mod: int
     version: int
+
+    def __repr__(self) -> str:
+        return f"{shown(self.value)} (revision {self.mod}, created at {self.create}, version {self.version})"
 
 
 @dataclass(frozen=True, slots=True)
@@ -34,6 +42,12 @@ class Operation:
     expected: int = 0
     seen: tuple[object, ...] | None = None
 
+    def __str__(self) -> str:
+        what = "all keys" if self.kind == "list" else shown(self.key)
+        answer = f"answered at revision {self.seen[0]}" if self.seen else "not answered"
+        result = f" with {self.seen[1]}" if self.seen and self.kind != "put" else ""
+        return f"client {self.client}'s {self.kind} of {what} ({answer}{result})"
+
 
 @dataclass(frozen=True, slots=True)
 class Seen:
@@ -44,6 +58,9 @@ class Seen:
     deleted: bool
     pair: Pair | None  # None for a delete
     before: Pair | None  # prev_kv
+
+    def __str__(self) -> str:
+        return f"the {'delete' if self.deleted else 'put'} of {shown(self.key)} at revision {self.revision}"
 
 
 @dataclass(slots=True)

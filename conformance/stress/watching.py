@@ -68,16 +68,16 @@ def _content(watched: Watched, events: list[Seen], log: Log, compacted: int, bro
     """Check filtered: only wanted events; prev_kv and is_create: as the log says."""
     for event in events:
         if not watched.wants(event):
-            broken.setdefault("filtered", f"{event.key!r} at {event.revision} was not asked for")
+            broken.setdefault("filtered", f"{event} was not asked for")
         truth = next((one for one in log.get(event.revision, ()) if one.key == event.key), None)
         if truth is None or truth.deleted != event.deleted or truth.pair != event.pair:
-            broken.setdefault("reliable", f"the event of {event.key!r} at {event.revision} is not the log's")
+            broken.setdefault("reliable", f"{event} is not the log's")
             continue
         forgotten = event.before is None and event.revision <= compacted
         if event.before != (truth.before if watched.prev_kv else None) and not forgotten:
-            broken.setdefault("prev_kv", f"{event.key!r} at {event.revision}: {event.before} instead of {truth.before}")
+            broken.setdefault("prev_kv", f"{event}: {event.before} instead of {truth.before}")
         if event.pair is not None and (event.pair.create == event.pair.mod) != (truth.before is None):
-            broken.setdefault("is_create", f"{event.key!r} at {event.revision}")
+            broken.setdefault("is_create", f"{event}")
 
 
 def _gaps(watched: Watched, events: list[Seen], log: Log, last: int, broken: dict[str, str]) -> None:
@@ -104,7 +104,7 @@ def replay(log: Log, base: dict[bytes, Pair], *, versions: bool = True) -> str:
         for event in log[revision]:
             old = pairs.get(event.key)
             if event.before != old:
-                return f"{event.key!r} at {revision}: the pair before was {old}, not {event.before}"
+                return f"{event}: the pair before was {old}, not {event.before}"
             if event.deleted:
                 pairs.pop(event.key, None)
                 continue
@@ -112,6 +112,6 @@ def replay(log: Log, base: dict[bytes, Pair], *, versions: bool = True) -> str:
             new = Pair(event.pair.value, old.create if old else revision, revision, old.version + 1 if old else 1)
             new = new if versions else replace(new, version=event.pair.version)
             if new != event.pair:
-                return f"{event.key!r} at {revision}: {event.pair} instead of {new}"
+                return f"{event}: {event.pair} instead of {new}"
             pairs[event.key] = new
     return ""

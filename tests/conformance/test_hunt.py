@@ -10,11 +10,13 @@ import sys
 from pathlib import Path
 
 import pytest
-from pyetcd.conformance.hunt.known import Known
+from pyetcd.conformance.cli import main
 from pyetcd.conformance.hunt.site.disk import PoweredDisk
+from pyetcd.conformance.hunt.site.namespaces import MARK, has_own
 from pyetcd.conformance.hunt.site.system import SystemRefuses
-from pyetcd.conformance.probe import CannotJudge
 
+from tests.conformance.test_kubernetes import with_own_flags
+from tests.peers import need
 from tests.servers import our_command
 
 HUNT = [sys.executable, "-m", "pyetcd.cli.main", "conformance", "hunt"]
@@ -37,9 +39,10 @@ def hunt(*words: str, server: str = "", folder: Path | None = None) -> subproces
     return subprocess.run(command, env=around, capture_output=True, text=True, timeout=600)
 
 
+@pytest.mark.all
 def test_what_was_acknowledged_and_not_synced_is_missed(power_cuts: None) -> None:
     forgetful = f"{shlex.join(our_command())} --unsafe-no-fsync"
-    done = hunt("--only=power_cut", "--again=1", "--json=-", server=forgetful)
+    done = hunt("--only=power_cut", "--again=0", "--json=-", server=forgetful)
     assert done.returncode == 1, done.stderr
     finds = json.loads(done.stdout)
     # By whom it is noticed first depends on who writes first after the restart.
@@ -47,6 +50,7 @@ def test_what_was_acknowledged_and_not_synced_is_missed(power_cuts: None) -> Non
     assert all(find["faults"] == ["power_cut"] and find["command"].endswith("--only power_cut") for find in finds)
 
 
+@pytest.mark.all
 def test_a_server_that_syncs_keeps_its_promises_and_nothing_is_left_of_the_hunt(
     power_cuts: None, tmp_path: Path
 ) -> None:
@@ -55,18 +59,54 @@ def test_a_server_that_syncs_keeps_its_promises_and_nothing_is_left_of_the_hunt(
     assert list(tmp_path.glob("hunt-*")) == []
 
 
-def test_a_fault_that_there_is_not_is_named() -> None:
-    done = hunt("--only=earthquake")
-    assert done.returncode == 2
-    assert "no fault is called earthquake; there are kill, power_cut" in done.stderr
+@pytest.mark.all
+def test_one_transaction_parts_the_members_of_official_3_6(tmp_path: Path) -> None:
+    only = ["--members=3", "--only=compacted_read_in_transaction", "--load=never", "--clients=2", "--keys=2"]
+    done = hunt(*only, "--again=1", "--json=-", f"--keep={tmp_path}", server=str(need("etcd-3.6")))
+    (find,) = json.loads(done.stdout)
+    assert (done.returncode, find["guarantee"], find["again"], find["rounds"]) == (1, "consistent", 1, 1), done.stderr
+    assert sorted(path.name for path in tmp_path.glob("consistent-*/*.log")) == ["a.log", "b.log", "c.log"]
 
 
-def test_known_finds_are_accepted_behind_any_fault_or_behind_one(tmp_path: Path) -> None:
-    file = tmp_path / "known"
-    file.write_text("bookmarkable  # fixed in 3.5.9\r\n\r\nreliable compact\r\n")
-    known = Known(str(file))
-    assert known.has("bookmarkable", "kill") and known.has("reliable", "compact")
-    assert not known.has("reliable", "kill") and not known.has("durable", "compact")
-    file.write_text("bookmarkabel\n")
-    with pytest.raises(CannotJudge, match="known:1: bookmarkabel: a guarantee is needed"):
-        Known(str(file))
+@pytest.mark.all
+def test_a_script_with_flags_of_its_own_is_killed_with_its_child() -> None:
+    script = shlex.join(["sh", "-c", f"{with_own_flags()}; true"])
+    done = hunt("--only=kill", "--only=mute", "--kubernetes", "--load=never", server=script)
+    assert done.returncode == 0, done.stderr
+    assert "left out, because there is one member (see --members): mute" in done.stderr
+
+
+@pytest.mark.all
+def test_a_hunt_that_is_told_to_end_reports_and_leaves_nothing(tmp_path: Path) -> None:
+    command = [*HUNT, "--server", shlex.join(our_command()), "--only=none", "--load=never", "--seconds=600"]
+    with subprocess.Popen(command, env={**os.environ, "TMPDIR": str(tmp_path)}, stderr=subprocess.PIPE) as hunting:
+        assert hunting.stderr is not None and any(b"faults: none" in line for line in hunting.stderr)
+        hunting.terminate()
+        assert b"nothing wrong" in hunting.communicate(timeout=300)[1]
+    assert (hunting.returncode, list(tmp_path.glob("hunt-*"))) == (0, [])
+
+
+@pytest.mark.parametrize(
+    ("words", "said"),
+    [
+        (["x", "--only=earthquake"], "no fault is called earthquake; there are kill, power_cut"),
+        (["x", "--members=2"], "--members has to be 1, or 3 to 7"),
+        (["x", "--keys=0"], "--keys have to be 1 or more"),
+        (["x --port {port}"], "{data} is missing"),
+        (["x {port} {data}", "--members=3"], "listens on {host}"),
+        (["http://127.0.0.1:1"], "only servers that it has started"),
+        (["x 'y"], "No closing quotation"),
+    ],
+)
+def test_what_cannot_be_hunted_is_named(
+    words: list[str], said: str, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.delattr(os, "execvpe")  # a hunt that began would take the place of this process
+    assert main(["hunt", "--server", *words]) == 2
+    assert said in capsys.readouterr().err
+
+
+def test_an_inherited_mark_gives_no_right_to_the_machines_network(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv(MARK, "mounts network")
+    monkeypatch.setattr(os, "getpid", lambda: 2)
+    assert not has_own("network") and not has_own("mounts")

@@ -5,7 +5,8 @@ from __future__ import annotations
 import threading
 from collections.abc import Callable, Iterable, Iterator
 
-from pyetcd.conformance.stress.history import Watched
+import pytest
+from pyetcd.conformance.stress.history import Seen, Watched, WatchReport
 from pyetcd.conformance.stress.traffic import Load, Members, Watcher, read_log
 from pyetcd.conformance.stress.watching import judge
 
@@ -59,6 +60,24 @@ def test_progress_before_a_watch_is_announced_promises_nothing() -> None:
     assert [report.revision for report in watched.reports] == [6, 7]
     log = read_log(Played([answer(6, LOAD.prefix + b"1"), answer(MARK, LOAD.mark)]), LOAD, 5, MARK)
     assert judge(watched, log, 7) == {}
+
+
+def test_events_behind_a_hasty_progress_answer_are_late_and_not_lost(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("pyetcd.conformance.stress.traffic.OWED_SECONDS", float("inf"))
+    watched, put = Watched("everything", LOAD.prefix, LOAD.end, 5, prev_kv=False), answer(6, LOAD.prefix + b"1")
+    log, stop = read_log(Played([put, answer(MARK, LOAD.mark)]), LOAD, 5, MARK), threading.Event()
+    watcher = Watcher(watched, Played([answer(7, created=True), answer(7), put, answer(7)]), 0, restless=False)
+    watcher.expect(log)
+    stop.set()
+    watcher.run(stop, [7])
+    assert list(judge(watched, log, 7)) == ["bookmarkable"]
+
+
+def test_a_lost_call_that_lands_behind_the_mark_is_not_invented() -> None:
+    late = Seen(MARK + 1, LOAD.prefix + b"1", True, None, None)
+    watched = Watched("everything", LOAD.prefix, LOAD.end, 5, False, reports=[WatchReport(MARK + 1, (late,))])
+    assert judge(watched, {}, MARK) == {}
+    assert list(judge(watched, {}, MARK + 1)) == ["reliable"]
 
 
 def test_the_history_is_read_up_to_its_mark_whatever_progress_says() -> None:

@@ -3,14 +3,17 @@
 from __future__ import annotations
 
 import time
-from concurrent.futures import ThreadPoolExecutor
+from collections.abc import Iterator
+from contextlib import contextmanager
 
 from ..full_load import flood
+from ..site.node import Node
 from .links import both_ways, cut
 from .slow_readers import narrow_channel
 from .victim import Victim, begin
 
 FAR_FUTURE = 1 << 40
+CONNECTION_SECONDS = 6.0  # after which members have given up a silent connection
 SNAPSHOT_SECONDS = 4.0  # for connections to come back and a snapshot to arrive, where the member cannot be asked
 
 
@@ -38,26 +41,31 @@ def cut_off_until_snapshot(victim: Victim) -> None:
 
 
 def defragment_at_a_snapshot(victim: Victim) -> None:
-    """Defragment a member again and again while its snapshot arrives; a crash then shows what its files hold."""
-    with victim.crowd.silent(), ThreadPoolExecutor(1) as pool:
-        _leave_behind(victim)
-        caught_up = pool.submit(victim.cluster.wait_for, victim.node)
-        while not caught_up.done():
-            for work in [begin(victim.node.defragment) for _ in range(4)]:
-                work.join()
-        caught_up.result()
-    victim.wait(0.2, 1.0)
+    """Have a defragmentation begin before a snapshot arrives and end after it; a crash shows what the files hold."""
+    with victim.crowd.silent(), _defragmenting(victim.node):
+        with cut(both_ways(victim.node, victim.others)):
+            time.sleep(CONNECTION_SECONDS)  # so that no entry reaches it before the snapshot
+            outrun(victim)
+        time.sleep(SNAPSHOT_SECONDS)
+    victim.cluster.settle()
+    victim.wait(0.5, 1.0)
     victim.crash()
 
 
 def two_snapshots_while_busy(victim: Victim) -> None:
-    """Have two snapshots arrive at a member whose defragmentation waits for a backup that nobody reads."""
-    victim.node.put(b"ballast", bytes(1_000_000))  # more than the backup's window takes
-    with victim.crowd.silent(), narrow_channel(victim.node) as channel:
-        backup = channel.unary_stream("/etcdserverpb.Maintenance/Snapshot")(b"", timeout=120)
-        next(backup, None)
-        begin(victim.node.defragment)
+    with victim.crowd.silent(), _defragmenting(victim.node):
         for _ in range(2):
             _leave_behind(victim)
             time.sleep(SNAPSHOT_SECONDS)
     victim.cluster.settle()
+
+
+@contextmanager
+def _defragmenting(node: Node) -> Iterator[None]:
+    """Keep a defragmentation from ending: etcd's waits for a backup, and this one is not read."""
+    node.put(b"ballast", bytes(1_000_000))  # more than the backup's window takes
+    with narrow_channel(node) as channel:
+        backup = channel.unary_stream("/etcdserverpb.Maintenance/Snapshot")(b"", timeout=120)
+        next(backup, None)
+        begin(node.defragment)
+        yield

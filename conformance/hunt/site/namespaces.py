@@ -42,7 +42,7 @@ def _unshare(network: bool) -> list[str]:
 
 def _supervise(command: Sequence[str]) -> int:
     """Run the first process of the namespaces and pass signals on to it, which ``unshare --fork`` does not."""
-    first = subprocess.Popen([*FIRST_PROCESS, *command], process_group=0)
+    first = subprocess.Popen([*FIRST_PROCESS, *command], process_group=0, close_fds=False)
     for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
         signal.signal(number, lambda received, _: first.send_signal(received))
     return first.wait()

@@ -7,13 +7,14 @@ import re
 import shutil
 import signal
 import subprocess
+import time
 from collections.abc import Sequence
 from contextlib import suppress
 from functools import cache
 
 from google.protobuf.message import Message
 from pyetcd.launch.etcd_process import Advertised
-from pyetcd.launch.program import NotReady
+from pyetcd.launch.program import STOP_SECONDS, NotReady
 from pyetcd.pb import rpc_pb2
 
 from ...client import connect
@@ -115,11 +116,8 @@ class Node(Launched):
         self.signal(signal.SIGTERM)
 
     def _ended(self) -> int:
-        """Wait also for the children of a script, which fall to the first process of the namespaces."""
         group, status = self.pid, super()._ended()
-        with suppress(ChildProcessError):
-            while True:
-                os.waitpid(-group, 0)
+        _wait_for_group(group)
         return status
 
     def lose_data(self) -> None:
@@ -130,6 +128,18 @@ class Node(Launched):
         self.channel.close()
         self.lose_data()
         self.log.unlink(missing_ok=True)
+
+
+def _wait_for_group(group: int) -> None:
+    """Wait for the children of a script that has ended: they may still hold the ports and the disk."""
+    end = time.monotonic() + STOP_SECONDS
+    with suppress(ProcessLookupError, PermissionError):
+        while time.monotonic() < end:
+            with suppress(ChildProcessError):
+                os.waitpid(-group, os.WNOHANG)  # they fall to the first process of the namespaces
+            os.killpg(group, 0)
+            time.sleep(0.01)
+        os.killpg(group, signal.SIGKILL)
 
 
 @cache

@@ -1,0 +1,79 @@
+"""Servers that are made for Kubernetes alone: flags of their own, few calls, and only the fields that it reads."""
+
+from __future__ import annotations
+
+import shlex
+from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
+from functools import partial
+from pathlib import Path
+
+import grpc
+import pytest
+from pyetcd.conformance.cli import main
+from pyetcd.conformance.client import connect
+from pyetcd.conformance.number_mapping import leaves
+from pyetcd.conformance.schema import rpc_for
+
+from pyetcd.testing import Etcd
+from tests.servers import our_command
+
+CALLS = ("KV.Range", "KV.Put", "KV.Txn", "Maintenance.Status", "Cluster.MemberList")
+
+
+def with_own_flags() -> str:
+    urls = "--listen-client-urls=http://127.0.0.1:{port} --advertise-client-urls=http://127.0.0.1:{port}"
+    return f"{shlex.join(our_command())} --data-dir={{data}} {urls} --listen-peer-urls=http://127.0.0.1:{{peer}}"
+
+
+class Limited(grpc.GenericRpcHandler):  # type: ignore[misc]
+    """Passes a few calls on to an etcd, and leaves the ``dropped`` numbers out of the answers."""
+
+    url = ""
+
+    def __init__(self, channel: grpc.Channel) -> None:
+        self._channel, self.dropped = channel, {"cluster_id", "member_id", "raft_term", "version"}
+
+    def service(self, details: grpc.HandlerCallDetails) -> grpc.RpcMethodHandler:
+        name = details.method.removeprefix("/etcdserverpb.").replace("/", ".")
+        return grpc.unary_unary_rpc_method_handler(partial(self._answer, name))
+
+    def _answer(self, name: str, request: bytes, context: grpc.ServicerContext) -> bytes:
+        if name not in CALLS:
+            context.abort(grpc.StatusCode.UNKNOWN, f"{name} is not supported")
+        answer = rpc_for(name).response.FromString(self._channel.unary_unary(rpc_for(name).path)(request))
+        for holder, field, value in leaves(answer):
+            if field.name in self.dropped and isinstance(value, int):
+                holder.ClearField(field.name)
+        return answer.SerializeToString()
+
+
+@pytest.fixture
+def limited() -> Iterator[Limited]:
+    with Etcd() as etcd, connect(etcd.endpoint) as channel, ThreadPoolExecutor(2) as pool:
+        handler = Limited(channel)
+        server = grpc.server(pool, [handler])
+        handler.url = f"http://127.0.0.1:{server.add_insecure_port('127.0.0.1:0')}"
+        server.start()
+        yield handler
+        server.stop(None).wait()
+
+
+def test_fields_that_are_not_read_do_not_count(limited: Limited, capsys: pytest.CaptureFixture[str]) -> None:
+    status = main(["run", "--endpoint", limited.url, "--only=txn", "--only=kubernetes/list_pages"])
+    said = capsys.readouterr().err
+    assert status == 0 and "the store holds nothing" in said, said
+    assert "left out, because Kubernetes does not make these calls" in said
+
+
+def test_a_difference_comes_with_its_effect_and_its_command(limited: Limited, tmp_path: Path) -> None:
+    limited.dropped.add("more")
+    assert main(["run", "--endpoint", limited.url, "--only=kubernetes/list_pages", f"--html={tmp_path}/page"]) == 1
+    page = (tmp_path / "page").read_text("utf-8")
+    assert "A paged list misses" in page and f"{limited.url} --kubernetes --only kubernetes/list_pages" in page
+
+
+@pytest.mark.all
+def test_a_server_with_flags_of_its_own_is_started_again(capsys: pytest.CaptureFixture[str]) -> None:
+    assert main(["run", "--server", with_own_flags(), "--only=kubernetes/restart", "--only=kv/quota"]) == 0
+    assert "it needs a server that takes etcd's flags: 1 cases" in capsys.readouterr().err
