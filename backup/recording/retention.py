@@ -6,6 +6,7 @@ That snapshot is made of an older one and the changes behind it; the cluster is 
 from __future__ import annotations
 
 from collections.abc import Callable
+from itertools import pairwise
 from pathlib import Path
 
 from ..archive import Archive
@@ -47,9 +48,9 @@ def thin_out(storage: Storage, oldest: int, leeway: int, make_base: MakeBase) ->
 
 
 def _newest_before(timeline: Timeline, oldest: int) -> Base | None:
-    """Return the snapshot with which the archive is to begin: at the end of the last file before that moment."""
-    for changes in reversed(timeline.changes):
-        if changes.until <= oldest and changes.last > 0:
+    """Return the snapshot with which the archive can begin: just before the file that tells of that moment."""
+    for changes, following in reversed([pair for run in timeline.runs for pair in pairwise(run)]):
+        if following.since <= oldest and changes.last > 0:
             try:
                 way = timeline.way_to(changes.last, changes.history, changes.until)
             except NotArchived:

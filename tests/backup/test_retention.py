@@ -6,6 +6,7 @@ from pathlib import Path
 
 import pytest
 from pyetcd.backup.archive import Archive
+from pyetcd.backup.dating import revision_at
 from pyetcd.backup.past import past
 from pyetcd.backup.recording import retention
 from pyetcd.backup.recording.retention import thin_out
@@ -97,3 +98,10 @@ def test_leases_come_and_go_after_a_snapshot_that_was_made(recording: Recording)
     archive = Archive(recording.storage)
     with past(archive, archive.timeline.way_to(recording.source.revision)) as found:
         assert [from_record(row, 0).ttl for _, row in state_of(found).rows("lease")] == [20, 30]
+
+
+def test_moments_of_a_quiet_cluster_are_kept(recording: Recording) -> None:
+    for _ in range(20):
+        recording.second()
+    thin_out(recording.storage, NOON + 40 * SECOND, 0, BaseMaker(str(recording.storage)))
+    assert revision_at(Archive(recording.storage), NOON + 41 * SECOND).revision == recording.source.revision
