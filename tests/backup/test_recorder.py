@@ -31,10 +31,10 @@ def source(tmp_path: Path) -> Iterator[EtcdProcess]:
         yield etcd
 
 
-def restore(archive: Path, *moment: str) -> Path:
+def restore(archive: Path, moment: str, *flags: str) -> Path:
     """Return the snapshot file of a moment."""
-    target = archive.with_name("-".join(moment).strip("-") + ".db")
-    done = backup("restore", str(archive), *moment, f"--output={target}")
+    target = archive.with_name(moment.strip("-") + ".db")
+    done = backup("restore", str(archive), moment, *flags, f"--output={target}")
     assert done.returncode == 0, done.stderr
     return target
 

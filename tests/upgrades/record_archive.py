@@ -1,6 +1,6 @@
 """Record an archive of `pyetcd backup` as this version leaves it: ``python -m tests.upgrades.record_archive COMMIT``.
 
-For the version in which the format has changed, or has something new.
+For the version in which the format has changed, or has something new.  COMMIT-encrypted records one with a key.
 """
 
 from __future__ import annotations
@@ -12,7 +12,7 @@ import time
 from pathlib import Path
 
 from pyetcd.launch.etcd_process import LOCALHOST, EtcdProcess
-from tests.backup.archiver import Archiver
+from tests.backup.archiver import KEY, Archiver
 from tests.migrate.workload import Client
 from tests.peers import need
 from tests.upgrades.record import RECORDED
@@ -26,6 +26,10 @@ STATES = {
     6: {b"c": b"1", b"on a lease": b"1"},
 }
 """What the recorded cluster held at each revision."""
+
+
+def key_of(version: str) -> bytes:
+    return KEY if version.endswith("-encrypted") else b""
 
 
 def write(client: Client) -> None:
@@ -42,7 +46,7 @@ def main(commit: str) -> None:
             client = Client(source.endpoint)
             client.put(b"a", b"1")
             client.put(b"b", b"1")
-            with Archiver(source.url, archive) as archiver:
+            with Archiver(source.url, archive, key=key_of(commit)) as archiver:
                 write(client)
                 archiver.wait_for(max(STATES))
                 archiver.wait_until(time.time() + 1)
