@@ -1,0 +1,34 @@
+"""The figures of docs/backup-costs.md: ``python -m tests.backup.bench [--only PART]``."""
+
+from __future__ import annotations
+
+import argparse
+import os
+import tempfile
+from pathlib import Path
+
+from tests.backup.bench.recording import Puts, burst, source_cpu, steady
+from tests.backup.bench.restoring import hashes, million
+
+WITH_PUTS = {"steady": steady, "source": source_cpu}
+OTHERS = {"burst": burst, "hashes": hashes, "million": million}
+
+
+def measure(part: str, puts: Puts) -> None:
+    with tempfile.TemporaryDirectory(prefix="backup-") as folder:
+        for line in WITH_PUTS[part](Path(folder), puts) if part in WITH_PUTS else OTHERS[part](Path(folder)):
+            print(f"{part}: {line} (load {os.getloadavg()[0]:.0f})", flush=True)
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("--only", action="append", choices=[*WITH_PUTS, *OTHERS])
+    parser.add_argument("--writes", type=int, default=20_000)
+    parser.add_argument("--rate", type=int, default=1000)
+    given = parser.parse_args()
+    for part in given.only or [*WITH_PUTS, *OTHERS]:
+        measure(part, Puts(given.writes, given.rate))
+
+
+if __name__ == "__main__":
+    main()

@@ -1,0 +1,134 @@
+"""What recording costs beside official etcd, and how soon a write is safe."""
+
+from __future__ import annotations
+
+import os
+import re
+import time
+from bisect import bisect_left
+from collections import deque
+from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+from typing import Any, NamedTuple
+
+from pyetcd.launch.etcd_process import EtcdProcess
+from pyetcd.pb import rpc_pb2 as rpc
+from tests.backup.archiver import KEY, Archiver
+from tests.backup.storage.object_store import ObjectStore
+from tests.bench.measure import cpu_seconds
+from tests.migrate.workload import KV, Client
+from tests.servers import OFFICIAL
+
+AT_ONCE = 256
+ROUNDS = 4
+
+
+class Reached(NamedTuple):
+    revision: int
+    at: float
+
+
+class Puts(NamedTuple):
+    """So many new keys with about 200 bytes, so many a second."""
+
+    writes: int
+    rate: int
+
+    def send(self, endpoint: str) -> list[Reached]:
+        """Return when each was acknowledged."""
+        put, done, under_way = Client(endpoint).channel.unary_unary(KV + "Put"), list[Reached](), deque[Any]()
+        for request in self._requests():
+            under_way.append(put.future(request.SerializeToString()))
+            while len(under_way) >= AT_ONCE or (under_way and under_way[0].done()):
+                done.append(_answered(under_way.popleft()))
+        return sorted([*done, *map(_answered, under_way)])
+
+    def _requests(self) -> Iterator[rpc.PutRequest]:
+        begun = time.time()
+        for number in range(self.writes):
+            time.sleep(max(0.0, begun + number / self.rate - time.time()))
+            yield rpc.PutRequest(key=b"/registry/pods/%08d" % number, value=b"value %d " % number * 20)
+
+
+def _answered(call: Any) -> Reached:
+    return Reached(rpc.PutResponse.FromString(call.result()).header.revision, time.time())
+
+
+def _rate(done: list[Reached]) -> str:
+    return f"{len(done) / (done[-1].at - done[0].at):.0f} writes/s"
+
+
+def peak_memory(pid: int) -> str:
+    kibibytes = re.findall(r"VmHWM:\s*(\d+)", Path(f"/proc/{pid}/status").read_text())[0]
+    return f"{int(kibibytes) >> 10} MiB"
+
+
+def _recordings(folder: Path) -> Iterator[tuple[str, EtcdProcess, Archiver]]:
+    with EtcdProcess(OFFICIAL) as source, Archiver(source.url, folder / "plain") as archiver:
+        yield "folder", source, archiver
+    with (
+        ObjectStore() as store,
+        store.in_environment(),
+        EtcdProcess(OFFICIAL) as source,
+        Archiver(source.url, folder / "distant", place=store.new_url(), key=KEY) as archiver,
+    ):
+        yield "encrypted bucket", source, archiver
+
+
+def steady(folder: Path, puts: Puts) -> Iterator[str]:
+    for kind, source, archiver in _recordings(folder):
+        before = cpu_seconds(archiver.pid)
+        done, seen = _watched(puts, source, archiver)
+        cpu = (cpu_seconds(archiver.pid) - before) * 1e6 / puts.writes
+        waited = sorted(seen[bisect_left(seen, (revision, 0.0))].at - at for revision, at in done)
+        gaps, nearly_all = archiver.read().timeline.gaps(), waited[len(waited) * 99 // 100]
+        yield f"{kind}, {_rate(done)}: {cpu:.0f} ms of CPU for 1,000 writes, {len(gaps)} gaps"
+        yield f"{kind}: {bisect_left(waited, 2) / len(waited):.1%} archived within 2 s, 99% within {nearly_all:.2f} s"
+        yield f"{kind}: a kill of source and recorder loses {_lost_seconds(puts, source, archiver):.2f} s"
+
+
+def _watched(puts: Puts, source: EtcdProcess, archiver: Archiver) -> tuple[list[Reached], list[Reached]]:
+    """Return when revisions were acknowledged, and when they were seen in the archive."""
+    with ThreadPoolExecutor() as beside:
+        sending, seen = beside.submit(puts.send, source.endpoint), [Reached(0, 0)]
+        while not sending.done() or seen[-1].revision < sending.result()[-1].revision:
+            seen.append(Reached(archiver.last_revision(), time.time()))
+            time.sleep(0.1)
+    return sending.result(), seen
+
+
+def _lost_seconds(puts: Puts, source: EtcdProcess, archiver: Archiver) -> float:
+    done = puts._replace(writes=puts.writes // 7).send(source.endpoint)
+    archiver.kill()
+    source.kill()
+    kept = archiver.last_revision()
+    return done[-1].at - next((at for revision, at in done if revision > kept), done[-1].at)
+
+
+def source_cpu(folder: Path, puts: Puts) -> Iterator[str]:
+    """Two sources take the same writes at the same time, so that a busy machine disturbs both alike."""
+    for number in range(ROUNDS):
+        with (
+            EtcdProcess(OFFICIAL) as one,
+            EtcdProcess(OFFICIAL) as other,
+            Archiver(one.url, folder / str(number)),
+            ThreadPoolExecutor() as together,
+        ):
+            (beside, rate), (alone, _) = together.map(_cpu_for, (one, other), (puts, puts))
+        yield f"{rate}: {beside:.0f} ms for 1,000 writes with a recorder, {alone:.0f} without: {beside / alone:.2f}"
+
+
+def _cpu_for(source: EtcdProcess, puts: Puts) -> tuple[float, str]:
+    before = cpu_seconds(source.pid)
+    done = puts.send(source.endpoint)
+    return (cpu_seconds(source.pid) - before) * 1e6 / puts.writes, _rate(done)
+
+
+def burst(folder: Path) -> Iterator[str]:
+    for kind, source, archiver in _recordings(folder):
+        put = Client(source.endpoint).put
+        with ThreadPoolExecutor(16) as together:
+            sent = [together.submit(put, b"%d" % number, os.urandom(100_000)) for number in range(1000)]
+        archiver.wait_for(max(each.result() for each in sent))
+        yield f"{kind}: at most {peak_memory(archiver.pid)} for 1,000 random values of 100 kB"

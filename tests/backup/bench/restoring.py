@@ -1,0 +1,95 @@
+"""Whether restored states are right, and how long a large one takes."""
+
+from __future__ import annotations
+
+import os
+import random
+import subprocess
+import time
+from collections.abc import Iterator
+from pathlib import Path
+
+from pyetcd.backup.dating import Mark
+from pyetcd.backup.names import Base
+from pyetcd.backup.recording.draft import Draft
+from pyetcd.backup.recording.writing import Writer
+from pyetcd.backup.storage.folder import Folder
+from pyetcd.backup.storage.ownership import owned
+
+from pyetcd.cli.backup.check.archive import hash_of
+from pyetcd.cli.backup.served import ServedPast
+from pyetcd.launch.etcd_process import PYETCD, EtcdProcess
+from pyetcd.pb import rpc_pb2 as rpc
+from pyetcd.pb.kv_pb2 import Event, KeyValue
+from pyetcd.server.datadir.from_source import write_snapshot
+from pyetcd.state.mvcc.backend import Bucket
+from pyetcd.state.mvcc.revision import main_key
+from tests.backup.archiver import Archiver
+from tests.backup.bench.recording import peak_memory
+from tests.backup.load import Load
+from tests.backup.recorded import CLUSTER, NOON
+from tests.bench.measure import cpu_seconds
+from tests.migrate.workload import Client
+from tests.servers import OFFICIAL
+
+MOMENTS, KEYS, PER_SECOND = 100, 1_000_000, 1000
+
+
+def hashes(folder: Path) -> Iterator[str]:
+    with EtcdProcess(OFFICIAL) as source, Archiver(source.url, folder / "archive") as archiver:
+        load = Load(source.endpoint, 1, archiver.last_revision)
+        load.start()
+        load.write_more(15 * MOMENTS)
+        load.stop()
+        archiver.wait_for(load.client.revision())
+    chosen = random.sample(sorted(set(load.hashes)), MOMENTS)
+    yield f"{sum(hash_of(archiver.read(), each.answer) == each.hash for each in chosen)} of {MOMENTS} equal"
+
+
+def million(folder: Path) -> Iterator[str]:
+    _write_archive(Folder(folder / "archive"))
+    words = [str(folder / "archive"), f"--revision={2 * KEYS + 1}"]
+    yield _restored([*words, f"--output={folder}/restored.db"])
+    yield _served(words)
+
+
+def _restored(words: list[str]) -> str:
+    begun, cpu = time.monotonic(), cpu_seconds(os.getpid())
+    subprocess.run([*PYETCD, "backup", "restore", *words], check=True, capture_output=True)
+    return f"restored in {time.monotonic() - begun:.0f} s, {cpu_seconds(os.getpid()) - cpu:.0f} s of CPU"
+
+
+def _served(words: list[str]) -> str:
+    begun = time.monotonic()
+    with ServedPast(words) as served:
+        assert Client(served.endpoint).revision() == 2 * KEYS + 1
+        cost = f"{cpu_seconds(served.pid):.0f} s of CPU, {peak_memory(served.pid)}"
+        return f"first answer after {time.monotonic() - begun:.0f} s, {cost}"
+
+
+def _write_archive(storage: Folder) -> None:
+    """Write a snapshot of all keys, and one more revision for each of them."""
+    with owned(storage, CLUSTER):
+        write_snapshot(storage.path / Base(1, KEYS + 1, 0, 0, NOON).name, _rows)
+        draft, writer = Draft(1, KEYS + 1, Mark(NOON, KEYS + 1)), Writer(storage, print)
+        for end in range(PER_SECOND, KEYS + 1, PER_SECOND):
+            events = [Event(kv=_key(number, 2)) for number in range(end - PER_SECOND, end)]
+            draft.add(NOON + end, KEYS + end + 1, rpc.WatchResponse(events=events).SerializeToString())
+            draft.mark(Mark(NOON + end, draft.last))
+            writer.write(draft)
+
+
+def _rows(bucket: str) -> Iterator[tuple[bytes, bytes]]:
+    for number in range(KEYS if bucket == Bucket.KEY else 0):
+        yield main_key(number + 2), _key(number, 1).SerializeToString()
+
+
+def _key(number: int, version: int) -> KeyValue:
+    key, value = b"/registry/pods/%08d" % (number * 7919 % KEYS), b"%010d" % number * 20
+    return KeyValue(
+        key=key,
+        value=value,
+        version=version,
+        create_revision=number + 2,
+        mod_revision=number + 2 + (version - 1) * KEYS,
+    )
