@@ -5,7 +5,6 @@ usage: python -m pyetcd.conformance.hunt.full_load HOST:PORT puts|transactions
 
 from __future__ import annotations
 
-import os
 import signal
 import subprocess
 import sys
@@ -22,12 +21,13 @@ from ..client import connect
 
 KEYS, VALUE, UNDER_WAY = 500, bytes(100), 100
 CALL_SECONDS, FAILED_SECONDS = 10.0, 0.1
+LOAD_SECONDS = 25.0  # far less than a member may stay silent: one that is only slower than the others catches up
 ALL_KEYS_EXIST = rpc_pb2.Compare(key=b"full-load/", range_end=b"full-load0", target="MOD", result="GREATER")
 """A condition that takes long, so that a crash is likely to find an entry half applied."""
 
 
 class FullLoad:
-    """The process that writes; it ends with ``close``, or with its parent."""
+    """The process that writes; it ends with ``close``, or after LOAD_SECONDS."""
 
     def __init__(self, address: str, *, transactions: bool) -> None:
         command = [sys.executable, "-m", __name__, address, "transactions" if transactions else "puts"]
@@ -69,11 +69,11 @@ def _begin_write(channel: grpc.Channel, number: int, transaction: bool) -> grpc.
 
 
 def _main(address: str, calls: str) -> None:
-    parent, channel, numbers = os.getppid(), connect(address), count()
+    end, channel, numbers = time.monotonic() + LOAD_SECONDS, connect(address), count()
     print(flush=True)
-    while os.getppid() == parent:
+    while time.monotonic() < end:
         try:
-            flood(channel, takewhile(lambda _: os.getppid() == parent, numbers), transactions=calls == "transactions")
+            flood(channel, takewhile(lambda _: time.monotonic() < end, numbers), transactions=calls == "transactions")
         except grpc.RpcError:
             time.sleep(FAILED_SECONDS)
 

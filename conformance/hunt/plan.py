@@ -8,6 +8,9 @@ from dataclasses import dataclass, replace
 from itertools import count, cycle, islice
 from random import Random
 
+from .faults.table import FAULTS
+from .site.places import Need
+
 MIXED = 3  # faults of a round that has several
 
 
@@ -33,6 +36,10 @@ class Plan:
     def commands(self) -> list[str]:
         return list(islice(cycle(self.servers), self.members))
 
+    @property
+    def least_blows(self) -> int:
+        return FAULTS[self.faults[0]].times if len(self.faults) == 1 else len(self.faults)
+
     def command(self) -> str:
         """Return the command line, without the flags that have their default."""
         words = ["pyetcd", "conformance", "hunt", *(word for each in self.servers for word in ("--server", each))]
@@ -47,6 +54,8 @@ class Plan:
         random = Random(self.seed)
         for turn in count(self.seed):
             order = random.sample(self.faults, len(self.faults))
+            if turn == self.seed:  # a short hunt on a cluster is to see what only a cluster can show
+                order.sort(key=lambda name: Need.MEMBERS not in FAULTS[name].needs)
             groups = [order[at : at + MIXED] for at in range(0, len(order) - 1, MIXED)]
             for faults in [*([fault] for fault in order), *groups]:
                 load = ("never", "always")[(turn + self.faults.index(faults[0])) % 2]

@@ -24,7 +24,7 @@ from .plan import Plan
 from .site.cluster import Cluster
 from .site.node import Node
 
-ROUND_SECONDS = 6.0  # no fault begins later, once each has had its turn
+ROUND_SECONDS = 6.0  # no fault begins later, once each has had its turns
 PADDING, PAUSE, PATIENCE = 300, 0.002, 3.0
 WHEN_ALL_ARE_WELL = 0.7  # the share of faults that wait until the harm of the last is over
 
@@ -74,7 +74,7 @@ class Round:
 
     def _hurt(self, crowd: Crowd) -> None:
         end, faults = time.monotonic() + ROUND_SECONDS, cycle(self.plan.faults)
-        while time.monotonic() < end or len(self.blows) < len(self.plan.faults):
+        while time.monotonic() < end or len(self.blows) < self.plan.least_blows:
             node, blow = self._aim(next(faults))
             self.blows.append(blow)
             with suppress(grpc.RpcError):  # the call of a fault was lost; the harm so far is judged all the same

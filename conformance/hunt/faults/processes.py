@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import signal
 import time
 from contextlib import suppress
@@ -47,9 +48,17 @@ def kill_all(victim: Victim) -> None:
 
 
 def power_cut(victim: Victim) -> None:
-    """Kill one member or all of them, and lose what was not synced; often just as a large put has been answered."""
+    """Kill one member or all of them, and lose what was not synced; often just as a put to a busy disk is answered."""
     nodes = victim.random.choice([[victim.node], victim.cluster.nodes])
-    told = victim.node.put(b"ballast", bytes(1_000_000)) if victim.random.random() < 0.5 else 0
+    if victim.random.random() < 0.5:
+        _cut_power(victim, nodes)
+    else:
+        with victim.crowd.silent():
+            _disk(victim.node).congest()
+            _cut_power(victim, nodes, victim.node.put(b"ballast", bytes(100_000)))
+
+
+def _cut_power(victim: Victim, nodes: list[Node], told: int = 0) -> None:
     for node in nodes:
         node.signal(signal.SIGKILL)
         _disk(node).cut_power()
@@ -74,14 +83,17 @@ def defragment(victim: Victim) -> None:
 
 
 def kill_in_defragmentation(victim: Victim) -> None:
-    began = time.monotonic()
-    victim.node.defragment()
-    took = time.monotonic() - began
-    victim.wait(0.2, 0.5)
-    work = begin(victim.node.defragment)
-    victim.wait(0.0, took * 1.1)
+    """Kill the member when the work shows in its files, at once or a moment later."""
+    before, work = _files(victim.node), begin(victim.node.defragment)
+    while work.is_alive() and _files(victim.node) == before:
+        time.sleep(0.001)
+    victim.wait(0.0, victim.random.choice([0.0, 0.1]))
     victim.crash()
     work.join()
+
+
+def _files(node: Node) -> set[str]:
+    return {name for _, _, names in os.walk(node.data_dir) for name in names}
 
 
 def fill_disk(victim: Victim) -> None:

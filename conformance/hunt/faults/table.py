@@ -14,24 +14,27 @@ LINKS = (Need.MEMBERS, Need.NETWORK)
 
 
 class Fault(NamedTuple):
+    """``times``: how often at least it comes in a round of its own, where only a lucky moment shows a bug."""
+
     hurt: Callable[[Victim], None]
     needs: tuple[Need, ...] = ()
+    times: int = 1
 
 
 FAULTS = {
     fault.hurt.__name__: fault
     for fault in (
-        Fault(processes.kill),
-        Fault(processes.power_cut, (Need.POWER,)),
+        Fault(processes.kill, times=5),
+        Fault(processes.power_cut, (Need.POWER,), times=6),
         Fault(processes.restart),
         Fault(processes.pause),
         Fault(processes.fill_disk, (Need.DISK,)),
         Fault(processes.defragment, (Need.DEFRAGMENT,)),
-        Fault(processes.kill_in_defragmentation, (Need.DEFRAGMENT,)),
+        Fault(processes.kill_in_defragmentation, (Need.DEFRAGMENT,), times=4),
         Fault(compactions.compact),
         Fault(compactions.kill_in_compaction),
         Fault(compactions.compact_at_a_delete),
-        Fault(compactions.kill_behind_a_compacted_delete),
+        Fault(compactions.kill_behind_a_compacted_delete, times=3),
         Fault(slow_readers.slow_readers),
         Fault(processes.kill_all, (Need.MEMBERS,)),
         Fault(compactions.compacted_read_in_transaction, (Need.MEMBERS, Need.ALL_CALLS)),

@@ -6,6 +6,7 @@ import fcntl
 import os
 import struct
 import subprocess
+import sys
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path
@@ -14,6 +15,7 @@ from .system import run
 
 EXT4_SHUTDOWN = 0x8004587D
 WITHOUT_THE_LOG = 2  # nothing that waits for the disk is written any more, the file system's own journal included
+CONGESTION = 32 << 20  # bytes
 IMAGE_SIZE, MEMORY_SIZE = "4G", "1g"  # either takes the room that is used of it
 
 
@@ -54,6 +56,13 @@ class PoweredDisk(Disk):
 
     def _mount(self) -> None:
         run("mount", "-o", "loop", str(self._image), str(self.path))
+
+    def congest(self) -> None:
+        """Begin a long write, behind which the next sync has to wait."""
+        with (self.path / "congestion").open("wb", buffering=0) as file:
+            file.write(bytes(CONGESTION))
+            if sys.platform == "linux":
+                os.posix_fadvise(file.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
 
     def cut_power(self) -> None:
         """Let nothing reach the disk any more."""
