@@ -4,23 +4,24 @@ from __future__ import annotations
 
 import os
 import re
+import subprocess
 import time
 from bisect import bisect_left
-from collections import deque
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
-from typing import Any, NamedTuple
+from subprocess import DEVNULL
+from typing import NamedTuple
 
 from pyetcd.launch.etcd_process import EtcdProcess
-from pyetcd.pb import rpc_pb2 as rpc
 from tests.backup.archiver import KEY, Archiver
 from tests.backup.storage.object_store import ObjectStore
 from tests.bench.measure import cpu_seconds
-from tests.migrate.workload import KV, Client
+from tests.migrate.workload import Client
+from tests.peers import need
 from tests.servers import OFFICIAL
 
-AT_ONCE = 256
+POLL_SECONDS = 0.05
 ROUNDS = 4
 
 
@@ -30,29 +31,27 @@ class Reached(NamedTuple):
 
 
 class Puts(NamedTuple):
-    """So many new keys with about 200 bytes, so many a second."""
+    """So many new keys with 256 bytes, so many a second, by etcd's own benchmark."""
 
     writes: int
     rate: int
 
     def send(self, endpoint: str) -> list[Reached]:
-        """Return when each was acknowledged."""
-        put, done, under_way = Client(endpoint).channel.unary_unary(KV + "Put"), list[Reached](), deque[Any]()
-        for request in self._requests():
-            under_way.append(put.future(request.SerializeToString()))
-            while len(under_way) >= AT_ONCE or (under_way and under_way[0].done()):
-                done.append(_answered(under_way.popleft()))
-        return sorted([*done, *map(_answered, under_way)])
+        """Return each revision with the last time at which the source was seen without it."""
+        client, done = Client(endpoint), list[Reached]()
+        asked, first = time.time(), client.revision() + 1
+        with subprocess.Popen(self._command(endpoint), stdout=DEVNULL, stderr=DEVNULL) as load:
+            while len(done) < self.writes:
+                time.sleep(POLL_SECONDS)
+                has_ended, before, asked = load.poll() is not None, asked, time.time()
+                done += [Reached(each, before) for each in range(first + len(done), client.revision() + 1)]
+                assert not has_ended or len(done) == self.writes, "some writes have failed"
+        return done
 
-    def _requests(self) -> Iterator[rpc.PutRequest]:
-        begun = time.time()
-        for number in range(self.writes):
-            time.sleep(max(0.0, begun + number / self.rate - time.time()))
-            yield rpc.PutRequest(key=b"/registry/pods/%08d" % number, value=b"value %d " % number * 20)
-
-
-def _answered(call: Any) -> Reached:
-    return Reached(rpc.PutResponse.FromString(call.result()).header.revision, time.time())
+    def _command(self, endpoint: str) -> list[str]:
+        keys = ["--sequential-keys", f"--key-space-size={self.writes}", "--val-size=256"]
+        pace = ["--clients=200", f"--total={self.writes}", f"--rate={self.rate}"]
+        return [str(need("benchmark")), f"--endpoints={endpoint}", "put", *keys, *pace]
 
 
 def _rate(done: list[Reached]) -> str:
@@ -89,7 +88,7 @@ def steady(folder: Path, puts: Puts) -> Iterator[str]:
 
 
 def _watched(puts: Puts, source: EtcdProcess, archiver: Archiver) -> tuple[list[Reached], list[Reached]]:
-    """Return when revisions were acknowledged, and when they were seen in the archive."""
+    """Return when revisions were written, and when they were seen in the archive."""
     with ThreadPoolExecutor() as beside:
         sending, seen = beside.submit(puts.send, source.endpoint), [Reached(0, 0)]
         while not sending.done() or seen[-1].revision < sending.result()[-1].revision:
