@@ -18,13 +18,14 @@ from typing import Any
 MODULES = (
     "uvloop", "pyetcd.cli.serve", "pyetcd.operations.config.load", "pyetcd.server.process.serve",
     "pyetcd.consensus.raft.cluster_engine", "pyetcd.server.peers.peers",
+    "pyetcd.cli.migrate", "pyetcd.cli.mirror", "pyetcd.migrate.migration",
 )  # fmt: skip
 LARGEST_REQUEST = 100_000
 """Bytes; Linux takes twice as much in one datagram."""
 
 
 def import_all() -> None:
-    """Import what ``pyetcd`` does until it serves, alone or among others."""
+    """Import what ``pyetcd`` does until it serves, alone, among others, and as the mirror of a migration."""
     gc.disable()
     from pyetcd.server.process.unused_libraries import leave_out_unused_libraries
 

@@ -57,15 +57,11 @@ def _read_at_start(environment: Mapping[str, str]) -> dict[str, str]:
 
 
 def _is_plain(asked: Mapping[str, Any]) -> bool:
-    """Tell whether ``pyetcd`` is to be started, with nothing special about it.
-
-    Not so the commands of a migration: one that comes at once may find the claim of the one before.
-    """
+    """Tell whether ``pyetcd`` is to be started, with nothing special about it."""
     words = asked["args"]
     return (
         isinstance(words, list | tuple)
         and words[0] == PROGRAM
-        and words[1:2] != ["migrate"]
         and all(asked.get(name, usual) == usual for name, usual in _ORDINARY.items())
         and sum(map(len, map(str, words))) < LARGEST_REQUEST // 4
     )

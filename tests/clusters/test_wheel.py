@@ -13,8 +13,9 @@ import pytest
 from tests.clusters.cluster import Cluster, eventually
 from tools.wheel import build
 
+pytestmark = pytest.mark.all  # the engine is compiled once more, for what other tests do in the clone
+
 PYTHONS = ("3.11", "3.12", "3.13")
-OWN = "{}.{}".format(*sys.version_info)
 PAGE = Path(__file__).parents[2] / "docs" / "testing.md"
 
 
@@ -23,9 +24,7 @@ def wheel(tmp_path_factory: pytest.TempPathFactory) -> Path:
     return build(tmp_path_factory.mktemp("dist"), engine="required")[1]
 
 
-@pytest.fixture(
-    scope="module", params=[pytest.param(each, marks=() if each == OWN else pytest.mark.all) for each in PYTHONS]
-)
+@pytest.fixture(scope="module", params=PYTHONS)
 def python(request: pytest.FixtureRequest, wheel: Path, tmp_path_factory: pytest.TempPathFactory) -> Path:
     """Of an environment that has the wheel and pytest, and nothing that a developer would have."""
     place = tmp_path_factory.mktemp("environment")

@@ -33,7 +33,7 @@ def source(source: Server) -> Server:
     return source
 
 
-@pytest.fixture(params=[(), OTHER_ID], ids=["same id", "other id"])
+@pytest.fixture(params=[(), pytest.param(OTHER_ID, marks=pytest.mark.all)], ids=["same id", "other id"])
 def bystander(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[Server]:
     yield from a_bystander(tmp_path / "bystander", *request.param)
 

@@ -36,9 +36,8 @@ def install(python: Path, *arguments: str) -> None:
     subprocess.run([*pip, "install", "--quiet", "--no-compile", *arguments], env=around, check=True)
 
 
-@pytest.mark.parametrize(
-    "kind", ["wheel", *(pytest.param(source, marks=pytest.mark.all) for source in ("archive", "git"))]
-)
+@pytest.mark.all
+@pytest.mark.parametrize("kind", ["wheel", "archive", "git"])
 def test_server_client_judge_migration_and_fixture(
     kind: str, sources: dict[str, str], python: Path, tmp_path: Path
 ) -> None:

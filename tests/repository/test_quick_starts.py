@@ -24,7 +24,7 @@ def outcome(words: list[str], folder: Path, *, ordinary: bool) -> tuple[int, str
 
 
 @quick
-@pytest.mark.parametrize("words", ["--version", "--nonsense", "check nothing", "snapshot status nothing"])
+@pytest.mark.parametrize("words", ["--version", "--nonsense", "check nothing", "snapshot status nothing", "migrate"])
 def test_output_and_status_are_the_same(words: str, tmp_path: Path) -> None:
     quick, ordinary = (outcome(words.split(), tmp_path, ordinary=ordinary) for ordinary in (False, True))
     assert quick == ordinary
