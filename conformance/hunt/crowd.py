@@ -54,6 +54,10 @@ class Crowd:
         if fully_loaded is not None:
             self._full_load = FullLoad(fully_loaded.endpoint, transactions=not load.kubernetes)
 
+    def renew_load(self) -> None:
+        if self._full_load is not None:
+            self._full_load.renew()
+
     def _call(self, client: Client) -> None:
         pauses, pause = Random(self.load.seed + client.number), 0.0
         while not self._stop.wait(pause):

@@ -30,12 +30,20 @@ class FullLoad:
     """The process that writes; it ends with ``close``, or after LOAD_SECONDS."""
 
     def __init__(self, address: str, *, transactions: bool) -> None:
-        command = [sys.executable, "-m", __name__, address, "transactions" if transactions else "puts"]
+        self._command = [sys.executable, "-m", __name__, address, "transactions" if transactions else "puts"]
+        self._process = self._start()
+
+    def _start(self) -> subprocess.Popen[bytes]:
         quiet = subprocess.DEVNULL
-        self._process = subprocess.Popen(command, stdin=quiet, stdout=subprocess.PIPE, stderr=quiet)
-        assert self._process.stdout is not None
-        with self._process.stdout as output:
+        process = subprocess.Popen(self._command, stdin=quiet, stdout=subprocess.PIPE, stderr=quiet)
+        assert process.stdout is not None
+        with process.stdout as output:
             output.read(1)  # it has begun
+        return process
+
+    def renew(self) -> None:
+        if self._process.poll() is not None:
+            self._process = self._start()
 
     @contextmanager
     def paused(self) -> Iterator[None]:

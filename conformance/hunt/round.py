@@ -75,6 +75,7 @@ class Round:
     def _hurt(self, crowd: Crowd) -> None:
         end, faults = time.monotonic() + ROUND_SECONDS, cycle(self.plan.faults)
         while time.monotonic() < end or len(self.blows) < self.plan.least_blows:
+            crowd.renew_load()
             node, blow = self._aim(next(faults))
             self.blows.append(blow)
             with suppress(grpc.RpcError):  # the call of a fault was lost; the harm so far is judged all the same

@@ -9,7 +9,6 @@ from __future__ import annotations
 
 import argparse
 import shlex
-import signal
 import sys
 import time
 from contextlib import closing
@@ -107,7 +106,6 @@ def _options() -> argparse.Namespace:
 def main() -> int:
     options = _options()
     enter("tests.conformance.old_releases", sys.argv[1:], network=True)
-    signal.signal(signal.SIGTERM, signal.default_int_handler)
     with closing(Site(3)) as site:
         missed = [bug for each in options.only for bug in hunt_release(site, each, options.seconds, options.seed)]
     known = sum(len(bugs) for each in options.only for bugs in BUGS[each].values())

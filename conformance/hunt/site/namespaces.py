@@ -16,6 +16,7 @@ TRIAL_NETWORK = "ip link add try0 type bridge && ip link add try1 type veth peer
 def enter(module: str, arguments: Sequence[str], *, network: bool) -> None:
     """Go on as ``python -m module`` in new namespaces; return when inside, or where this machine allows none."""
     if has_own("mounts"):
+        signal.signal(signal.SIGTERM, signal.default_int_handler)  # a first process would ignore it
         return
     network = network and possible(network=True)
     if network or possible(network=False):
