@@ -1,0 +1,119 @@
+"""What a hunt draws, shrinks and reports, with rounds whose outcome is known beforehand."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Callable
+from dataclasses import replace
+from itertools import islice
+from pathlib import Path
+from xml.etree import ElementTree
+
+import pytest
+from pyetcd.conformance.hunt.faults.table import FAULTS
+from pyetcd.conformance.hunt.guarantees import Broken
+from pyetcd.conformance.hunt.hunter import Hunter
+from pyetcd.conformance.hunt.known import Known
+from pyetcd.conformance.hunt.plan import Plan
+from pyetcd.conformance.hunt.reports import as_html, as_json, as_junit
+from pyetcd.conformance.hunt.round import Round
+from pyetcd.conformance.hunt.shortest import shortest
+from pyetcd.conformance.hunt.site.cluster import Cluster
+from pyetcd.conformance.hunt.stage import Stage
+from pyetcd.conformance.hunt.verdict import Verdict
+from pyetcd.conformance.probe import CannotJudge
+
+from tests.peers import ROOT
+
+PLAN = Plan(("my etcd",), 3, ("kill", "mute", "pause"), load="always")
+SMALL = Plan(("etcd",), 1, ("kill",), "never", clients=2, keys=2)
+
+
+class Scripted(Stage):
+    """A stage without servers, which is interrupted after 30 rounds."""
+
+    def __init__(self, breaks: Callable[[Plan], bool]) -> None:
+        self._breaks, self._rounds, self._cluster = breaks, 0, None
+
+    def play(self, plan: Plan) -> Round:
+        self._rounds += 1
+        if self._rounds > 30:
+            raise KeyboardInterrupt
+        played = Round(plan, Cluster([], []), self._rounds)
+        played.broken = [Broken("durable", "revision 7 is <gone>\0")] * self._breaks(plan)
+        return played
+
+
+def hunted(plan: Plan, breaks: Callable[[Plan], bool], known: str = "") -> Verdict:
+    verdict = Verdict("etcd")
+    with pytest.raises(KeyboardInterrupt):
+        Hunter(Scripted(breaks), verdict, Known(known), again=10).hunt(plan, float("inf"))
+    return verdict
+
+
+def test_each_fault_comes_alone_with_and_without_load_and_among_others() -> None:
+    plan = replace(PLAN, load="sometimes")
+    rounds = list(islice(plan.rounds(), 8))
+    assert len({(each.faults, each.load) for each in rounds if len(each.faults) == 1}) == 6
+    assert sorted(rounds[3].faults) == sorted(PLAN.faults)
+    assert rounds == list(islice(plan.rounds(), 8))
+
+
+@pytest.mark.parametrize(
+    ("shows", "flags"),
+    [
+        (lambda plan: True, "--load never --clients 2 --keys 2 --only none"),
+        (lambda plan: "mute" in plan.faults, "--members 3 --load never --clients 2 --keys 2 --only mute"),
+        (lambda plan: "kill" in plan.faults and plan.load == "always" and plan.keys > 2, "--load always --only kill"),
+        (lambda plan: False, "--members 3 --load always --only kill --only mute --only pause"),
+    ],
+)
+def test_the_shortest_command_keeps_what_the_find_needs(shows: Callable[[Plan], bool], flags: str) -> None:
+    assert shortest(PLAN, shows).command() == f"pyetcd conformance hunt --server 'my etcd' {flags}"
+
+
+def test_chance_is_counted_without_the_round_that_found_it() -> None:
+    outcomes = iter([True] * 4)
+    verdict = hunted(SMALL, lambda plan: "kill" in plan.faults and next(outcomes, False))
+    assert verdict.finds["durable"].certainty() == "a matter of chance: it came again 3 of 10 times"
+
+
+def test_a_kind_is_said_once_and_its_other_faults_are_listed(capsys: pytest.CaptureFixture[str]) -> None:
+    find = hunted(PLAN, lambda plan: bool({"kill", "pause"} & set(plan.faults))).finds["durable"]
+    assert sorted([*find.faults, *find.also]) == ["kill", "pause"]
+    assert capsys.readouterr().err.count("BROKEN") == 1
+
+
+def test_all_reports_have_the_find_and_its_command() -> None:
+    verdict = hunted(SMALL, lambda plan: "kill" in plan.faults)
+    assert json.loads(as_json(verdict))[0]["command"] == SMALL.command()
+    suite = ElementTree.fromstring(as_junit(verdict))
+    assert suite.get("failures") == "1" and SMALL.command() in suite.findtext("*[@name='durable']/failure", "")
+    assert "after kill: revision 7 is &lt;gone&gt;" in as_html(verdict) and SMALL.command() in as_html(verdict)
+
+
+def test_a_known_find_is_no_failure_and_is_not_hidden(tmp_path: Path) -> None:
+    (tmp_path / "known").write_text("durable kill")
+    verdict = hunted(SMALL, lambda plan: True, str(tmp_path / "known"))
+    assert verdict.summary() == "nothing wrong in 30 rounds, besides what is known (durable)"
+    assert ElementTree.fromstring(as_junit(verdict)).get("skipped") == "1"
+
+
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16", "cp1252"])
+def test_known_finds_are_accepted_behind_any_fault_or_behind_one(tmp_path: Path, encoding: str) -> None:
+    (tmp_path / "known").write_text("Bookmarkable  # corrigé\r\n\r\nreliable\tcompact\r\n", encoding)
+    known = Known(str(tmp_path / "known"))
+    assert known.has("bookmarkable", "kill") and known.has("reliable", "compact")
+    assert not known.has("reliable", "kill") and not known.has("durable", "compact")
+
+
+@pytest.mark.parametrize(("line", "said"), [("durabel", "a guarantee is needed"), ("durable kil", "at most one fault")])
+def test_a_mistyped_known_find_is_named(tmp_path: Path, line: str, said: str) -> None:
+    (tmp_path / "known").write_text(f"# accepted\n{line}\n")
+    with pytest.raises(CannotJudge, match=f"known:2: {line}: {said}"):
+        Known(str(tmp_path / "known"))
+
+
+def test_the_manual_names_every_fault() -> None:
+    manual = (ROOT / "docs/hunt.md").read_text("utf-8")
+    assert [name for name in FAULTS if f"`{name}`" not in manual] == []
