@@ -34,7 +34,7 @@ def power_cuts(tmp_path: Path) -> None:
 
 
 def hunt(*words: str, server: str = "", folder: Path | None = None) -> subprocess.CompletedProcess[str]:
-    command = [*HUNT, "--server", server or shlex.join(our_command()), "--seconds=1", *words]
+    command = [*HUNT, "--server", server or shlex.join(our_command()), "--seconds=1", "--load=never", *words]
     around = {**os.environ, "TMPDIR": str(folder)} if folder else None
     return subprocess.run(command, env=around, capture_output=True, text=True, timeout=600)
 
@@ -45,8 +45,8 @@ def test_what_was_acknowledged_and_not_synced_is_missed(power_cuts: None) -> Non
     done = hunt("--only=power_cut", "--again=0", "--json=-", server=forgetful)
     assert done.returncode == 1, done.stderr
     finds = json.loads(done.stdout)
-    # By whom it is noticed first depends on who writes first after the restart.
-    assert {find["guarantee"] for find in finds} & {"durable", "linearizable", "reliable"}, done.stderr
+    # The server may miss its log and refuse to start; else it depends on who writes first after the restart.
+    assert {find["guarantee"] for find in finds} & {"starts", "durable", "linearizable", "reliable"}, done.stderr
     assert all(find["faults"] == ["power_cut"] and find["command"].endswith("--only power_cut") for find in finds)
 
 
@@ -61,7 +61,7 @@ def test_a_server_that_syncs_keeps_its_promises_and_nothing_is_left_of_the_hunt(
 
 @pytest.mark.all
 def test_one_transaction_parts_the_members_of_official_3_6(tmp_path: Path) -> None:
-    only = ["--members=3", "--only=compacted_read_in_transaction", "--load=never", "--clients=2", "--keys=2"]
+    only = ["--members=3", "--only=compacted_read_in_transaction", "--clients=2", "--keys=2"]
     done = hunt(*only, "--again=1", "--json=-", f"--keep={tmp_path}", server=str(need("etcd-3.6")))
     (find,) = json.loads(done.stdout)
     assert (done.returncode, find["guarantee"], find["again"], find["rounds"]) == (1, "consistent", 1, 1), done.stderr
@@ -71,14 +71,14 @@ def test_one_transaction_parts_the_members_of_official_3_6(tmp_path: Path) -> No
 @pytest.mark.all
 def test_a_script_with_flags_of_its_own_is_killed_with_its_child() -> None:
     script = shlex.join(["sh", "-c", f"{with_own_flags()}; true"])
-    done = hunt("--only=kill", "--only=mute", "--kubernetes", "--load=never", server=script)
+    done = hunt("--only=kill", "--only=mute", "--kubernetes", server=script)
     assert done.returncode == 0, done.stderr
     assert "left out, because there is one member (see --members): mute" in done.stderr
 
 
 @pytest.mark.all
 def test_a_hunt_that_is_told_to_end_reports_and_leaves_nothing(tmp_path: Path) -> None:
-    command = [*HUNT, "--server", shlex.join(our_command()), "--only=none", "--load=never", "--seconds=600"]
+    command = [*HUNT, "--server", shlex.join(our_command()), "--only=none", "--load=always", "--seconds=600"]
     with subprocess.Popen(command, env={**os.environ, "TMPDIR": str(tmp_path)}, stderr=subprocess.PIPE) as hunting:
         assert hunting.stderr is not None and any(b"faults: none" in line for line in hunting.stderr)
         hunting.terminate()
