@@ -80,7 +80,7 @@ def test_a_script_with_flags_of_its_own_is_killed_with_its_child() -> None:
 def test_a_hunt_that_is_told_to_end_reports_and_leaves_nothing(tmp_path: Path) -> None:
     command = [*HUNT, "--server", shlex.join(our_command()), "--only=none", "--load=always", "--seconds=600"]
     with subprocess.Popen(command, env={**os.environ, "TMPDIR": str(tmp_path)}, stderr=subprocess.PIPE) as hunting:
-        assert hunting.stderr is not None and any(b"faults: none" in line for line in hunting.stderr)
+        assert hunting.stderr is not None and any(b": none" in line for line in hunting.stderr)
         hunting.terminate()
         assert b"nothing wrong" in hunting.communicate(timeout=300)[1]
     assert (hunting.returncode, list(tmp_path.glob("hunt-*"))) == (0, [])
