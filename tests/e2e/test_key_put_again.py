@@ -1,0 +1,25 @@
+"""A key that official etcd 3.7.1 loses, so that no recording can have it (docs/differences.md#requests)."""
+
+from tests.peers import need
+from tests.servers import Server, etcdctl, our_command
+
+
+def test_a_key_put_behind_an_open_ended_delete_survives_compaction_and_crash(tmp_path):
+    need("etcdctl")
+    server = Server(our_command(), tmp_path)
+
+    def ask(command, stdin=None):
+        return etcdctl(server.endpoint, *command.split(), stdin=stdin).stdout.split()
+
+    try:
+        server.start()
+        ask("put z old")
+        assert ask("txn", "\ndel y --from-key\nput z new\n\n\n") == [b"SUCCESS", b"1", b"OK"]
+        ask("put a later")
+        assert ask("compact 3 --physical") == [b"compacted", b"revision", b"3"]
+        assert ask("get z") == [b"z", b"new"]
+        server.kill()
+        server.start()
+        assert ask("get z") == [b"z", b"new"]
+    finally:
+        server.kill()
