@@ -4,11 +4,11 @@ RUN apt-get update && apt-get install -y --no-install-recommends cargo gcc libc6
 COPY . /source
 # 1 takes some minutes more, and the server a third less CPU: docker build --build-arg PYETCD_COMPILED=1
 ARG PYETCD_COMPILED=
-RUN PYETCD_ENGINE=required pip wheel --wheel-dir /wheels /source
+RUN PYETCD_ENGINE=required pip wheel --wheel-dir /wheels "/source[buckets]"
 
 FROM python:3.13-slim-trixie
 RUN --mount=type=bind,from=build,source=/wheels,target=/wheels \
-    pip install --no-cache-dir --no-index --find-links /wheels pyetcd-server
+    pip install --no-cache-dir --no-index --find-links /wheels "pyetcd-server[buckets]"
 COPY --chmod=755 tools/image.sh /usr/local/bin/start-pyetcd
 # By number, so that Kubernetes sees that it is not root.
 RUN useradd --uid 10001 --no-create-home pyetcd && install --directory --owner=pyetcd --group=pyetcd --mode=700 /data
