@@ -13,7 +13,7 @@
 #+  make coverage  which branches of the core the quick tests take
 #+  make peers     official etcd tools into .peers/bin  (Go)
 #+  make wheel     the wheels for users into dist/, the raft engine in them  (Rust)
-#+  make bench     ours beside official etcd        (BENCH="--only put --quick")
+#+  make bench     ours beside official etcd, half an hour  (BENCH="--only put --quick")
 #+  make bench-cluster  three members of ours beside three official ones  (BENCH="--runs 1")
 #+  make compat    other people's clients on official etcd and on ours  (COMPAT="--only 'go*'")
 #+  make kubernetes  kube-apiserver and Kubernetes' storage tests on both  (KUBERNETES="--only script")
@@ -22,14 +22,14 @@
 #+  make micro     the hot paths one by one (codec, store, hub, HTTP/2), CPU time
 #+  make duel      200,000 random calls to official etcd and ours, compared byte by byte; recorded cases on three members
 #+  make fuzz      atheris at every input strangers reach  (FUZZ="--target json --seconds 600")
-#+  make upstream  etcd's own test suites against ours  (UPSTREAM="--only Auth")
+#+  make upstream  etcd's own test suites against ours  (UPSTREAM="--only Auth --jobs 4")
 #+  make upstream UPSTREAM=robustness  etcd's robustness tests: traffic, a fault, a judgement
 #+  make round-trip  200,000 keys from official etcd to ours and back, by snapshots and data directories
 #+  make migrate-faults   migrations and replacements there and back while everything fails  (MIGRATE="--seeds 20")
 #+  make migrate-bench    300,000 keys there and back under load, beside make-mirror; then member by member
 #+  make migrate-kubernetes  a control plane there and back under load; builds Kubernetes first, as make kubernetes does
 #+  make operators  the operator of docs/operators.md and one in Go, with their tests; builds Kubernetes first, too
-#+  make soak      one server under mixed load for a while  (SOAK="--seconds 600")
+#+  make soak      one server under mixed load and kill -9: memory, files and disk  (SOAK="--seconds 600")
 #+  make mixed     official 3.7, 3.6 and 3.5 members beside ours  (MIXED="--only 3.6")
 #+  make upgrade   three members go from an earlier version to this one and back, under load  (UPGRADE="--from COMMIT")
 #+  make cluster-faults  three members while everything fails  (FAULTS="--seconds 1800 --seed 2 --members opp")
