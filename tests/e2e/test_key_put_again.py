@@ -1,14 +1,16 @@
 """A key that official etcd 3.7.1 loses, so that no recording can have it (docs/differences.md#requests)."""
 
+from pathlib import Path
+
 from tests.peers import need
 from tests.servers import Server, etcdctl, our_command
 
 
-def test_a_key_put_behind_an_open_ended_delete_survives_compaction_and_crash(tmp_path):
+def test_a_key_put_behind_an_open_ended_delete_survives_compaction_and_crash(tmp_path: Path) -> None:
     need("etcdctl")
     server = Server(our_command(), tmp_path)
 
-    def ask(command, stdin=None):
+    def ask(command: str, stdin: str | None = None) -> list[bytes]:
         return etcdctl(server.endpoint, *command.split(), stdin=stdin).stdout.split()
 
     try:
