@@ -3,10 +3,7 @@
 from __future__ import annotations
 
 import json
-import ssl
-from contextlib import closing
 from http import HTTPStatus
-from http.client import HTTPSConnection
 from typing import Any
 from urllib.parse import urlencode
 
@@ -39,12 +36,7 @@ def _count(server: KubeAPIServer, path: str) -> int:
 
 
 def _get(server: KubeAPIServer, path: str) -> Any:
-    trusted = ssl.create_default_context(cafile=server.certificate)
-    with closing(HTTPSConnection("127.0.0.1", server.port, timeout=ANSWER_SECONDS, context=trusted)) as connection:
-        connection.request("GET", path, headers={"Authorization": f"Bearer {server.token}"})
-        answer = connection.getresponse()
-        if answer.status != HTTPStatus.OK:
-            raise BackupError(
-                f"the API server cannot list {path}: {answer.read(1000).decode(errors='replace').strip()}"
-            )
-        return json.load(answer)
+    status, body = server.get(path, ANSWER_SECONDS)
+    if status != HTTPStatus.OK:
+        raise BackupError(f"the API server cannot list {path}: {body[:1000].decode(errors='replace').strip()}")
+    return json.loads(body)

@@ -6,6 +6,7 @@ import json
 import secrets
 import ssl
 from collections.abc import Sequence
+from contextlib import closing
 from http.client import HTTPException, HTTPSConnection
 from pathlib import Path
 
@@ -93,15 +94,17 @@ class KubeAPIServer(Program):
     def is_ready(self) -> bool:
         """Return whether /readyz is good."""
         try:
-            trusted = ssl.create_default_context(cafile=self.certificate)
-            connection = HTTPSConnection("127.0.0.1", self.port, timeout=ANSWER_SECONDS, context=trusted)
-            try:
-                connection.request("GET", "/readyz", headers={"Authorization": f"Bearer {self.token}"})
-                return connection.getresponse().status == 200
-            finally:
-                connection.close()
+            return self.get("/readyz")[0] == 200
         except (OSError, HTTPException):
             return False
+
+    def get(self, path: str, timeout: float = ANSWER_SECONDS) -> tuple[int, bytes]:
+        """Return status and body of a GET by the administrator.  Raises OSError, HTTPException."""
+        trusted = ssl.create_default_context(cafile=self.certificate)
+        with closing(HTTPSConnection("127.0.0.1", self.port, timeout=timeout, context=trusted)) as connection:
+            connection.request("GET", path, headers={"Authorization": f"Bearer {self.token}"})
+            answer = connection.getresponse()
+            return answer.status, answer.read()
 
 
 def _write_secret(path: Path, content: bytes) -> None:
