@@ -1,56 +1,70 @@
-"""What docs/backup.md tells its readers to type brings back what was deleted."""
+"""The commands with which docs/backup.md begins, beside official etcd; only ports and the time are others."""
 
 from __future__ import annotations
 
+import math
+import re
 import shlex
-import subprocess
 import time
 from datetime import datetime
 from pathlib import Path
 
 from pyetcd.launch.etcd_process import PYETCD, EtcdProcess
-from tests.backup.archiver import Archiver
-from tests.migrate.workload import Client
+from pyetcd.launch.ports import free_port
+from pyetcd.launch.program import Program
+from tests.backup.archiver import PATIENCE, contents
+from tests.migrate.workload import Client, until
 from tests.pages import blocks
 from tests.peers import need
 
-PATIENCE = 120.0
+SHOWN = "10:31:05"
+PATIENT = {"ETCDCTL_DIAL_TIMEOUT": "60s", "ETCDCTL_COMMAND_TIMEOUT": "60s"}
 
 
-def run(line: str, folder: Path) -> str:
-    words = shlex.split(line)
-    programs = {"pyetcd": PYETCD, "etcdctl": [str(need("etcdctl"))], "etcdutl": [str(need("etcdutl"))]}
-    command = [*programs[words[0]], *words[1:]]
-    done = subprocess.run(command, cwd=folder, capture_output=True, text=True, timeout=PATIENCE)
-    assert done.returncode == 0, done.stderr
-    return done.stdout
+class Typed(Program):
+    """A line of the page, which is ready once it has printed ``awaited``."""
+
+    def __init__(self, line: str, folder: Path, awaited: str = "") -> None:
+        name, *words = shlex.split(line.removesuffix("&"))
+        super().__init__(PYETCD if name == "pyetcd" else [str(need(name))], None, words, PATIENT)
+        self.cwd, self.awaited = folder, awaited
+
+    def arguments(self) -> list[str]:
+        return [*self.command, *self.flags]
+
+    def is_ready(self) -> bool:
+        return self.awaited in self.log_text()
+
+    def run(self) -> None:
+        with self:
+            assert self.process.wait(PATIENCE) == 0, self.log_text()
 
 
-def next_second() -> datetime:
-    """Return the next whole second, once it is over."""
-    second = int(time.time()) + 1
-    while time.time() < second + 0.1:
-        time.sleep(0.05)
-    return datetime.fromtimestamp(second)
+def lines(source: str, served: str) -> list[str]:
+    text = "".join(blocks("backup.md", "sh"))
+    text = re.sub(r"127\.0\.0\.1:(2379|2399)", lambda found: source if found[1] == "2379" else served, text)
+    return text.replace("backup serve", f"backup serve --listen-client-urls=http://{served}").splitlines()
 
 
-def test_three_commands_bring_back_what_a_fourth_has_deleted(tmp_path: Path) -> None:
-    first, second = blocks("backup.md", "sh")[:2]
-    record, delete, restore = first.splitlines()
-    with EtcdProcess(str(need("etcd")), tmp_path / "source") as source:
-        client = Client(source.endpoint)
+def a_recorded_second(archive: Path) -> str:
+    second = math.ceil(time.time())
+    assert until(lambda: datetime.fromisoformat(contents(archive)["safe_until"]).timestamp() > second)
+    return time.strftime("%H:%M:%S", time.localtime(second))
+
+
+def test_what_is_deleted_comes_back(tmp_path: Path) -> None:
+    with EtcdProcess(str(need("etcd"))) as etcd:
+        run, delete, serve, copy, restore, unpack = lines(etcd.endpoint, f"127.0.0.1:{free_port()}")
+        client = Client(etcd.endpoint)
         client.put(b"/shop/apples", b"7")
-        assert record == "pyetcd backup run --from http://127.0.0.1:2379 here.backup &"
-        with Archiver(source.url, tmp_path / "here.backup") as archiver:
-            archiver.wait_for(client.put(b"/shop/apples", b"8"))
-            before = next_second()
-            run(delete.replace("etcdctl", f"etcdctl --endpoints={source.endpoint}"), tmp_path)
-            assert client.get_all().count == 0
-            archiver.wait_until(time.time())
-            run(restore.replace("10:31:05", f"{before:%H:%M:%S}"), tmp_path)
-    unpack, start = second.splitlines()
-    run(unpack, tmp_path)
-    assert start == "etcd --data-dir before.etcd"
-    with EtcdProcess(str(need("etcd")), tmp_path / "restored", flags=[f"--data-dir={tmp_path}/before.etcd"]) as etcd:
-        (apples,) = Client(etcd.endpoint).get_all().kvs
-        assert (apples.key, apples.value, apples.version) == (b"/shop/apples", b"8", 2)
+        before = client.get_all().kvs
+        with Typed(run, tmp_path, "safe until"):
+            second = a_recorded_second(tmp_path / "here.backup")
+            Typed(delete, tmp_path).run()
+            assert not client.get_all().kvs
+            with Typed(serve.replace(SHOWN, second), tmp_path, "serves"), Typed(copy, tmp_path):
+                assert until(lambda: [kv.value for kv in client.get_all().kvs] == [b"7"])
+    Typed(restore.replace(SHOWN, second), tmp_path).run()
+    Typed(unpack, tmp_path).run()
+    with EtcdProcess(str(need("etcd")), flags=[f"--data-dir={tmp_path / 'before.etcd'}"]) as restored:
+        assert Client(restored.endpoint).get_all().kvs == before

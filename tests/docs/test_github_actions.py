@@ -41,7 +41,9 @@ def test_a_job_in_any_language_has_a_server(tmp_path: Path) -> None:
     script = start["run"].replace("--unsafe", f"{flags} --listen-peer-urls=http://127.0.0.1:{free_port()} --unsafe")
     address = test["env"]["ETCD_ENDPOINTS"]
     said = run(
-        f"RUNNER_TEMP={tmp_path}\n{script}\ncurl --silent {address}/version\n{log['run']}".replace("2379", port),
+        f"RUNNER_TEMP={tmp_path}\n{script}\ncurl --silent {address}/version\n{log['run']}".replace(
+            ":2379/", f":{port}/"
+        ),
         tmp_path,
     )
     assert '"health":"true"' in said and '"etcdserver":"3.7.1"' in said and "ready to serve" in said
