@@ -14,11 +14,14 @@ FOLDER = Path(__file__).parent
 
 
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
-    """Leave clusters of official members alone to ``make test-all``: they prove what is expected of ours."""
+    """Leave to ``make test-all`` the clusters of official members alone, and all but a test's first mixed one."""
+    first_mixed: dict[str, str] = {}
     for item in items:
         kinds = getattr(getattr(item, "callspec", None), "params", {}).get("kinds")
-        if kinds and set(kinds) <= set(RELEASES) and FOLDER in item.path.parents:
-            item.add_marker(pytest.mark.all)
+        if kinds and set(kinds) != {"p"} and FOLDER in item.path.parents:
+            test = item.nodeid.partition("[")[0]
+            if set(kinds) <= set(RELEASES) or first_mixed.setdefault(test, kinds) != kinds:
+                item.add_marker(pytest.mark.all)
 
 
 @pytest.fixture(autouse=True)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from concurrent.futures import ThreadPoolExecutor
 
+import pytest
 from pyetcd.conformance.case import Case, Step
 from pyetcd.conformance.case_files import CASES, load_all
 from pyetcd.conformance.client import Credentials
@@ -54,6 +55,7 @@ class Embedded:
         return EmbeddedSession(case)
 
 
+@pytest.mark.all
 def test_every_recorded_case() -> None:
     """But those of several members, who are killed: that takes processes, which tests/conformance judges."""
     cases = [case for case in load_all(CASES, []) if case.members == 1]

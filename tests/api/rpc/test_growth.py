@@ -254,6 +254,7 @@ class Measured:
         self.least = min(self.least, process_time() - began)
 
 
+@pytest.mark.all
 @pytest.mark.parametrize("row", TABLE, ids=lambda row: f"{row.method}-{row.grows.__name__}")
 def test_four_times_as_much_takes_at_most_five_times_as_long(row: Row) -> None:
     small, large = Measured(row, row.size), Measured(row, TIMES * row.size)
