@@ -4,12 +4,15 @@ from __future__ import annotations
 
 import re
 import time
-from datetime import UTC, datetime, timedelta
+from datetime import UTC, datetime, timedelta, timezone
+from itertools import pairwise
 
 from .errors import BackupError
 
 UNITS = {"s": 1, "m": 60, "h": 3600, "d": 86400, "w": 604800}
-_AGO = re.compile(r"(\d+(?:\.\d+)?)\s*(s|m|h|d|w|(?:sec|min|second|minute|hour|day|week)s?)(?:\s+ago)?", re.IGNORECASE)
+_LENGTH = re.compile(r"(\d+(?:\.\d+)?)\s*((?i:(?:second|sec|minute|min|hour|day|week)s?|[shdw])|m)\s*")
+"""One number with its unit; a capital M is none, since it means months to some."""
+_MINUTES_OR_MONTHS = re.compile(r"(\d+)\s*[mM]")
 _CLOCK = re.compile(r"(?:(today|yesterday)\s+)?(\d{1,2}):(\d{2})(?::(\d{2}(?:\.\d+)?))?", re.IGNORECASE)
 _STAMP = "%Y%m%dT%H%M%S"
 
@@ -24,46 +27,60 @@ def parse_moment(text: str, present: int) -> int:
 
     A time of day is the latest one before ``present``.  Raises BackupError.
     """
-    plain = text.strip()
-    if plain.lower() == "now":
+    if text.strip().lower() == "now":
         return present
-    if ago := _AGO.fullmatch(plain):
-        return present - round(float(ago[1]) * 1000 * UNITS[ago[2][0].lower()])
-    if clock := _CLOCK.fullmatch(plain):
-        return _time_of_day(clock, present, text)
+    if (length := _length(re.sub(r"(?i)\sago\s*$", "", text))) is not None:
+        return present - length
     try:
-        return _milliseconds(datetime.fromisoformat(_with_plain_zone(plain)))
+        return _by_the_clock(*_split_zone(text), present)
     except (ValueError, OverflowError, OSError):
         raise BackupError(_not_understood(text)) from None
 
 
-def _with_plain_zone(text: str) -> str:
-    """Replace the name of a time zone behind a time: UTC by its offset, that of this machine by nothing."""
-    words = text.split()
-    if words and words[-1].upper() in ("UTC", "GMT"):
-        return " ".join(words[:-1]) + "+00:00"
-    return " ".join(words[:-1] if words and words[-1] in time.tzname else words)
+def _split_zone(text: str) -> tuple[str, timezone | None]:
+    """Take UTC or a name of this machine's time zone off the end; names tell 02:30 CEST from 02:30 CET."""
+    offsets = {time.tzname[1]: -time.altzone, time.tzname[0]: -time.timezone, "UTC": 0, "GMT": 0}
+    before, _, last = text.strip().rpartition(" ")
+    if last.upper() not in offsets:
+        return text.strip(), None
+    return before.strip(), timezone(timedelta(seconds=offsets[last.upper()]))
 
 
-def _time_of_day(clock: re.Match[str], present: int, text: str) -> int:
-    day = datetime.fromtimestamp(present / 1000)
-    try:
-        seconds = float(clock[4] or 0)
-        found = day.replace(hour=int(clock[2]), minute=int(clock[3]), second=int(seconds), microsecond=0)
-    except ValueError:
-        raise BackupError(_not_understood(text)) from None
+def _by_the_clock(text: str, zone: timezone | None, present: int) -> int:
+    if clock := _CLOCK.fullmatch(text):
+        return _time_of_day(clock, datetime.fromtimestamp(present / 1000, zone))
+    found = datetime.fromisoformat(text)
+    return _milliseconds(found.replace(tzinfo=found.tzinfo or zone))
+
+
+def _time_of_day(clock: re.Match[str], present: datetime) -> int:
+    seconds = float(clock[4] or 0)
+    found = present.replace(hour=int(clock[2]), minute=int(clock[3]), second=int(seconds), microsecond=0)
     found += timedelta(seconds=seconds % 1)
     is_yesterday = (clock[1] or "").lower() == "yesterday"
-    if is_yesterday or (not clock[1] and _milliseconds(found) > present):
+    if is_yesterday or (not clock[1] and _milliseconds(found) > _milliseconds(present)):
         found -= timedelta(days=1)
     return _milliseconds(found)
 
 
-def parse_duration(text: str) -> int:
-    """Read "30d", "12h" or "90 minutes" as milliseconds.  Raises BackupError."""
-    if found := _AGO.fullmatch(text.strip()):
-        return round(float(found[1]) * 1000 * UNITS[found[2][0].lower()])
-    raise BackupError(f"{text} is no length of time: try 30d, 12h or 90m")
+def parse_retention(text: str) -> int:
+    """Read how long something is kept, such as "30d" or "72h0m0s", as milliseconds.  Raises BackupError.
+
+    "6m" is refused: it is minutes to etcd and months to other backup programs, and what is older gets removed.
+    """
+    if unclear := _MINUTES_OR_MONTHS.fullmatch(text.strip()):
+        raise BackupError(f"{text} may be minutes or months: say {unclear[1]}min or {int(unclear[1]) * 31}d")
+    if (length := _length(text)) is None:
+        raise BackupError(f"{text} is no length of time: try 30d, 12h or 90min")
+    return length
+
+
+def _length(text: str) -> int | None:
+    """Return the milliseconds of "90 minutes" or "1h30m", the largest unit first; None for other texts."""
+    parts = [(float(number), UNITS[unit[0].lower()]) for number, unit in _LENGTH.findall(text)]
+    if not parts or _LENGTH.sub("", text).strip() or any(one[1] <= other[1] for one, other in pairwise(parts)):
+        return None
+    return round(1000 * sum(number * seconds for number, seconds in parts))
 
 
 def _not_understood(text: str) -> str:
@@ -106,5 +123,4 @@ def stamp(moment: int) -> str:
 
 def from_stamp(text: str) -> int:
     """Read what ``stamp`` wrote.  Raises ValueError."""
-    whole, _, rest = text.removesuffix("Z").partition(".")
-    return int(datetime.strptime(whole, _STAMP).replace(tzinfo=UTC).timestamp()) * 1000 + int(rest)
+    return _milliseconds(datetime.fromisoformat(text))

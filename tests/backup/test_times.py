@@ -7,7 +7,7 @@ from collections.abc import Iterator
 
 import pytest
 from pyetcd.backup.errors import BackupError
-from pyetcd.backup.times import from_stamp, parse_duration, parse_moment, shown, shown_length, stamp
+from pyetcd.backup.times import from_stamp, parse_moment, parse_retention, shown, shown_length, stamp
 
 PRESENT = 1_798_018_265_000  # 2026-12-23 09:31:05 UTC
 
@@ -39,13 +39,18 @@ def in_vienna(monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
         ("1.5h", -5400),
         ("30 s", -30),
         ("2 days ago", -172800),
+        ("1h30m", -5400),
+        ("1 Hour 30 Minutes Ago", -5400),
+        ("09:31 UTC", -5),
+        ("10:31 cet", -5),
+        ("2026-12-23 11:31:05 CEST", 0),
     ],
 )
 def test_a_moment_as_people_type_it(text: str, seconds: int) -> None:
     assert parse_moment(text, PRESENT) == PRESENT + 1000 * seconds
 
 
-@pytest.mark.parametrize("text", ["", "soon", "25:00", "2026-13-01", "10 minuets ago", "12"])
+@pytest.mark.parametrize("text", ["", "soon", "25:00", "2026-13-01", "10 minuets ago", "12", "1M ago", "ago", "UTC"])
 def test_what_is_no_moment_is_refused(text: str) -> None:
     with pytest.raises(BackupError, match="is no moment: try"):
         parse_moment(text, PRESENT)
@@ -57,8 +62,31 @@ def test_what_is_shown_can_be_typed() -> None:
     assert from_stamp(stamp(PRESENT + 7)) == PRESENT + 7
 
 
+def test_the_two_hours_at_the_end_of_summer_are_told_apart() -> None:
+    first = 1_792_888_200_000
+    both = [first, first + 3_600_000]
+    assert [shown(each) for each in both] == ["2026-10-25 02:30:00 CEST", "2026-10-25 02:30:00 CET"]
+    assert [parse_moment(shown(each), PRESENT) for each in both] == both
+
+
+@pytest.mark.parametrize(("text", "hours"), [("30d", 720), ("72h0m0s", 72), (" 2 Weeks ", 336), ("90min", 1.5)])
+def test_how_long_is_kept(text: str, hours: float) -> None:
+    assert parse_retention(text) == hours * 3_600_000
+
+
+@pytest.mark.parametrize("text", ["6m", "6M", "6 m"])
+def test_months_are_not_taken_for_minutes(text: str) -> None:
+    with pytest.raises(BackupError, match="minutes or months: say 6min or 186d"):
+        parse_retention(text)
+
+
+@pytest.mark.parametrize("text", ["30", "-1d", "1,5d", "2m15d", "1y6m", "6 months", "6mo", "500ms", "1d ago"])
+def test_what_is_no_length_is_refused(text: str) -> None:
+    with pytest.raises(BackupError, match="no length of time"):
+        parse_retention(text)
+
+
 def test_lengths_of_time() -> None:
-    assert parse_duration("30d") == 30 * 86_400_000
     assert [shown_length(1000 * each) for each in (1, 42, 600, 7300)] == [
         "1 second",
         "42 seconds",

@@ -17,7 +17,7 @@ from pyetcd.backup.recording.recorder import Recorder
 from pyetcd.backup.recording.upkeep import upkeep
 from pyetcd.backup.storage.place import Place, Writable
 from pyetcd.backup.storage.storage import Storage
-from pyetcd.backup.times import parse_duration
+from pyetcd.backup.times import parse_retention, shown_length
 from pyetcd.cli.backup.archive import key_of
 from pyetcd.cli.backup.base import BaseMaker
 from pyetcd.cli.backup.log import PlainLog
@@ -33,7 +33,9 @@ from pyetcd.source.troubles import Troubles
 
 def record(given: argparse.Namespace) -> int:
     """Record until a signal comes.  Raises SourceError, BackupError, OSError."""
-    log, keep = PlainLog(), parse_duration(given.keep) if given.keep else 0
+    log, keep = PlainLog(), parse_retention(given.keep) if given.keep else 0
+    if keep:
+        log.info(f"what is older than {shown_length(keep)} is removed from the archive")
     place = Place(given.archive, key_of(given), given.spool, log.info)
     place.refuse_other()  # before the cluster is asked
     with metrics_at(given.metrics) as metrics, _recorder(given, place, log) as (recorder, writable):
