@@ -68,8 +68,20 @@ def test_secrets_are_hidden_unless_they_are_asked_for(archive: Path, capsys: pyt
     assert "hush" in history(archive, capsys, key, "--show-secrets")
 
 
-def test_a_key_without_a_history_fails(archive: Path) -> None:
-    assert main(["backup", "history", str(archive), "never"]) == 1
+@pytest.mark.parametrize(
+    ("words", "why"),
+    [
+        (["never"], "no key never; --prefix"),
+        (["caf\udce9"], "no key caf"),
+        (["never", "--prefix"], "no key that begins with never"),
+        (["app", "--until=2020-01-01"], "the archive has 3 in all"),
+    ],
+)
+def test_an_empty_history_fails_and_says_why(
+    archive: Path, capsys: pytest.CaptureFixture[str], words: list[str], why: str
+) -> None:
+    assert main(["backup", "history", str(archive), *words]) == 1
+    assert why in capsys.readouterr().err
 
 
 def test_check_names_every_damaged_file(archive: Path, capsys: pytest.CaptureFixture[str]) -> None:

@@ -5,6 +5,8 @@ from __future__ import annotations
 import argparse
 import json
 import math
+import os
+import sys
 from base64 import b64encode
 from collections.abc import Iterator
 
@@ -32,11 +34,22 @@ def show_history(given: argparse.Namespace) -> int:
         if since <= change.moment <= until:
             print(line)
             found = 0
+    if found == NOT_FOUND:
+        print(_why_nothing(given, len(changes)), file=sys.stderr)
     return found
 
 
+def _why_nothing(given: argparse.Namespace, count: int) -> str:
+    key = shown_key(os.fsencode(given.key))
+    if count:
+        return f"no change of {key} is of that time; the archive has {count} in all"
+    if given.prefix:
+        return f"the archive knows no key that begins with {key}"
+    return f"the archive knows no key {key}; --prefix takes all that begin so"
+
+
 def _changes(archive: Archive, given: argparse.Namespace) -> list[KeyChange]:
-    key = given.key.encode()
+    key = os.fsencode(given.key)
     return list(history_of(archive, lambda each: each.startswith(key) if given.prefix else each == key, key_rows))
 
 
