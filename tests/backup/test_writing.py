@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import threading
 from pathlib import Path
+from random import Random
 
 import pytest
 from pyetcd.backup.archive import Archive
@@ -77,6 +78,17 @@ def test_small_files_are_joined(recording: Recording) -> None:
     assert len(archive.sizes) < COUNT and not archive.timeline.gaps()
     for revision in range(2, recording.source.revision, 50):
         assert restored(archive, revision) == recording.source.states[revision]
+
+
+def test_the_large_seconds_of_a_busy_cluster_are_joined_once(recording: Recording) -> None:
+    random = Random(1)
+    for _ in range(40):
+        recording.second((b"a", random.randbytes(700_000)))
+    for _ in range(3):
+        join_small(recording.storage)
+    archive = Archive(recording.storage)
+    assert [each.last - each.first + 1 for each in archive.timeline.changes] == [1, 18, 18, 1, 1, 1]
+    assert restored(archive, 30) == recording.source.states[30]
 
 
 @pytest.mark.parametrize("last", [3, 4, 5, 6])
