@@ -14,6 +14,7 @@
 #+  make peers     official etcd tools into .peers/bin  (Go)
 #+  make wheel     the wheels for users into dist/, the raft engine in them  (Rust)
 #+  make bench     ours beside official etcd, half an hour  (BENCH="--only put --quick")
+#+  make bench-before  ours beside an earlier version, exact to a few percent  (BENCH="../earlier/.venv/bin/pyetcd")
 #+  make bench-cluster  three members of ours beside three official ones  (BENCH="--runs 1")
 #+  make compat    other people's clients on official etcd and on ours  (COMPAT="--only 'go*'")
 #+  make kubernetes  kube-apiserver and Kubernetes' storage tests on both  (KUBERNETES="--only script")
@@ -117,7 +118,10 @@ peers: $(PEERS)/.built
 bench: $(VENV)/.installed-test bytecode $(PEERS)/.built bench-tools
 	$(BIN)/python -m tests.bench.side_by_side $(BENCH)
 
-.PHONY: bench-cluster
+.PHONY: bench-before bench-cluster
+bench-before: $(VENV)/.installed-test bytecode $(PEERS)/.built bench-tools
+	$(BIN)/python -m tests.bench.before $(BENCH)
+
 bench-cluster: $(VENV)/.installed-test bytecode $(PEERS)/.built bench-tools
 	@mkdir -p build
 	$(BIN)/python -m tests.bench.clusters $(BENCH)

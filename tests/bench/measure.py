@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 import platform
 import time
+from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -33,14 +34,17 @@ def tree(pid: int) -> list[int]:
 
 
 def cpu_seconds(pid: int) -> float:
-    """User + system time of the tree; a child that ended and was waited for counts in its parent's third and fourth."""
-    ticks = 0
+    """Return user and system time of the tree, with that of children which have ended and were waited for."""
+    seconds = 0.0
     for member in tree(pid):
-        try:
-            ticks += sum(int(field) for field in _fields(member)[11:15])
-        except OSError:
-            continue
-    return ticks / TICKS
+        with suppress(OSError):
+            seconds += time.clock_gettime(_cpu_clock(member)) + sum(map(int, _fields(member)[13:15])) / TICKS
+    return seconds
+
+
+def _cpu_clock(pid: int) -> int:
+    """Return what clock_getcpuclockid does.  It counts nanoseconds; the ticks of /proc are 8 % of the shortest run."""
+    return ~pid << 3 | 2
 
 
 def rss_bytes(pid: int) -> int:
