@@ -83,7 +83,7 @@ class Member:
         self.reads = None if engine.is_alone else Reads(consensus, loop, limits.request_timeout, events.log)
         self.peers: PeerAccess = NoPeers()
         self.flush_answers: Callable[[], object] = bool
-        """Writes the answers to clients to their connections, at the end of the turn that has given them."""
+        """Writes the answers to clients at the end of the turn that has given them, before other members get to run."""
         self._wal = wal
         self._events = events
         self._commit_news = CommitNews(
