@@ -14,8 +14,12 @@ from pyetcd.consensus.raft.records import Entry
 from pyetcd.event_loop import EventLoop
 from pyetcd.member.proposal import Proposal
 
-WAIT: Final = 0.001
-"""Seconds that the news may wait for an append, when the last one came as soon."""
+WAIT: Final = 0.003
+"""Seconds that the news may wait for an append, when the last one came as soon.
+
+It has to cover a client's way back with the followers' work on the news in it, or once told apart they stay so.  One
+client's put then takes 1.18 of official etcd's time, with 0.001 it took 1.35 (`make bench-cluster`).
+"""
 _KEYS: Final = frozenset(("put", "txn", "delete_range"))
 _FEW: Final = 8
 """Entries; a client that writes one after another never has more."""
