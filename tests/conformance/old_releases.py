@@ -62,7 +62,10 @@ BUGS = {  # by release and number of members
             Bug(20418, "pause_with_late_messages", ("linearizable",), "was acknowledged"),
         ],
     },
-    "3.5.17": {1: [Bug(19179, "kill_behind_a_compacted_delete", GAP, "from the compacted revision")]},
+    "3.5.17": {
+        1: [Bug(19179, "kill_behind_a_compacted_delete", GAP, "from the compacted revision")],
+        3: [Bug(20271, "defragment_at_a_snapshot", ("durable", "starts"))],
+    },
 }
 
 

@@ -19,6 +19,7 @@ from pyetcd.conformance.hunt.reports import as_html, as_json, as_junit
 from pyetcd.conformance.hunt.round import Round
 from pyetcd.conformance.hunt.shortest import shortest
 from pyetcd.conformance.hunt.site.cluster import Cluster
+from pyetcd.conformance.hunt.site.last_words import last_words
 from pyetcd.conformance.hunt.stage import Stage
 from pyetcd.conformance.hunt.verdict import Verdict
 from pyetcd.conformance.probe import CannotJudge
@@ -117,3 +118,19 @@ def test_a_mistyped_known_find_is_named(tmp_path: Path, line: str, said: str) ->
 def test_the_manual_names_every_fault() -> None:
     manual = (ROOT / "docs/hunt.md").read_text("utf-8")
     assert [name for name in FAULTS if f"`{name}`" not in manual] == []
+
+
+@pytest.mark.parametrize(
+    ("log", "said"),
+    [
+        (
+            '{"level":"info"}\n{"level":"panic","msg":"no backend","error":"gone","stacktrace":"…"}\n',
+            "no backend: gone",
+        ),
+        ('{"level":"fatal","msg":"cut of', '{"level":"fatal","msg":"cut of'),
+        ("serving\npanic: page 5\n\ngoroutine 1", "panic: page 5"),
+        ("Killed\n", "Killed\n"),
+    ],
+)
+def test_a_member_that_has_ended_is_quoted_by_its_last_words(log: str, said: str) -> None:
+    assert last_words(log) == said

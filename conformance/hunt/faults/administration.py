@@ -18,8 +18,7 @@ PASSWORD, KEY = "hunt", b"guarded"
 
 
 def move_leader(victim: Victim) -> None:
-    request = rpc.MoveLeaderRequest(targetID=victim.node.id)
-    victim.cluster.leader().call("Maintenance/MoveLeader", request, rpc.MoveLeaderResponse)
+    victim.cluster.leader().hand_over(victim.node)
 
 
 def replace(victim: Victim) -> None:

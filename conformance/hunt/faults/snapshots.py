@@ -13,19 +13,13 @@ from .slow_readers import narrow_channel
 from .victim import Victim, begin
 
 FAR_FUTURE = 1 << 40
-CONNECTION_SECONDS = 6.0  # after which members have given up a silent connection
-SNAPSHOT_SECONDS = 4.0  # for connections to come back and a snapshot to arrive, where the member cannot be asked
+SNAPSHOT_SECONDS = 6.0  # for connections to come back and a snapshot to arrive, where the member cannot be asked
 
 
 def outrun(victim: Victim) -> None:
     """Write more through the others than their log keeps."""
     leader = victim.cluster.leader(besides=victim.node)
     flood(leader.channel, range(leader.log_entries))
-
-
-def _leave_behind(victim: Victim) -> None:
-    with cut(both_ways(victim.node, victim.others)):
-        outrun(victim)
 
 
 def cut_off_until_snapshot(victim: Victim) -> None:
@@ -35,29 +29,46 @@ def cut_off_until_snapshot(victim: Victim) -> None:
     victim.wait(0.5, 1.0)
     with victim.crowd.silent():
         time.sleep(0.3)  # its watchers have heard of everything
-        _leave_behind(victim)
+        with cut(both_ways(victim.node, victim.others)):
+            outrun(victim)
         victim.cluster.settle()
     victim.wait(0.5, 1.0)
 
 
 def defragment_at_a_snapshot(victim: Victim) -> None:
     """Have a defragmentation begin before a snapshot arrives and end after it; a crash shows what the files hold."""
-    with victim.crowd.silent(), _defragmenting(victim.node):
-        with cut(both_ways(victim.node, victim.others)):
-            time.sleep(CONNECTION_SECONDS)  # so that no entry reaches it before the snapshot
-            outrun(victim)
-        time.sleep(SNAPSHOT_SECONDS)
-    victim.cluster.settle()
+    _send_snapshots_while_defragmenting(victim, 1)
     victim.wait(0.5, 1.0)
     victim.crash()
 
 
 def two_snapshots_while_busy(victim: Victim) -> None:
-    with victim.crowd.silent(), _defragmenting(victim.node):
-        for _ in range(2):
-            _leave_behind(victim)
-            time.sleep(SNAPSHOT_SECONDS)
+    """Have a second snapshot arrive while the first one still waits for a defragmentation to end."""
+    _send_snapshots_while_defragmenting(victim, 2)
+
+
+def _send_snapshots_while_defragmenting(victim: Victim, count: int) -> None:
+    with victim.crowd.silent():
+        victim.cluster.settle()
+        victim.cluster.leader().hand_over(victim.others[0])
+        with _defragmenting(victim.node):
+            for _ in range(count):
+                _send_a_snapshot(victim)
     victim.cluster.settle()
+
+
+def _send_a_snapshot(victim: Victim) -> None:
+    """Have it come from a new leader, so that the entries which the old one has sent meanwhile do not count.
+
+    They would arrive first, and wait for the defragmentation.  Also, etcd keeps its log for 30 s after a snapshot.
+    """
+    leader = victim.cluster.leader(besides=victim.node)
+    rest = [other for other in victim.others if other is not leader]
+    with cut(both_ways(victim.node, [leader])):
+        with cut(both_ways(victim.node, rest)):
+            outrun(victim)
+            leader.hand_over(rest[0])
+        time.sleep(SNAPSHOT_SECONDS)
 
 
 @contextmanager

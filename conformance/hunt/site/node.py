@@ -20,6 +20,7 @@ from pyetcd.pb import rpc_pb2
 from ...client import connect
 from ...launched import Launched
 from ...probe import Answer, ask
+from .last_words import last_words
 from .network import Machine
 from .places import Place
 
@@ -27,7 +28,6 @@ SHORT_LOG = ("--snapshot-count=1000", "--snapshot-catchup-entries=100")
 """Flags with which a member that is behind soon needs a snapshot; a server gets those that its help names."""
 SHORT_LOG_ENTRIES, USUAL_LOG_ENTRIES = 1200, 6200  # without the second flag etcd keeps 5,000
 FULL_DISK = re.compile("no space left on device|disk is full", re.IGNORECASE)
-LAST_WORDS = re.compile(r'^(panic: |fatal error: |\{"level":"(fatal|panic)").*', re.MULTILINE)
 HELP_SECONDS = 60.0
 
 
@@ -88,6 +88,11 @@ class Node(Launched):
         request = rpc_pb2.CompactionRequest(revision=revision, physical=physical)
         self.call("KV/Compact", request, rpc_pb2.CompactionResponse)
 
+    def hand_over(self, successor: Node) -> None:
+        """Have this leader make another member the leader."""
+        request = rpc_pb2.MoveLeaderRequest(targetID=successor.id)
+        self.call("Maintenance/MoveLeader", request, rpc_pb2.MoveLeaderResponse)
+
     def defragment(self) -> None:
         self.call("Maintenance/Defragment", rpc_pb2.DefragmentRequest(), rpc_pb2.DefragmentResponse, 60)
 
@@ -99,8 +104,7 @@ class Node(Launched):
             return
         log = self.log_text(self.log_start)
         if not FULL_DISK.search(log):
-            said = LAST_WORDS.search(log)
-            raise NotReady(f"member {self.name} exited with {status}", said[0][:400] if said else log)
+            raise NotReady(f"member {self.name} exited with {status}", last_words(log))
         self.launch()
 
     def signal(self, number: signal.Signals) -> None:
