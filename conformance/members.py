@@ -30,6 +30,13 @@ ASKS_THE_LEADER = {"KV.Range", "KV.RangeStream", "KV.Put", "KV.DeleteRange", "KV
 """Calls that see everything acknowledged before them, on whichever member, unless they are serializable."""
 
 
+def answers_alone(step: Step) -> bool:
+    """Tell whether a member may answer without the leader.  A transaction without operations is serializable, too."""
+    is_empty = step.method == "KV.Txn" and "request_" not in step.request
+    may_be_serializable = "serializable" in step.request or step.request.startswith("raw")
+    return step.method not in ASKS_THE_LEADER or may_be_serializable or is_empty
+
+
 class ClusterSession:
     """Fresh members, numbered from 1 in the order of their ids.
 
@@ -48,7 +55,8 @@ class ClusterSession:
             member.flags = (f"--name={name}", f"--initial-cluster={founders}", *ELECTION, *flags)
         self._channels: dict[str, grpc.Channel] = {}
         self._passwords: list[str] = []  # that the case gave to root
-        self._last = self._leader = self._term = 0
+        self._in_step = 0  # the member that is known to have everything acknowledged
+        self._leader = self._term = 0
         try:
             self._start_all()
             self.numbers = self._numbered()
@@ -86,12 +94,13 @@ class ClusterSession:
     def before(self, step: Step, client: str) -> None:
         self._passwords += ROOT_PASSWORD.findall(step.request)
         number = _number(client)
-        alone = step.method not in ASKS_THE_LEADER or "serializable" in step.request
-        if step.verb not in MEMBER_VERBS and number != self._last and alone:
-            self._catch_up(self.address_of(client))
+        if number != self._in_step:
+            self._in_step = 0  # a call that asks the leader may be refused before it does
+            if step.verb not in MEMBER_VERBS and answers_alone(step):
+                self._catch_up(self.address_of(client))
+                self._in_step = number
         if step.method in ("Cluster.MemberAdd", "Cluster.MemberRemove"):
             time.sleep(max(0, self._started + CONNECTED_SECONDS - time.monotonic()))
-        self._last = number
 
     def _catch_up(self, address: str) -> None:
         """Read from the cluster, so that this member has everything acknowledged; a refusal comes after it, too."""
@@ -102,7 +111,7 @@ class ClusterSession:
         for member in self._members:
             member.stop()
         self._start_all()
-        self._last = 0
+        self._in_step = 0
         self._lead(1)
 
     def change(self, step: Step) -> None:
@@ -110,7 +119,7 @@ class ClusterSession:
 
         With one member down no other is killed: two sides without a quorum tell nothing.
         """
-        self._last, member = 0, self._members[step.member - 1]
+        self._in_step, member = 0, self._members[step.member - 1]
         if step.verb is Verb.LEAD:
             self._lead(step.member)
         elif step.verb is Verb.START and member.process is None:

@@ -10,6 +10,8 @@ from pathlib import Path
 
 import pytest
 from pyetcd.conformance.cli import main
+from pyetcd.conformance.duel.lockstep import parse_lines
+from pyetcd.conformance.members import answers_alone
 
 from tests.conformance.test_ours import ours
 from tests.peers import need
@@ -26,6 +28,22 @@ def against_official(*arguments: str) -> int:
     return main(["duel", "--reference", official, "--endpoint", ours(), "--members", "3", *arguments])
 
 
+@pytest.mark.parametrize(
+    ("line", "alone"),
+    [
+        ('KV.Txn compare { key: "k" }', True),
+        ('KV.Range key: "k" serializable: true', True),
+        ("KV.Range raw 0a016b3801", True),
+        ("Lease.LeaseLeases", True),
+        ('KV.Txn success { request_range { key: "k" } }', False),
+        ('KV.Range key: "k"', False),
+    ],
+)
+def test_a_member_catches_up_before_what_it_answers_alone(line: str, alone: bool) -> None:
+    assert answers_alone(*parse_lines([line])) is alone
+
+
+@pytest.mark.all  # test_ours.py has them on one member
 def test_random_calls(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     code = against_official("--seed", "1", "--steps", "500", "--shrink", "10", "--save", str(tmp_path))
     assert code == 0, "\n".join([capsys.readouterr().err, *(each.read_text() for each in tmp_path.iterdir())])
