@@ -106,5 +106,7 @@ def test_a_login_at_either_kind_counts_at_the_other(tmp_path: Path) -> None:
         for here, there in (clients, reversed(clients)):
             login = rpc.AuthenticateRequest(name="root", password="word")
             token = here.call("/etcdserverpb.Auth/Authenticate", login, rpc.AuthenticateResponse).token
+            if there is clients[0]:  # official etcd waits only for the entry before the token's
+                cluster.ask("a", "get", "key", ROOT)
             there.metadata = [("token", token)]
             assert there.put(b"key", b"value") > 1

@@ -13,7 +13,12 @@ from tests.peers import need
 
 PAGE = "tls.md"
 OTHERS = """
-complaint() { env -u ETCDCTL_CERT -u ETCDCTL_KEY ETCDCTL_COMMAND_TIMEOUT=10s "$@" etcdctl get greeting 2>&1 || true; }
+complaint() {  # until it has the words: a client that writes before it reads the refusal sees a broken pipe
+  for seconds in 1 1 2 2 4 4 8 16; do
+    env -u ETCDCTL_CERT -u ETCDCTL_KEY ETCDCTL_COMMAND_TIMEOUT=${seconds}s "$@" etcdctl get greeting 2>&1 |
+      grep certificate && return
+  done
+}
 echo == none; complaint env
 openssl req -x509 -newkey rsa:2048 -nodes -subj /CN=other -keyout other.key -out other.crt 2>/dev/null
 echo == authority; complaint env ETCDCTL_CACERT=other.crt
