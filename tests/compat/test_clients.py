@@ -13,8 +13,13 @@ from pyetcd.compat.runner import Commands, run_client
 from tests.peers import need
 from tests.servers import our_command
 
+CLIENTS = [
+    pytest.param(client, id=client.name, marks=[pytest.mark.all] if "etcdctl" in client.name else [])  # as tests/e2e
+    for client in select([], fast=True)
+]
 
-@pytest.mark.parametrize("client", select([], fast=True), ids=lambda client: client.name)
+
+@pytest.mark.parametrize("client", CLIENTS)
 def test_a_client_sees_the_same_on_both(client: Client) -> None:
     official = need("etcd")
     row = run_client(client, Commands(shlex.quote(str(official)), shlex.join(our_command()), official.parent))

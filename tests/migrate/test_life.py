@@ -8,6 +8,7 @@ have nothing to do with it, one of them with the cluster id of the source, are e
 from __future__ import annotations
 
 from collections.abc import Iterator
+from typing import Any
 
 import pytest
 
@@ -59,11 +60,18 @@ def rows() -> Iterator[list[str]]:
     return ([cell.strip() for cell in line.split("|")] for line in TABLE.strip("\n").splitlines())
 
 
-def cells() -> list[tuple[str, str, str]]:
-    """(state, event, state afterwards), column by column: a migration is used as long as it is in the right state."""
+def cells() -> list[Any]:
+    """(state, event, state afterwards), column by column: a migration is used as long as it is in the right state.
+
+    ``make test`` plays every fourth diagonal, which has each state and each event; ``make test-all`` the rest.
+    """
     (_, *states), *lines = rows()
-    columns = enumerate(states, start=1)
-    return [(state, line[0], line[n]) for n, state in columns for line in lines if line[n] not in CANNOT]
+    return [
+        pytest.param(state, line[0], line[column], marks=[pytest.mark.all] if (row - column - 1) % 4 else [])
+        for column, state in enumerate(states, start=1)
+        for row, line in enumerate(lines)
+        if line[column] not in CANNOT
+    ]
 
 
 @pytest.fixture(scope="module")
@@ -103,3 +111,8 @@ def test_the_table_is_whole() -> None:
     assert set(states) == set(RULES)
     assert [line[0] for line in lines] == list(EVENTS)
     assert all(len(line) == len(states) + 1 and set(line[1:]) <= {*RULES, *CANNOT} for line in lines)
+
+
+def test_every_run_has_each_state_and_each_event() -> None:
+    states, played, _ = zip(*(cell.values for cell in cells() if not cell.marks), strict=True)
+    assert (set(states), set(played)) == (set(RULES), set(EVENTS))

@@ -63,6 +63,7 @@ def is_full(problem: dict[str, Any], name: str) -> bool:
     return problem["exit_status"] == 1 and "No space left on device" in problem["stderr"] and name in problem["stderr"]
 
 
+@pytest.mark.all  # test_life.py has the same states on a disk that is made to fail
 def test_every_state_outlives_a_full_disk(source: Server, mirror: Mirror, disk: SmallDisk) -> None:
     there, here = Client(source.endpoint), Client(mirror.endpoint)
 

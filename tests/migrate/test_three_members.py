@@ -40,6 +40,7 @@ def members(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[list[Ser
         member.kill()
 
 
+@pytest.mark.all  # with an earlier release
 def test_members_die_and_come_back(members: list[Server], tmp_path: Path) -> None:
     endpoints = [member.endpoint for member in members]
     mirror = Mirror(endpoints, tmp_path / "mirror")

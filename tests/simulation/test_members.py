@@ -12,15 +12,15 @@ from tests.simulation.member_seeds import damaged_script, guarded_script, member
 from tests.simulation.members import Members
 from tests.simulation.seeds import first_failure
 
-SEEDS = 70
+
+@pytest.mark.parametrize("seeds", [range(1, 21), pytest.param(range(21, 71), marks=pytest.mark.all)], ids=str)
+def test_worlds_of_members(seeds: range) -> None:
+    assert not first_failure(members_script, seeds)
 
 
-def test_worlds_of_members() -> None:
-    assert not first_failure(members_script, range(1, SEEDS + 1))
-
-
-def test_worlds_with_alarms_users_and_checkpoints() -> None:
-    assert not first_failure(guarded_script, range(1, 31))
+@pytest.mark.parametrize("seeds", [range(1, 11), pytest.param(range(11, 31), marks=pytest.mark.all)], ids=str)
+def test_worlds_with_alarms_users_and_checkpoints(seeds: range) -> None:
+    assert not first_failure(guarded_script, seeds)
 
 
 def test_a_member_that_has_lost_a_part_of_its_log_stays_down() -> None:

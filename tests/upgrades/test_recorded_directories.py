@@ -13,6 +13,8 @@ from tests.servers import Server, our_command
 from tests.upgrades import contents
 from tests.upgrades.record import AMONG_OTHERS, ANSWERS, LANDED, RECORDED
 
+BETWEEN = [pytest.param(version, marks=pytest.mark.all) for version in LANDED[1:-1]]
+
 
 @pytest.fixture
 def told() -> Any:
@@ -28,7 +30,7 @@ def unpacked(name: str, folder: Path, *flags: str) -> Server:
     return server
 
 
-@pytest.mark.parametrize("version", LANDED)
+@pytest.mark.parametrize("version", [LANDED[0], *BETWEEN, LANDED[-1]])
 def test_a_directory_of_an_earlier_version_goes_on(version: str, told: Any, tmp_path: Path) -> None:
     with unpacked(version, tmp_path) as server:
         assert contents.answers(server.endpoint) == told

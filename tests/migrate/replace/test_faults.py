@@ -16,7 +16,8 @@ from tests.peers import ROOT
 __all__ = ["programs"]
 
 
-@pytest.mark.parametrize("seed", [2, pytest.param(3, marks=pytest.mark.all)])
+@pytest.mark.all  # test_replace.py goes the same way under kills
+@pytest.mark.parametrize("seed", [2, 3])
 def test_there_and_back_whatever_happens(seed: int, tmp_path: Path) -> None:
     if not possible(network=True):
         pytest.skip("this machine lets us make no networks")

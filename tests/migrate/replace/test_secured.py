@@ -5,6 +5,7 @@ from __future__ import annotations
 from pathlib import Path
 
 import grpc
+import pytest
 
 from pyetcd.launch.certificates import Authority
 from tests.clusters.cluster import Cluster
@@ -25,6 +26,7 @@ def member_flags(authority: Authority) -> list[str]:
     ]
 
 
+@pytest.mark.all  # test_replace.py goes the same way without TLS
 def test_there_and_back_with_tls_and_users(tmp_path: Path) -> None:
     authority = Authority(tmp_path / "ca")
     flags, root = member_flags(authority), authority.issue("root", "root")

@@ -62,6 +62,7 @@ def test_every_case_passes_and_none_is_skipped(loop: str) -> None:
     assert re.fullmatch(r"(\d+) tests, \1 passed, 0 skipped, 0 failed", summary), summary
 
 
+@pytest.mark.all  # the same cases, with other answers above the connection
 def test_a_grpc_router_differs_only_where_it_answers_early() -> None:
     with serving("grpc", "uvloop") as port:
         summary, failed = h2spec(port)
