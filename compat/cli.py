@@ -15,6 +15,7 @@ from pathlib import Path
 
 from pyetcd.command_parser import CommandParser
 from pyetcd.errors import sentence
+from pyetcd.launch.command import words_of
 from pyetcd.launch.proxies import exceptions
 
 from .model import NotRun
@@ -72,7 +73,7 @@ def _run(arguments: argparse.Namespace) -> int:
     official, ours = arguments.official or _official(), arguments.ours or _ours()
     versions = version_of(official), version_of(ours)
     console = Console(stderr=True, highlight=False, markup=False, emoji=False, soft_wrap=True)
-    tools = Path(shutil.which(shlex.split(official)[0]) or official).resolve().parent
+    tools = Path(shutil.which(words_of(official)[0]) or official).resolve().parent
     rows = []
     for client in clients:
         console.print(f"{client.name} …")

@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-import shlex
 import subprocess
 import tempfile
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from pathlib import Path
 
+from pyetcd.launch.command import words_of
 from pyetcd.launch.etcd_process import LOCALHOST, EtcdProcess
 
 from .model import NotRun, Target
@@ -31,7 +31,7 @@ def running(name: str, command: str, tools: Path, flags: Sequence[str] = ()) -> 
 def version_of(command: str) -> str:
     """Return the release a server command says it is.  Raises NotRun."""
     try:
-        said = subprocess.run([*shlex.split(command), "--version"], capture_output=True, text=True, timeout=60)
+        said = subprocess.run([*words_of(command), "--version"], capture_output=True, text=True, timeout=60)
     except (OSError, subprocess.TimeoutExpired) as error:
         raise NotRun(f"{command} cannot be run: {error}") from None
     first = said.stdout.partition("\n")[0]

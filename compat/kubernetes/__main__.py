@@ -11,6 +11,8 @@ import sys
 from dataclasses import asdict
 from pathlib import Path
 
+from pyetcd.launch.command import words_of
+
 from ..folder_client import FolderClient
 from ..model import Row, Verdict
 from ..runner import Commands, run_client
@@ -30,7 +32,7 @@ def main() -> int:
         path.open("a").close()  # found out now, not in half an hour
     load = os.getloadavg()[0]
     official, ours = _absolute(options.official), _absolute(options.ours)
-    pair = Commands(official, ours, Path(shlex.split(official)[0]).parent)
+    pair = Commands(official, ours, Path(words_of(official)[0]).parent)
     rows = [run_client(FolderClient(PARTS[part]), pair) for part in options.only or PARTS]
     rows = _with_earlier(options.results, rows)
     facts = report.Facts(build.version(), version_of(official), version_of(ours), load)
@@ -43,7 +45,7 @@ def main() -> int:
 
 def _absolute(command: str) -> str:
     """Return a command with an absolute path: the programs run in folders of their own."""
-    program, *flags = shlex.split(command)
+    program, *flags = words_of(command)
     found = Path(program).absolute() if "/" in program else shutil.which(program) or program
     return shlex.join([str(found), *flags])
 

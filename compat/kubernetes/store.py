@@ -3,13 +3,13 @@
 from __future__ import annotations
 
 import json
-import shlex
 import signal
 import urllib.request
 from collections.abc import Sequence
 from pathlib import Path
 from typing import NamedTuple
 
+from pyetcd.launch.command import words_of
 from pyetcd.launch.etcd_process import LOCALHOST
 from pyetcd.launch.ports import free_port
 
@@ -33,7 +33,7 @@ class Store:
         ports = iter(free_port, 0)
         places = [Place(f"store{n}", *(f"http://127.0.0.1:{next(ports)}" for _ in "cp")) for n in range(members)]
         self.urls = [place.client for place in places]
-        self._members = [Member(place, [*shlex.split(command), *_flags(place, places)], folder) for place in places]
+        self._members = [Member(place, [*words_of(command), *_flags(place, places)], folder) for place in places]
 
     def start(self) -> None:
         """Start all members at once: none of several is healthy alone."""

@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 import argparse
-import shlex
 from contextlib import closing
 from pathlib import Path
+
+from pyetcd.launch.command import words_of
 
 from ..launched import has_own_flags
 from ..probe import ONLY_KUBERNETES, CannotJudge
@@ -60,7 +61,7 @@ def _check_servers(commands: list[str], members: int) -> None:
 
 def _check_words(command: str) -> None:
     try:
-        words = shlex.split(command)
+        words = words_of(command)
     except ValueError as error:
         raise CannotJudge(f"--server `{command}`: {error}") from None
     if not words or "://" in words[0]:

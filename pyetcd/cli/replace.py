@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import argparse
 import json
-import shlex
 import shutil
 import signal
 import sys
@@ -16,6 +15,7 @@ from typing import TYPE_CHECKING, Any
 from pyetcd.cli.replace_flags import parser_of_replace
 from pyetcd.cli.replace_status import membership_of, show_status
 from pyetcd.cli.restart import restart
+from pyetcd.launch.command import words_of
 
 if TYPE_CHECKING:
     from pyetcd.migrate.replace.command_line import Program
@@ -62,21 +62,21 @@ def _settings(given: argparse.Namespace, rest: list[str], record: ReplaceRecord,
 
 
 def _program(settings: dict[str, Any], towards: str, exchanges: Sequence[Exchange]) -> Program:
-    """Return the program of new members.  Raises MigrateError when nothing is said and nothing is found."""
+    """Return the program of new members.  Raises MigrateError when it is to run here and is not there."""
     from pyetcd.migrate.errors import MigrateError
     from pyetcd.migrate.replace.command_line import Program
     from pyetcd.migrate.replace.exchanges import host_of
     from pyetcd.migrate.replace.launch import is_here
     from pyetcd.migrate.replace.record import TO_OURS
 
-    is_ours, words = towards == TO_OURS, shlex.split(settings["program"])
+    is_ours, words = towards == TO_OURS, words_of(settings["program"])
+    starts_here = not settings["run"] and any(is_here(host_of(each.joins)) for each in exchanges if not each.stays)
+    name = "pyetcd" if is_ours else "etcd"
+    words = words or (_found(name) if starts_here else [name])
     if not words:
-        name = "pyetcd" if is_ours else "etcd"
-        starts_here = not settings["run"] and any(is_here(host_of(each.joins)) for each in exchanges if not each.stays)
-        found = _found(name) if starts_here else [name]
-        if not found:
-            raise MigrateError("official etcd is not in PATH: give --program /path/to/etcd")
-        words = found
+        raise MigrateError("official etcd is not in PATH: give --program /path/to/etcd")
+    if starts_here and shutil.which(words[0]) is None:
+        raise MigrateError(f"--program: there is no program {words[0]}")
     return Program(words, is_ours, settings["flags"])
 
 

@@ -10,6 +10,7 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Self
 
+from pyetcd.launch.command import words_of
 from pyetcd.launch.folder import TemporaryFolder
 from pyetcd.launch.proxies import exceptions
 
@@ -53,7 +54,7 @@ class Program:
             self._temporary = TemporaryFolder("etcd-")
             folder = self._temporary.path
         self.folder = folder
-        self.command = tuple(shlex.split(command) if isinstance(command, str) else command)
+        self.command = tuple(words_of(command) if isinstance(command, str) else command)
         self.flags = tuple(flags)
         self.environment = dict(environment or {})
         self.log = self.folder / "log"

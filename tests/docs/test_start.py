@@ -104,7 +104,7 @@ def test_the_unit_starts_a_server(tmp_path: Path) -> None:
 @pytest.mark.skipif(not shutil.which("systemd-analyze"), reason="systemd is not installed")
 def test_systemd_takes_the_unit(tmp_path: Path) -> None:
     file = tmp_path / "pyetcd.service"
-    file.write_text(re.sub(r"ExecStart=\S+", f"ExecStart={sys.executable}", unit()))
+    file.write_text(re.sub(r"ExecStart=\S+", f'ExecStart="{sys.executable}"', unit()))
     done = subprocess.run(["systemd-analyze", "verify", file], capture_output=True, text=True, timeout=TIMEOUT)
     assert "pyetcd.service" not in done.stderr, done.stderr
 

@@ -48,6 +48,13 @@ def test_there_and_back_killed_at_any_moment(kinds: str, tmp_path: Path) -> None
             load.settle(replacing.old)
 
 
+def test_no_member_is_added_for_a_program_that_is_not_there(tmp_path: Path) -> None:
+    with Cluster("ooo", tmp_path) as cluster, Replacing(cluster, tmp_path) as replacing:
+        said = replacing.run("start", *replacing.flags, f"--program={tmp_path / 'mistyped'}", status=1)
+        assert "there is no program" in said
+        assert len(cluster.ask("a", "member", "list").splitlines()) == 3
+
+
 def test_back_from_the_middle(tmp_path: Path) -> None:
     with Cluster("ooo", tmp_path) as cluster, Replacing(cluster, tmp_path) as replacing:
         process = replacing.launch("start", *replacing.flags)
