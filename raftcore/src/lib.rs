@@ -7,6 +7,7 @@ mod border;
 mod flow;
 mod log;
 mod node;
+mod reads;
 
 use std::any::Any;
 use std::panic::{AssertUnwindSafe, catch_unwind, set_hook};

@@ -10,6 +10,7 @@ use raft::{Config, Error, RawNode, ReadState, Result, SnapshotStatus, StateRole,
 use crate::border;
 use crate::flow::Flow;
 use crate::log::{Log, Position};
+use crate::reads::{self, Serials};
 
 const MAX_MESSAGE: u64 = 128 << 10; // bytes of entries in one message
 const MAX_COMMITTED: u64 = 1 << 20; // and of those that are handed out to be applied, as in etcd
@@ -46,6 +47,7 @@ pub struct Node {
     proposals: Vec<Entry>,
     /// Asked of a leader that has not committed an entry of its term yet, and cannot know what is committed.
     early_reads: Vec<Message>,
+    serials: Serials,
     /// What is to be said by a leader that was removed.
     farewell: Option<Farewell>,
     flow: Flow,
@@ -82,6 +84,7 @@ impl Node {
             members: None,
             proposals: Vec::new(),
             early_reads: Vec::new(),
+            serials: Serials::default(),
             farewell: None,
             flow: Flow::default(),
             acknowledged: (0, 0),
@@ -240,10 +243,13 @@ impl Node {
         })
     }
 
-    fn read(&mut self, message: Message) -> Result<()> {
+    fn read(&mut self, mut message: Message) -> Result<()> {
         if self.leads() && !self.raft.raft.commit_to_current_term() {
             self.early_reads.push(message);
             return Ok(());
+        }
+        if self.leads() {
+            self.serials.add_to(&mut message);
         }
         self.raft.raft.step(message)
     }
@@ -295,8 +301,8 @@ impl Node {
             return Ok(None);
         }
         let mut ready = self.raft.ready();
-        let messages = self.flow.pass(ready.take_messages(), &self.raft.raft);
-        let messages_after_persist = border::outgoing(ready.take_persisted_messages());
+        let messages = self.flow.pass(reads::restore_messages(ready.take_messages()), &self.raft.raft);
+        let messages_after_persist = border::outgoing(reads::restore_messages(ready.take_persisted_messages()));
         if let Some(last) = messages_after_persist.iter().rfind(|m| is_acknowledgement(m)) {
             self.acknowledged = (last.term, last.index);
         }
@@ -310,7 +316,7 @@ impl Node {
             committed: committed.first().map(|first| (first.index, first.index + committed.len() as u64 - 1)),
             messages: border::outgoing(self.up_to_date(messages)),
             messages_after_persist,
-            reads: ready.take_read_states(),
+            reads: reads::restore_states(ready.take_read_states()),
             snapshot,
         };
         self.store(&batch);

@@ -153,6 +153,35 @@ def test_reads_wait_until_a_new_leader_knows_what_is_committed() -> None:
     assert (cluster.members[1].reads, cluster.members[2].reads) == ([(1, 4)], [(2, 4)])
 
 
+def test_a_late_confirmation_of_a_repeated_question_confirms_no_other_read() -> None:
+    """The leader may have been replaced since, while it stood still."""
+    cluster = Cluster(3)
+    leader, follower = cluster.elect(1), cluster.members[2]
+
+    def sent_by(member: Member, to: int) -> list[bytes]:
+        cluster.sent.clear()
+        while member.turn() or member.writes:
+            member.write()
+        return [data for _, receiver, data in cluster.sent if receiver == to]
+
+    follower.engine.read_index("old")
+    (question,) = sent_by(follower, to=1)
+    leader.engine.step(question)
+    (heartbeat,) = sent_by(leader, to=2)
+    follower.engine.step(heartbeat)
+    (confirmation,) = sent_by(follower, to=1)
+    leader.engine.step(confirmation)
+
+    leader.engine.read_index("new")
+    sent_by(leader, to=2)
+    leader.engine.step(question)
+    leader.engine.step(confirmation)
+    sent_by(leader, to=2)
+    assert not leader.reads
+    cluster.tick(1)
+    assert ([read for read, _ in leader.reads], [read for read, _ in follower.reads]) == (["new"], ["old"])
+
+
 def test_a_lost_question_is_asked_again_and_answered_once() -> None:
     cluster = Cluster(3)
     cluster.elect(1)
