@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 import json
+import os
 from collections.abc import Callable
 from dataclasses import replace
-from itertools import islice
+from itertools import count, islice
 from pathlib import Path
+from types import SimpleNamespace
 from xml.etree import ElementTree
 
 import pytest
@@ -18,12 +20,14 @@ from pyetcd.conformance.hunt.plan import Plan
 from pyetcd.conformance.hunt.reports import as_html, as_json, as_junit
 from pyetcd.conformance.hunt.round import Round
 from pyetcd.conformance.hunt.shortest import shortest
+from pyetcd.conformance.hunt.site import cluster
 from pyetcd.conformance.hunt.site.cluster import Cluster
 from pyetcd.conformance.hunt.site.last_words import last_words
 from pyetcd.conformance.hunt.stage import Stage
 from pyetcd.conformance.hunt.verdict import Verdict
 from pyetcd.conformance.probe import CannotJudge
 
+from pyetcd.launch.program import NotReady
 from tests.peers import ROOT
 
 PLAN = Plan(("my etcd",), 3, ("kill", "mute", "pause"), load="always")
@@ -134,3 +138,14 @@ def test_the_manual_names_every_fault() -> None:
 )
 def test_a_member_that_has_ended_is_quoted_by_its_last_words(log: str, said: str) -> None:
     assert last_words(log) == said
+
+
+@pytest.mark.parametrize(("load", "seconds"), [(0, 120), (10, 120), (80, 960)])
+def test_a_silent_member_has_more_time_on_an_overloaded_machine(
+    load: int, seconds: int, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(cluster, "time", SimpleNamespace(monotonic=count().__next__, sleep=bool))
+    monkeypatch.setattr(os, "getloadavg", lambda: (load, 0, 0))
+    monkeypatch.setattr(os, "cpu_count", lambda: 2)
+    with pytest.raises(NotReady, match=f"silent for {seconds} s"):
+        Cluster([], []).insist(lambda: None, "silent")

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import shutil
 import time
 from collections.abc import Callable, Sequence
@@ -15,7 +16,8 @@ from pyetcd.launch.program import NotReady
 from .node import Node
 from .places import Place
 
-PATIENCE = 120.0  # seconds; a member may need the whole state, and the machine may be busy
+PATIENCE = 120.0  # seconds; a member may need the whole state
+USUAL_LOAD = 5  # for each processor, of a hunt with full load
 POLL_SECONDS = 0.05
 Result = TypeVar("Result")
 
@@ -55,8 +57,9 @@ class Cluster:
 
     def insist(self, call: Callable[[], Result | None], problem: str) -> Result:
         """Repeat a call until it neither fails nor returns None."""
-        end, refusal = time.monotonic() + PATIENCE, ""
-        while time.monotonic() < end:
+        began, patience, refusal = time.monotonic(), PATIENCE, ""
+        while time.monotonic() < began + patience:
+            patience = max(patience, PATIENCE * _overload())
             self.look_after()
             try:
                 if (result := call()) is not None:
@@ -64,7 +67,7 @@ class Cluster:
             except grpc.RpcError as error:
                 refusal = error.details() or ""
             time.sleep(POLL_SECONDS)
-        raise NotReady(f"{problem} for {PATIENCE:.0f} s", refusal)
+        raise NotReady(f"{problem} for {patience:.0f} s", refusal)
 
     def settle(self) -> None:
         for node in self.nodes:
@@ -82,6 +85,11 @@ class Cluster:
         if len(nodes) == 1 or not any(node.id for node in nodes):
             return nodes[0]
         return self.insist(lambda: next(filter(_leads, nodes), None), "there was no leader")
+
+
+def _overload() -> float:
+    """Return how many times busier the machine is than a hunt makes it: a member that gets no CPU is not dead."""
+    return os.getloadavg()[0] / (os.cpu_count() or 1) / USUAL_LOAD
 
 
 def _leads(node: Node) -> bool:
