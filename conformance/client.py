@@ -64,6 +64,11 @@ def connect(address: str, credentials: Credentials | None = None) -> grpc.Channe
     return channel if who.login is None else logged_in(channel, who.login)
 
 
+def abandon(channel: grpc.Channel) -> None:
+    """Close a channel without waiting: after a Ctrl-C at the wrong moment grpcio waits for ever for that call's end."""
+    threading.Thread(target=channel.close, daemon=True).start()
+
+
 def status_of(error: grpc.RpcError) -> Status:
     """Return the code in etcd's spelling (``InvalidArgument``) and the server's text."""
     code = "".join(word.capitalize() for word in error.code().name.split("_"))

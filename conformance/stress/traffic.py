@@ -13,7 +13,7 @@ from typing import Any, ClassVar
 import grpc
 from pyetcd.pb import kv_pb2, rpc_pb2
 
-from ..client import Credentials, connect
+from ..client import Credentials, abandon, connect
 from .history import NEVER, Operation, Pair, Seen, Watched, WatchReport
 
 PREFIX = b"stress/"
@@ -76,7 +76,7 @@ class Members:
         return reply.FromString(call(request.SerializeToString(), timeout=seconds))
 
     def close(self) -> None:
-        self.channel.close()
+        abandon(self.channel)
 
 
 def pair_of(kv: kv_pb2.KeyValue) -> Pair:

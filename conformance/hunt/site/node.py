@@ -17,7 +17,7 @@ from pyetcd.launch.etcd_process import Advertised
 from pyetcd.launch.program import STOP_SECONDS, NotReady
 from pyetcd.pb import rpc_pb2
 
-from ...client import connect
+from ...client import abandon, connect
 from ...launched import Launched
 from ...probe import Answer, ask
 from .last_words import last_words
@@ -129,7 +129,7 @@ class Node(Launched):
 
     def close(self) -> None:
         super().close()
-        self.channel.close()
+        abandon(self.channel)
         self.lose_data()
         self.log.unlink(missing_ok=True)
 
