@@ -65,8 +65,10 @@ def connect(address: str, credentials: Credentials | None = None) -> grpc.Channe
 
 
 def abandon(channel: grpc.Channel) -> None:
-    """Close a channel without waiting: after a Ctrl-C at the wrong moment grpcio waits for ever for that call's end."""
-    threading.Thread(target=channel.close, daemon=True).start()
+    """Close a channel, or give up after two seconds: behind a Ctrl-C at the wrong moment grpcio waits for ever."""
+    closing = threading.Thread(target=channel.close, daemon=True)
+    closing.start()
+    closing.join(2)
 
 
 def status_of(error: grpc.RpcError) -> Status:

@@ -48,7 +48,9 @@ def ratio_of_a_run(row: Row, servers: dict[str, Server], ours_first: bool) -> fl
     sides = sorted(servers, reverse=ours_first)
     with ThreadPoolExecutor() as pool:
         found = dict(zip(sides, pool.map(lambda side: sample(servers[side], row, row.total), sides), strict=True))
-    return found["ours"]["cpu_us"] / found["before"]["cpu_us"]
+    ours, before = found["ours"]["cpu_us"], found["before"]["cpu_us"]
+    assert ours and before
+    return ours / before
 
 
 def options() -> argparse.Namespace:

@@ -48,8 +48,8 @@ FAULTS = {
         Fault(links.slow_down, (*LINKS, Need.THIN_LINE)),
         Fault(late_messages.pause_with_late_messages, LINKS),
         Fault(snapshots.cut_off_until_snapshot, LINKS),
-        Fault(snapshots.defragment_at_a_snapshot, (*LINKS, Need.DEFRAGMENT)),
-        Fault(snapshots.two_snapshots_while_busy, (*LINKS, Need.DEFRAGMENT)),
+        Fault(snapshots.defragment_at_a_snapshot, (*LINKS, Need.DEFRAGMENT, Need.ALL_CALLS)),
+        Fault(snapshots.two_snapshots_while_busy, (*LINKS, Need.DEFRAGMENT, Need.ALL_CALLS)),
         Fault(processes.none),
     )
 }
