@@ -7,6 +7,8 @@ from __future__ import annotations
 
 import os
 import tempfile
+from collections.abc import Iterator
+from contextlib import contextmanager
 from pathlib import Path
 
 from google_crc32c import extend
@@ -19,23 +21,28 @@ from pyetcd.storage.wal_reader import CorruptWal, SnapshotRecord, TornTail, read
 from tests.fuzz.target import Target
 
 _SAMPLES = Path(__file__).parents[1] / "storage" / "testdata"
-_OWNED = tempfile.TemporaryDirectory(prefix="pyetcd-fuzz-", dir="/dev/shm" if os.path.isdir("/dev/shm") else None)
-_FOLDER = Path(_OWNED.name)  # until the process ends
+_IN_MEMORY = "/dev/shm" if os.path.isdir("/dev/shm") else None
 _RECORDS = 2048
+
+
+@contextmanager
+def _file(name: str, data: bytes) -> Iterator[Path]:
+    """Have these bytes as the only file of a folder."""
+    with tempfile.TemporaryDirectory(prefix="pyetcd-fuzz-", dir=_IN_MEMORY) as folder:
+        path = Path(folder, name)
+        path.write_bytes(data)
+        yield path
 
 
 def log(data: bytes) -> None:
     """One segment: read whole, or refused with file and offset."""
-    path = _FOLDER / segment_name(0, 0)
-    path.write_bytes(data)
-    try:
-        read_wal(str(_FOLDER))
-    except TornTail as torn:
-        assert 0 <= torn.offset <= len(data)
-    except CorruptWal as problem:
-        assert str(path) in str(problem)
-    finally:
-        path.unlink()
+    with _file(segment_name(0, 0), data) as path:
+        try:
+            read_wal(str(path.parent))
+        except TornTail as torn:
+            assert 0 <= torn.offset <= len(data)
+        except CorruptWal as problem:
+            assert str(path) in str(problem)
 
 
 def records(data: bytes) -> None:
@@ -71,17 +78,14 @@ def _checked(body: bytes) -> bytes:
 
 def bbolt(data: bytes) -> None:
     """A snapshot file somebody hands to ``snapshot restore``."""
-    path = _FOLDER / "db"
-    path.write_bytes(data)
-    try:
-        with BboltReader(str(path)) as reader:
-            reader.check()
-            for bucket in reader.buckets:
-                sum(1 for _ in reader.rows(bucket))
-    except BrokenFile as problem:
-        assert str(path) in str(problem)
-    finally:
-        path.unlink()
+    with _file("db", data) as path:
+        try:
+            with BboltReader(str(path)) as reader:
+                reader.check()
+                for bucket in reader.buckets:
+                    sum(1 for _ in reader.rows(bucket))
+        except BrokenFile as problem:
+            assert str(path) in str(problem)
 
 
 def _image() -> bytes:
