@@ -22,6 +22,11 @@ def now() -> int:
     return time.time_ns() // 1_000_000
 
 
+def steady() -> int:
+    """Return the milliseconds of a clock that nobody sets."""
+    return time.monotonic_ns() // 1_000_000
+
+
 def parse_moment(text: str, present: int) -> int:
     """Read a moment: "2026-12-23 10:31:05" (local), the same with Z, UTC or +01:00, "10:31", "10 minutes ago", "now".
 

@@ -8,7 +8,8 @@ from pyetcd.source.supervised import Supervised
 from pyetcd.source.troubles import Troubles
 
 from ..storage.storage import Storage
-from ..times import now
+from ..times import now, steady
+from .horizon import Horizon
 from .joining import join_small
 from .retention import MakeBase, add_base, thin_out
 
@@ -23,12 +24,13 @@ def upkeep(
     storage: Storage, keep: int, make_base: MakeBase, auth: Callable[[], int | None], troubles: Troubles
 ) -> Supervised:
     """Return the work, not started.  ``keep``: milliseconds, 0 for ever.  ``auth`` gives what add_base needs."""
-    leeway = keep // LEEWAY
+    leeway, horizon = keep // LEEWAY, Horizon(keep)
 
     def one_round() -> None:
         troubles.attempt("the joining of small files", lambda: join_small(storage))
         troubles.attempt("a newer snapshot", lambda: add_base(storage, now() - SETTLED_MILLISECONDS, auth(), make_base))
         if keep:
-            troubles.attempt("the removal of what is old", lambda: thin_out(storage, now() - keep, leeway, make_base))
+            oldest = horizon.at(now(), steady())
+            troubles.attempt("the removal of what is old", lambda: thin_out(storage, oldest, leeway, make_base))
 
     return Supervised("the upkeep", one_round, troubles, every=min(leeway / 2000 or ROUND_SECONDS, ROUND_SECONDS))

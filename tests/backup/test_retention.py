@@ -8,18 +8,22 @@ import pytest
 from pyetcd.backup.archive import Archive
 from pyetcd.backup.dating import revision_at
 from pyetcd.backup.past import past
-from pyetcd.backup.recording import retention
+from pyetcd.backup.recording import retention, upkeep
+from pyetcd.backup.recording.horizon import Horizon
 from pyetcd.backup.recording.retention import thin_out
 
 from pyetcd.cli.backup.base import BaseMaker
 from pyetcd.cli.backup.check.archive import hash_of
 from pyetcd.cli.backup.moment import state_of
+from pyetcd.cli.backup.run import PlainLog
 from pyetcd.pb.backup_pb2 import SourceHash
+from pyetcd.source.troubles import Troubles
 from pyetcd.state.lease.lease import from_record
 from tests.backup.recorded import NOON, Recording, Source
 from tests.backup.test_any_history import restored
 
 SECOND = 1000
+YEAR = 365 * 86400
 
 
 @pytest.fixture
@@ -57,6 +61,29 @@ def test_a_little_more_than_wanted_is_kept_so_that_it_is_done_seldom(recording: 
     before = recording.storage.sizes()
     thin_out(recording.storage, NOON + 4 * SECOND, 5 * SECOND, BaseMaker(str(recording.storage)))
     assert recording.storage.sizes() == before
+
+
+def test_a_clock_that_jumps_ahead_removes_nothing_early(recording: Recording, monkeypatch: pytest.MonkeyPatch) -> None:
+    storage, troubles = recording.storage, Troubles(PlainLog())
+    work = upkeep.upkeep(storage, 60 * SECOND, BaseMaker(str(storage)), lambda: None, troubles)
+    monkeypatch.setattr(upkeep, "join_small", lambda storage: None)
+
+    def begin_of_the_archive(present: int, steady: int) -> int:
+        monkeypatch.setattr(upkeep, "now", lambda: present * SECOND + NOON)
+        monkeypatch.setattr(upkeep, "steady", lambda: steady * SECOND)
+        work.turn()
+        return (Archive(storage).timeline.stretches()[0].since - NOON) // SECOND
+
+    assert begin_of_the_archive(30, 0) == 0
+    assert begin_of_the_archive(YEAR + 31, 1) == 0
+    assert begin_of_the_archive(YEAR + 80, 50) == 20
+
+
+def test_a_clock_that_was_set_is_believed_in_the_end() -> None:
+    horizon = Horizon(60)
+    assert horizon.at(1000, 0) == 940
+    assert [horizon.at(9000 + steady, steady) for steady in (10, 60, 61)] == [950, 1000, 9001]
+    assert horizon.at(1070, 70) == 1010
 
 
 def test_removal_that_was_cut_short_is_gone_on_with(recording: Recording, monkeypatch: pytest.MonkeyPatch) -> None:
