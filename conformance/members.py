@@ -14,7 +14,7 @@ from pyetcd.launch.program import NotReady
 from pyetcd.pb import rpc_pb2 as rpc
 
 from .case import Step, Verb
-from .client import Credentials, connect
+from .client import Credentials, abandon, connect
 from .emptied import ROOT_PASSWORD, root_token
 from .number_mapping import NumberMapping
 from .probe import Answer, ask
@@ -190,7 +190,7 @@ class ClusterSession:
     def end(self) -> None:
         """End all members, however far the start came."""
         for channel in self._channels.values():
-            channel.close()
+            abandon(channel)
         for member in self._members:
             member.close()
 

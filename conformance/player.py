@@ -12,7 +12,7 @@ from google.protobuf.message import Message
 from pyetcd.pb import rpc_pb2
 
 from .case import RECORDED, Answer, Outcome, Step, Verb
-from .client import LARGE, Call, call_unary, connect, outcome_of
+from .client import LARGE, Call, abandon, call_unary, connect, outcome_of
 from .compare import Comparison, compare, digest, normalise, sort_key
 from .http_steps import fetch
 from .number_mapping import NumberMapping, Variable
@@ -88,7 +88,7 @@ class Player:
         for call, _ in self._calls.values():
             call.cancel()
         for channel in self._channels.values():
-            channel.close()
+            abandon(channel)
 
     # -- one handler per verb ---------------------------------------------------------------------------------------
 

@@ -14,6 +14,7 @@ from pyetcd.dial.channel import open_channel
 from pyetcd.dial.endpoints import Endpoint
 from pyetcd.pb import rpc_pb2
 
+from ...client import abandon
 from ..guarantees import RELIABLE, Violated
 from ..site.node import Node
 from .victim import Victim
@@ -23,9 +24,14 @@ WATCHERS, UNREAD_PUTS, READS_FOR_A_PUT = 300, 20, 30
 STREAM_SECONDS, READ_SECONDS = 7.0, 0.003
 
 
-def narrow_channel(node: Node) -> grpc.Channel:
-    """Return a channel whose window does not grow, so that the server soon notices a reader that stands still."""
-    return open_channel(Endpoint(node.endpoint, False, ""), None, {"grpc.http2.bdp_probe": 0})
+@contextmanager
+def narrow_channel(node: Node) -> Iterator[grpc.Channel]:
+    """Open a channel whose window does not grow, so that the server soon notices a reader that stands still."""
+    channel = open_channel(Endpoint(node.endpoint, False, ""), None, {"grpc.http2.bdp_probe": 0})
+    try:
+        yield channel
+    finally:
+        abandon(channel)
 
 
 def slow_readers(victim: Victim) -> None:
