@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from collections.abc import Coroutine
+from collections.abc import Coroutine, Iterable
 from typing import Any, TypeVar
 
-from twisted.internet.defer import CancelledError, Deferred
+from twisted.internet.defer import CancelledError, Deferred, FirstError, gatherResults
 from twisted.internet.defer import TimeoutError as Late
 from twisted.internet.task import deferLater
 from twisted.python.failure import Failure
@@ -37,6 +37,14 @@ class UnderWay:
     def cancel(self) -> None:
         for running in tuple(self._all):
             running.cancel()
+
+
+async def together(works: Iterable[Coroutine[Any, Any, T]]) -> list[T]:
+    """Return what each of ``works`` does.  Raises the first error as it is, so that a cancellation stays one."""
+    try:
+        return await gatherResults([Deferred.fromCoroutine(work) for work in works], consumeErrors=True)
+    except FirstError as first:
+        first.subFailure.raiseException()
 
 
 async def within(reactor: Reactor, seconds: float, work: Coroutine[Any, Any, T]) -> T:
