@@ -13,6 +13,7 @@ from tests.transport.tls.side_by_side import KNOCKS, REJECTED, Secure, both, tog
 
 CLIENT_URL = "https://127.0.0.1:{client}"
 PEER_URL = "https://127.0.0.1:{peer}"
+CUT_OFF = re.compile("connection reset by peer|broken pipe|EOF")
 Sides = Mapping[str, Secure]
 
 
@@ -81,7 +82,8 @@ def test_who_is_not(sides: Sides, world: World, name: str | None) -> None:
         done = server.etcdctl(CLIENT_URL, *world.shown(name, "etcdctl"), "put", "a", "b", patience=KNOCKS)
         assert done.returncode == 1
         assert done.stderr.endswith("Error: context deadline exceeded\n")
-        line = server.lines(REJECTED, before + 1)[-1]  # etcdctl tried again and again; the first may be late news
+        # etcdctl tried again and again: the first line may be late news, the last one of a try that its end cut off
+        line = [line for line in server.lines(REJECTED, before + 1)[before:] if not CUT_OFF.search(line["error"])][-1]
         assert re.fullmatch(r"127\.0\.0\.1:\d+", str(line.pop("remote-addr")))
         line["error"] = re.sub(r": current time .*", "", str(line["error"]))
         return line
