@@ -21,7 +21,7 @@ def source(source: Server) -> Server:
     return source
 
 
-@pytest.mark.parametrize("source", ["etcd-3.6"], indirect=True)
+@pytest.mark.parametrize("source", ["etcd", pytest.param("etcd-3.6", marks=pytest.mark.all)], indirect=True)
 def test_there_and_back_under_load(source: Server, mirror: Mirror) -> None:
     """Writers go to whoever takes their writes; the hashes are equal at the switch and at the rollback."""
     start = Client(source.endpoint).revision() + 1
