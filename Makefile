@@ -1,7 +1,7 @@
 # One command per wish; every target works on a fresh clone, and brings what it needs.
 #
 #   make serve     a server on port 2379                                    ARGS="--data-dir /tmp/d" adds flags
-#   make test      what every change must pass: a quarter of an hour       PYTEST="tests/state/mvcc -k compact"
+#   make test      what every change must pass: some ten minutes            PYTEST="tests/state/mvcc -k compact"
 #
 #   make compiled  the same server for a third less CPU                   (C compiler; some minutes, once)
 #   make cluster   three members in one terminal, Ctrl-C stops them         (Rust; some minutes, once)
@@ -85,17 +85,28 @@ compiled: $(VENV)/.installed $(ENGINE)
 RUN_TESTS := PYTHONDONTWRITEBYTECODE= $(BIN)/python -m pytest
 
 TEST := $(RUN_TESTS) -n auto --dist loadfile --no-loadscope-reorder $(CACHE) --benchmark-disable
+BRIEF := -m "not all" --hypothesis-profile=brief
 
-test: $(VENV)/.installed-test bytecode peers-if-go
-	$(TEST) -m "not all" $(PYTEST)
+test: test-tools
+	$(TEST) $(BRIEF) $(PYTEST)
 
-test-all: $(VENV)/.installed-test bytecode peers-if-go releases-if-go
+test-all: test-tools releases-if-go
 	$(TEST) $(PYTEST)
+
+# Side by side: pip keeps one processor busy at most, and Go takes the others meanwhile.
+.PHONY: test-tools
+test-tools:
+	@$(MAKE) --no-print-directory --silent --jobs 2 $(VENV)/.collected peers-if-go
+
+# Makes the bytecode of all that the tests import, once; otherwise every worker would, at the same time.
+$(VENV)/.collected: $(VENV)/.installed-test
+	@$(RUN_TESTS) --collect-only $(CACHE) >/dev/null || true
+	@touch $@
 
 QUICK := $(RUN_TESTS) -n auto --dist worksteal $(CACHE) --benchmark-disable --offline
 
-quick: $(VENV)/.installed-test bytecode
-	$(QUICK) --ignore=tests/simulation -m "not all" $(PYTEST)
+quick: $(VENV)/.collected
+	$(QUICK) --ignore=tests/simulation $(BRIEF) $(PYTEST)
 
 coverage: $(VENV)/.installed-test
 	$(QUICK) --cov --cov-report=term-missing:skip-covered $(PYTEST)
@@ -206,7 +217,7 @@ $(VENV)/.installed: $(PACKAGING) | $(BIN)/python
 
 $(VENV)/.installed-test: $(VENV)/.installed $(ENGINE)
 	@echo "installing what the tests need"
-	@PYETCD_ENGINE=without $(INSTALL) --editable '.[test]'
+	@PYETCD_ENGINE=without $(INSTALL) --no-compile --editable '.[test]'
 	@touch $@
 
 $(VENV)/.installed-dev: $(VENV)/.installed-test

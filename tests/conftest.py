@@ -2,23 +2,21 @@
 
 from __future__ import annotations
 
+import gc
 import os
 import signal
 from collections.abc import Generator
 from pathlib import Path
+from zlib import crc32
 
 import pytest
-from hypothesis import HealthCheck, settings
 
 from pyetcd.launch.proxies import exceptions
 from tests import quick_starts
+from tests.examples import load_profiles
 from tests.offline import Offline
 
-settings.register_profile(
-    "modest", max_examples=100, deadline=None, suppress_health_check=[HealthCheck.too_slow, HealthCheck.data_too_large]
-)
-settings.register_profile("long", settings.get_profile("modest"), max_examples=5000)
-settings.load_profile("modest")
+load_profiles()
 os.environ.update(exceptions(os.environ))  # the servers of tests are on this machine
 
 # A shell starts its background jobs deaf to Ctrl-C, and what they start inherits that; servers must hear it.
@@ -27,8 +25,9 @@ if signal.getsignal(signal.SIGINT) is signal.SIG_IGN:
 
 
 FOLDER = Path(__file__).parent
-LONGEST = {"backup", "clusters", "conformance", "e2e", "migrate", "simulation", "testing", "upgrades"}
-"""Folders whose tests come first: what is left at the end is short, and keeps no worker waiting for another."""
+WAITING = ("api", "backup", "client", "clusters", "docs", "e2e", "server", "testing", "transport")
+BEGUN_BY = {"conformance": 0.3, "migrate": 0.5, **dict.fromkeys(WAITING, 0.7)}
+"""The part of the run in which a folder's files begin: what is left at the end is short."""
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:
@@ -45,13 +44,23 @@ def pytest_configure(config: pytest.Config) -> None:
 
 @pytest.hookimpl(wrapper=True, optionalhook=True)
 def pytest_xdist_auto_num_workers(config: pytest.Config) -> Generator[None, int, int]:
-    """Two for each processor: tests of whole servers wait most of their time, for elections, leases and the disk."""
+    """Three for each processor: tests of whole servers wait most of their time, for elections, leases and the disk."""
     processors = yield
-    return processors if config.getoption("--offline") else processors * 2
+    return processors if config.getoption("--offline") else processors * 3
 
 
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
-    items.sort(key=lambda item: item.path.relative_to(FOLDER).parts[0] not in LONGEST)
+    """Mix the files, the same way each time: those that compute use the processors while others wait."""
+    items.sort(key=lambda item: place(item.path.relative_to(FOLDER)))
+
+
+def place(file: Path) -> float:
+    return crc32(bytes(file)) * BEGUN_BY.get(file.parts[0], 1)
+
+
+def pytest_collection_finish() -> None:
+    """Keep the collector of garbage off the tests and their modules."""
+    gc.freeze()
 
 
 @pytest.fixture

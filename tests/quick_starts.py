@@ -20,6 +20,7 @@ from pathlib import Path
 from threading import Lock
 from typing import Any
 
+from pyetcd.launch.etcd_process import PYETCD
 from tests.preloaded import LARGEST_REQUEST
 
 PROGRAM = str(Path(sys.executable).parent / "pyetcd")
@@ -43,6 +44,7 @@ def install() -> None:
 
     def start_quickly(process: Any, *arguments: Any) -> None:
         asked = signature.bind(process, *arguments).arguments
+        asked["args"] = _by_its_script(asked["args"])
         environment = dict(os.environ if asked["env"] is None else asked["env"])
         if os.getpid() == owner and _is_plain(asked) and _read_at_start(environment) == known:
             _start(preloaded, process, asked, environment)
@@ -50,6 +52,12 @@ def install() -> None:
             start(process, *arguments)
 
     subprocess.Popen._execute_child = start_quickly  # type: ignore[attr-defined]
+
+
+def _by_its_script(words: Any) -> Any:
+    """Take ``python -m pyetcd.cli.main`` for the program, which it is."""
+    is_module = isinstance(words, list | tuple) and tuple(words[: len(PYETCD)]) == PYETCD
+    return [PROGRAM, *words[len(PYETCD) :]] if is_module else words
 
 
 def _read_at_start(environment: Mapping[str, str]) -> dict[str, str]:

@@ -17,6 +17,7 @@ from pyetcd.pb.kv_pb2 import KeyValue
 from pyetcd.server.datadir.past_state import PastState
 from pyetcd.state.mvcc.backend import Bucket
 from tests.backup.recorded import Recording, Source, State
+from tests.examples import examples
 
 KEYS = st.sampled_from([b"a", b"b", b"c"])
 WRITES = st.lists(st.tuples(KEYS, st.none() | st.binary(max_size=3)), min_size=1, max_size=4)
@@ -68,7 +69,7 @@ def restored(archive: Archive, revision: int, moment: int = 0) -> State:
         return living
 
 
-@settings(max_examples=40)
+@settings(max_examples=examples(40))
 @given(steps=STEPS)
 def test_every_revision_is_given_back_as_it_was_or_refused_because_it_was_lost(steps: list[tuple[str, object]]) -> None:
     with tempfile.TemporaryDirectory() as folder:
@@ -87,7 +88,7 @@ def test_every_revision_is_given_back_as_it_was_or_refused_because_it_was_lost(s
         assert told == lost
 
 
-@settings(max_examples=60)
+@settings(max_examples=examples(60))
 @given(steps=STEPS, data=st.data())
 def test_a_moment_is_given_back_as_it_was_or_refused(steps: list[tuple[str, object]], data: st.DataObject) -> None:
     with tempfile.TemporaryDirectory() as folder:

@@ -21,6 +21,7 @@ from pyetcd.server.datadir.past_state import key_at, key_rows
 from pyetcd.source.troubles import Troubles
 from tests.backup.recorded import Recording, Source, State
 from tests.backup.test_any_history import STEPS, replay
+from tests.examples import examples
 
 
 def read(storage: Storage) -> Reading:
@@ -47,7 +48,7 @@ def steps(index: Index) -> dict[int, int]:
     return dict(index.ask("SELECT revision, step FROM steps", {}))
 
 
-@settings(max_examples=40)
+@settings(max_examples=examples(40))
 @given(steps_made=STEPS)
 def test_every_revision_is_listed_as_it_was(steps_made: list[tuple[str, object]]) -> None:
     with tempfile.TemporaryDirectory() as folder:

@@ -23,7 +23,7 @@ def eventually(question: Callable[[], T], seconds: float = 60) -> T:
     end = time.monotonic() + seconds
     while not (answer := question()):
         assert time.monotonic() < end, f"{question} stayed {answer!r} for {seconds} s"
-        time.sleep(0.05)
+        time.sleep(0.1)
     return answer
 
 

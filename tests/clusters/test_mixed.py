@@ -28,6 +28,7 @@ def test_each_lives_on_the_state_it_is_sent(release: str, led_by: str, tmp_path:
         assert eventually(cluster.in_step)
 
 
+@pytest.mark.all  # with an earlier release
 def test_an_entry_of_an_older_release_does_not_reach_a_newer_member(tmp_path: Path) -> None:
     """3.7.1 ends at what 3.5 has written: a new member gets the state."""
     need("etcd-3.5")
@@ -38,6 +39,7 @@ def test_an_entry_of_an_older_release_does_not_reach_a_newer_member(tmp_path: Pa
         _joins(cluster, "o")
 
 
+@pytest.mark.all  # with an earlier release
 def test_a_newer_cluster_version_does_not_reach_an_older_member(tmp_path: Path) -> None:
     """3.6 ends at an entry that sets 3.7.0, although the cluster was taken down since."""
     need("etcd-3.6")

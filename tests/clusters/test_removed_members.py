@@ -5,6 +5,8 @@ from __future__ import annotations
 import json
 from pathlib import Path
 
+import pytest
+
 from tests.clusters.cluster import Cluster
 from tests.clusters.removed_members import GONE, list_removed_member
 from tests.servers import our_command
@@ -16,6 +18,7 @@ def names(cluster: Cluster, asked: str) -> list[str]:
     return sorted(member["name"] for member in found["members"])
 
 
+@pytest.mark.all  # with an earlier release
 def test_they_do_not_vote_on_a_directory_of_3_5(tmp_path: Path) -> None:
     """A vote more, and this member could not even elect itself."""
     with Cluster("5", tmp_path) as cluster:
@@ -31,6 +34,7 @@ def test_they_do_not_vote_on_a_directory_of_3_5(tmp_path: Path) -> None:
             member.stop()
 
 
+@pytest.mark.all  # with an earlier release
 def test_they_do_not_come_with_the_state_of_a_leader(tmp_path: Path) -> None:
     """3.6 lists them and does not count them; a member that joined would, once it starts again."""
     with Cluster("6", tmp_path, ["--strict-reconfig-check=false", "--snapshot-count=5"]) as cluster:

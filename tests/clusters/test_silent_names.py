@@ -31,4 +31,5 @@ def test_a_lease_lives_that_is_renewed_at_a_follower(tmp_path: Path) -> None:
             end = time.monotonic() + 3 * SECONDS
             while time.monotonic() < end:
                 cluster.ask(follower, "lease", "keep-alive", "--once", lease)
+                time.sleep(0.2)
             assert eventually(lambda: cluster.ask(follower, "get", "key"))

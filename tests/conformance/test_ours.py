@@ -29,8 +29,9 @@ def test_every_recorded_case(capsys: pytest.CaptureFixture[str]) -> None:
     assert "(100.00 %)" in capsys.readouterr().err
 
 
-def test_random_calls(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+@pytest.mark.parametrize("seed", [100, *(pytest.param(seed, marks=pytest.mark.all) for seed in (101, 102))])
+def test_random_calls(seed: int, tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     official = f"{need('etcd')} --log-level=error --unsafe-no-fsync"
-    arguments = ["--seed", "100", "--seeds", "3", "--steps", "1500", "--save", str(tmp_path)]
+    arguments = ["--seed", str(seed), "--seeds", "1", "--steps", "1500", "--save", str(tmp_path)]
     code = main(["duel", "--reference", official, "--endpoint", ours(), *arguments])
     assert code == 0, "\n".join([capsys.readouterr().err, *(each.read_text() for each in tmp_path.iterdir())])

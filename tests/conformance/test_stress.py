@@ -20,6 +20,7 @@ def official() -> Iterator[EtcdProcess]:
         yield server
 
 
+@pytest.mark.all
 def test_official_keeps_its_promises(official: EtcdProcess, capsys: pytest.CaptureFixture[str]) -> None:
     assert main(["stress", "--endpoint", f"http://{official.endpoint}", "--seconds", "3", "--clients", "6"]) == 0
     said = capsys.readouterr().err

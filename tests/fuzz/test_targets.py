@@ -9,6 +9,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
+from tests.examples import examples
 from tests.fuzz.target import Target
 from tests.fuzz.targets import TARGETS
 
@@ -42,7 +43,7 @@ def test_seeds_are_let_in(name: str) -> None:
 def test_anything(name: str) -> None:
     target = TARGETS[name]
 
-    @settings(max_examples=300)
+    @settings(max_examples=examples(300))
     @given(bent(target) | st.binary(max_size=200))
     def run(data: bytes) -> None:
         target.run(data)

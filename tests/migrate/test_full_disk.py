@@ -101,7 +101,7 @@ def look(mirror: Mirror) -> dict[str, Any]:
         return {"state": "copying"}
 
 
-@pytest.mark.parametrize("one_in", [5, pytest.param(1, marks=pytest.mark.all)])
+@pytest.mark.parametrize("one_in", [7, pytest.param(1, marks=pytest.mark.all)])
 def test_whichever_write_is_refused_a_switch_is_whole_or_undone(
     source: Server, mirror: Mirror, disk: Disk, one_in: int
 ) -> None:

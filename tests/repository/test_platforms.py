@@ -11,6 +11,7 @@ import pytest
 ROOT = Path(__file__).resolve().parents[2]
 
 
+@pytest.mark.all  # the types once more, for another system
 def test_every_call_of_the_server_is_known_to_macos(tmp_path: Path) -> None:
     """mypy knows what each system's standard library has, and understands hasattr."""
     pytest.importorskip("mypy")

@@ -21,8 +21,9 @@ from tests.simulation.seeds import first_failure, script, shrink
 SEEDS = range(1, 101)
 
 
-def test_a_hundred_worlds() -> None:
-    assert not first_failure(script, SEEDS)
+@pytest.mark.parametrize("seeds", [SEEDS[:40], pytest.param(SEEDS[40:], marks=pytest.mark.all)], ids=str)
+def test_a_hundred_worlds(seeds: range) -> None:
+    assert not first_failure(script, seeds)
 
 
 def test_a_script_gives_the_same_world_again(tmp_path: Path) -> None:

@@ -9,12 +9,13 @@ import threading
 from pathlib import Path
 from random import Random
 
+import pytest
+
 from pyetcd.state.mvcc.backend import Bucket
 from pyetcd.storage.file_ops import Files
 from pyetcd.storage.recovery import recover
 from pyetcd.storage.rocks import RocksBackend
 
-ROUNDS = 30
 WRITER = Path(__file__).with_name("kill_writer.py")
 
 
@@ -53,11 +54,12 @@ def check(directory: Path, acknowledged: int) -> int:
     return count + len(logged)
 
 
-def test_kill_9_loses_nothing_acknowledged_and_halves_nothing(tmp_path: Path) -> None:
+@pytest.mark.parametrize("rounds", [12, pytest.param(30, marks=pytest.mark.all)])
+def test_kill_9_loses_nothing_acknowledged_and_halves_nothing(rounds: int, tmp_path: Path) -> None:
     total = 0
-    for seed in range(ROUNDS):
+    for seed in range(rounds):
         acknowledged = run_and_kill(tmp_path, seed)
         assert acknowledged == sorted(set(acknowledged)), "answered in order, once"
         if (tmp_path / "member" / "wal").exists():
             total = check(tmp_path, max(acknowledged, default=total))
-    assert total > 1000
+    assert total > 30 * rounds

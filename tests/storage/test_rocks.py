@@ -24,6 +24,7 @@ from pyetcd.storage import rocks
 from pyetcd.storage.page_account import PAGE, PageAccount
 from pyetcd.storage.rocks import RocksBackend
 from pyetcd.storage.rocks_options import options
+from tests.examples import examples
 
 buckets = st.sampled_from([Bucket.KEY, Bucket.META, Bucket.LEASE, Bucket.MEMBERS_REMOVED])
 keys = st.binary(max_size=2) | st.sampled_from([b"\x00", b"\xff", b"\xff\xff"])
@@ -79,7 +80,7 @@ class RocksTwin(RuleBasedStateMachine):
         shutil.rmtree(self.path)
 
 
-RocksTwin.TestCase.settings = settings(max_examples=60, stateful_step_count=30, deadline=None)
+RocksTwin.TestCase.settings = settings(max_examples=examples(60), stateful_step_count=30, deadline=None)
 TestRocksTwin = RocksTwin.TestCase
 
 WRITER = """

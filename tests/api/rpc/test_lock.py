@@ -12,6 +12,7 @@ from pyetcd.pb import lock_pb2 as lock
 from pyetcd.transport.http2.method import Code
 from tests.api.rpc.concurrency_member import Standing
 from tests.api.rpc.recorded_call import RecordedCall
+from tests.examples import examples
 
 OK = (0, "")
 
@@ -126,7 +127,7 @@ acts = st.lists(st.tuples(st.sampled_from(["lock", "unlock", "hang up", "revoke"
 
 
 @given(acts)
-@settings(deadline=None, max_examples=60)
+@settings(deadline=None, max_examples=examples(60))
 def test_one_queue_says_who_has_the_lock(story: list[tuple[str, int]]) -> None:
     """The twin is a list: who locks goes to its end, who unlocks, hangs up or loses the lease leaves it."""
     standing = Standing()

@@ -66,7 +66,8 @@ def library(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Library]:
     if shutil.which("go") is None:
         (pytest.fail if os.environ.get("CI") == "true" else pytest.skip)("etcd's raft library needs Go")
     program = tmp_path_factory.mktemp("oracle") / "oracle"
-    subprocess.run(["go", "build", "-trimpath", "-o", program, "."], cwd=SOURCE, check=True)
+    like_the_peers = os.environ | {"CGO_ENABLED": "0"}  # so Go has compiled most of it already
+    subprocess.run(["go", "build", "-trimpath", "-o", program, "."], cwd=SOURCE, env=like_the_peers, check=True)
     running = Library(program)
     yield running
     running.close()

@@ -7,6 +7,7 @@ from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, invariant, precondition, rule
 
 from pyetcd.consensus.raft import Entry, HardState, Ready, Role, SoloEngine, bootstrap_entries
+from tests.examples import examples
 
 ME = 7
 
@@ -89,5 +90,5 @@ class SoloTwin(RuleBasedStateMachine):
         assert self.engine.commit_index == self.engine.last_index == len(self.disk)
 
 
-SoloTwin.TestCase.settings = settings(max_examples=150, stateful_step_count=40, deadline=None)
+SoloTwin.TestCase.settings = settings(max_examples=examples(150), stateful_step_count=40, deadline=None)
 TestSoloTwin = SoloTwin.TestCase

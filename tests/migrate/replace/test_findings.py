@@ -40,6 +40,7 @@ def finding(replacing: Replacing, what: str) -> str:
     return text
 
 
+@pytest.mark.all  # with an earlier release
 def test_a_member_that_3_6_lists_by_mistake_is_not_to_be_removed(tmp_path: Path) -> None:
     """Official 3.6 ends for good when it is, and the last lines see to it that this is still so."""
     with Cluster("6", tmp_path) as cluster, Replacing(cluster, tmp_path) as replacing:
@@ -55,6 +56,7 @@ def test_a_member_that_3_6_lists_by_mistake_is_not_to_be_removed(tmp_path: Path)
         assert eventually(lambda: "failed to delete member from store" in member.log_text())
 
 
+@pytest.mark.all  # with an earlier release
 def test_a_member_that_is_down_may_be_removed(tmp_path: Path) -> None:
     with Cluster("666", tmp_path) as cluster, Replacing(cluster, tmp_path) as replacing:
         id = cluster.id_of("c")

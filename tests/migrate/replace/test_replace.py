@@ -94,6 +94,7 @@ def test_only_root_may_replace_members(tmp_path: Path) -> None:
         assert found.stdout == b"value\n"
 
 
+@pytest.mark.all  # with an earlier release
 def test_complete_lets_the_cluster_version_rise(tmp_path: Path) -> None:
     """Refused while official members are there; killed at any moment it goes on."""
     chance = random.Random(6)

@@ -10,6 +10,7 @@ from hypothesis.stateful import invariant
 from pyetcd.errors import EtcdError
 from pyetcd.state.apply.result import ApplyResult, LongApplyResult, SlicedWork
 from pyetcd.state.mvcc.query import Query
+from tests.examples import examples
 from tests.model import Event, Range
 from tests.state.apply.test_against_model import Twins
 from tests.state.mvcc.helpers import answer, event, query
@@ -76,5 +77,5 @@ class SlicedTwins(Twins):
         assert store.get(b"a") == next(iter(store.range(Query(b"a")).kvs.entries()), None)
 
 
-SlicedTwins.TestCase.settings = settings(max_examples=40, stateful_step_count=20, deadline=None)
+SlicedTwins.TestCase.settings = settings(max_examples=examples(40), stateful_step_count=20, deadline=None)
 TestSlicedTwins = SlicedTwins.TestCase

@@ -9,6 +9,7 @@ from hypothesis.stateful import RuleBasedStateMachine, invariant, rule
 from pyetcd.errors import LeaseExists, LeaseNotFound, NotPrimaryLessor
 from pyetcd.state.lease.lessor import RETRY_SECONDS, Lessor
 from pyetcd.state.mvcc.memory import MemoryBackend
+from tests.examples import examples
 
 IDS = st.sampled_from([1, 2, 3, -1, 2**63 - 1])
 KEYS = st.sampled_from([b"a", b"b", b"c", b"d"])
@@ -142,5 +143,5 @@ class Leases(RuleBasedStateMachine):
             assert sorted(self.lessor.keys(id)) == sorted(k for k, lease in self.key_lease.items() if lease == id)
 
 
-Leases.TestCase.settings = settings(max_examples=100, stateful_step_count=40, deadline=None)
+Leases.TestCase.settings = settings(max_examples=examples(100), stateful_step_count=40, deadline=None)
 TestLeases = Leases.TestCase

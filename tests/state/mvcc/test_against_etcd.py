@@ -164,7 +164,7 @@ class Pair:
         assert (theirs.hash, theirs.compact_revision, theirs.hash_revision) == ours
 
 
-@pytest.mark.parametrize("seed", range(3))
+@pytest.mark.parametrize("seed", [0, *(pytest.param(seed, marks=pytest.mark.all) for seed in (1, 2))])
 def test_random_workload(etcd: Etcd, seed: int) -> None:
     """Rounds of writes, then ranges and hashes at many revisions, then a compaction at one of the last revisions."""
     pair = Pair(etcd, seed)

@@ -13,6 +13,7 @@ from hypothesis.stateful import RuleBasedStateMachine, invariant, precondition, 
 
 from pyetcd.errors import Compacted, FutureRevision
 from pyetcd.state.mvcc import HashResult, MemoryBackend, RangeResult, RangeStreamCursor, Rope, Store
+from tests.examples import examples
 from tests.model import COMPACTED, DeleteRange, Model, Put, Range, RangeAnswer, Refused
 from tests.state.mvcc.helpers import SlowHash, answer, event, kv, query
 from tests.state.small_slices import OF_THE_STORE, small_slices
@@ -312,4 +313,4 @@ class Twins(RuleBasedStateMachine):
 
 
 TestTwins = Twins.TestCase
-TestTwins.settings = settings(max_examples=120, stateful_step_count=40, deadline=None)
+TestTwins.settings = settings(max_examples=examples(120), stateful_step_count=40, deadline=None)

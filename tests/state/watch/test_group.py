@@ -11,6 +11,7 @@ from hypothesis.stateful import RuleBasedStateMachine, invariant, rule
 from pyetcd.state.watch import watcher_group
 from pyetcd.state.watch.watcher import Watcher
 from pyetcd.state.watch.watcher_group import WatcherGroup
+from tests.examples import examples
 
 KEYS = st.binary(max_size=2).map(lambda raw: bytes(byte % 4 for byte in raw) or b"\0")
 
@@ -65,7 +66,7 @@ class ForgetfulLookups(Lookups):
         self.little_room.stop()
 
 
-Lookups.TestCase.settings = settings(max_examples=60, stateful_step_count=40, deadline=None)
-ForgetfulLookups.TestCase.settings = settings(max_examples=30, stateful_step_count=40, deadline=None)
+Lookups.TestCase.settings = settings(max_examples=examples(60), stateful_step_count=40, deadline=None)
+ForgetfulLookups.TestCase.settings = settings(max_examples=examples(30), stateful_step_count=40, deadline=None)
 TestLookups = Lookups.TestCase
 TestForgetfulLookups = ForgetfulLookups.TestCase

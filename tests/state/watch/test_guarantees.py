@@ -24,6 +24,7 @@ from pyetcd.state.watch import catch_up, history_pass, hub, large, watcher
 from pyetcd.state.watch.hub import WatchHub
 from pyetcd.state.watch.stream import WatchStream
 from pyetcd.state.watch.watcher import NO_DELETE, NO_PUT
+from tests.examples import examples
 from tests.state.watch.recorded_sink import RecordedSink
 
 KEYS = st.sampled_from([b"a", b"b", b"ba", b"bb", b"c"])
@@ -369,7 +370,7 @@ class Guarantees(RuleBasedStateMachine):
                 client.read()
 
 
-Guarantees.TestCase.settings = settings(max_examples=200, stateful_step_count=60, deadline=None)
+Guarantees.TestCase.settings = settings(max_examples=examples(200), stateful_step_count=60, deadline=None)
 TestGuarantees = Guarantees.TestCase
 
 

@@ -11,6 +11,7 @@ from pyetcd.state.mvcc.query import Change
 from pyetcd.state.mvcc.record import encode_deleted, frame
 from pyetcd.state.watch import responses
 from pyetcd.state.watch.registry import revision_header
+from tests.examples import examples
 from tests.state.mvcc.encoding import encode_kv
 
 IDS = st.one_of(st.integers(-3, 300), st.integers(-(2**63), 2**63 - 1))
@@ -18,7 +19,7 @@ REVISIONS = st.one_of(st.just(0), st.integers(1, 2**40))
 KEYS = st.binary(min_size=1, max_size=200)
 VALUES = st.one_of(st.binary(max_size=40), st.binary(min_size=100, max_size=300))
 
-check = settings(max_examples=100, deadline=None)
+check = settings(max_examples=examples(100), deadline=None)
 
 
 def header(revision: int) -> ResponseHeader:

@@ -25,6 +25,7 @@ from pyetcd.storage.bbolt.page import (
 )
 from pyetcd.storage.bbolt.reader import BboltReader, BrokenFile
 from pyetcd.storage.bbolt.writer import Image
+from tests.examples import examples
 
 Buckets = dict[str, list[Row]]
 
@@ -62,7 +63,7 @@ def read(path: Path) -> Buckets:
         return {name: list(reader.rows(name)) for name in reader.buckets}
 
 
-@settings(max_examples=30, suppress_health_check=NOT_CHECKED)
+@settings(max_examples=examples(30), suppress_health_check=NOT_CHECKED)
 @given(rows=rows, data=st.data())
 def test_rows_are_read_from_a_key_on(tmp_path: Path, rows: list[Row], data: st.DataObject) -> None:
     begin = data.draw(st.binary(max_size=2) | st.sampled_from([key for key, _ in rows] or [b""]))
@@ -260,7 +261,7 @@ def test_a_list_of_free_pages_is_checked(tmp_path: Path, free: list[int], words:
         read(save(tmp_path / "db", file(free)))
 
 
-@settings(suppress_health_check=NOT_CHECKED, max_examples=200)
+@settings(suppress_health_check=NOT_CHECKED, max_examples=examples(200))
 @given(st.lists(st.tuples(st.integers(0, 10**9), st.binary(min_size=1, max_size=8)), min_size=1, max_size=4))
 def test_any_damage_is_refused_or_harmless(tmp_path: Path, changes: list[tuple[int, bytes]]) -> None:
     """No exception but ours, no endless walk; values have no checksum, so they may be read as they are."""

@@ -10,6 +10,7 @@ from hypothesis import strategies as st
 
 from pyetcd.transport.http2 import frames as f
 from pyetcd.transport.http2.states import StreamState
+from tests.examples import examples
 from tests.transport.http2.peer import DOWN, ECHO, ROPE, UNARY, WAIT, Honest, Raw, headers, message, parse_frames
 
 paths = st.sampled_from([UNARY, WAIT, DOWN, ECHO, ROPE, b"/no/Such", b"nonsense"])
@@ -106,7 +107,7 @@ def check(raw: Raw) -> None:
     assert all(call.send_buffer for call in output.waiting if not call.send_buffer or not call.send_buffer.trailers)
 
 
-@settings(max_examples=200)
+@settings(max_examples=examples(200))
 @given(st.lists(any_frame(), max_size=25), st.lists(st.integers(0, 2000), max_size=5), st.booleans())
 def test_any_frames_in_any_order(frames: list[bytes], cuts: list[int], start_calls: bool) -> None:
     raw = Raw()
@@ -136,7 +137,7 @@ actions = st.lists(
 )
 
 
-@settings(max_examples=200)
+@settings(max_examples=examples(200))
 @given(actions, st.integers(1, 40))
 def test_an_honest_client_is_never_surprised(script: list[tuple[str, bytes]], cut: int) -> None:
     """The h2 package checks every frame we send; bytes travel in small pieces both ways."""

@@ -53,7 +53,7 @@ class Server:
         return connection
 
 
-@pytest.fixture(params=["uvloop", "asyncio"])
+@pytest.fixture(params=["uvloop", pytest.param("asyncio", marks=pytest.mark.all)])
 def server(request: pytest.FixtureRequest) -> Iterator[Server]:
     server = Server(request.param)
     try:
