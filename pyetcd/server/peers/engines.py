@@ -6,7 +6,7 @@ import random
 from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING, TypedDict
 
-from pyetcd.consensus.raft.conf_change import bootstrap_entries, decode_conf_change
+from pyetcd.consensus.raft.conf_change import ConfChangeType, bootstrap_entries, decode_conf_change
 from pyetcd.consensus.raft.engine import Engine
 from pyetcd.consensus.raft.records import Entry, EntryType, HardState
 from pyetcd.consensus.raft.solo import SoloEngine
@@ -47,7 +47,13 @@ def next_engine(
     members = membership.conf_state()
     if not has_others(own_id, (*members.voters, *members.learners), entries):
         return SoloEngine(own_id, hard_state, entries, applied)
-    return _cluster_engine()(
+    try:
+        kind = _cluster_engine()
+    except ConfigError:  # learners are added without it, too, and must not keep the next start from its data
+        if not _votes_alone(own_id, members.voters, entries):
+            raise
+        return SoloEngine(own_id, hard_state, entries, applied)
+    return kind(
         own_id,
         hard_state,
         entries,
@@ -77,6 +83,12 @@ def has_others(own_id: int, known: Sequence[int], entries: Sequence[Entry]) -> b
     """
     changed = {decode_conf_change(entry.data).node_id for entry in entries if entry.type == EntryType.CONF_CHANGE}
     return {*known, *changed} != {own_id}
+
+
+def _votes_alone(own_id: int, voters: Sequence[int], entries: Sequence[Entry]) -> bool:
+    """Tell whether no other member has a vote, or gets one in this part of the log."""
+    changes = (decode_conf_change(entry.data) for entry in entries if entry.type == EntryType.CONF_CHANGE)
+    return {*voters, *(change.node_id for change in changes if change.type == ConfChangeType.ADD_NODE)} == {own_id}
 
 
 def _cluster_engine() -> type[ClusterEngine]:
