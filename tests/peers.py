@@ -11,6 +11,12 @@ ROOT = Path(__file__).resolve().parent.parent
 FOLDER = ROOT / ".peers" / "bin"
 
 
+def need_engine() -> None:
+    """The raft engine of a member among others; in CI such members fail to start without it."""
+    if os.environ.get("CI") != "true":
+        pytest.importorskip("pyetcd.consensus.raft.raftcore", reason="the engine is not compiled: it needs Rust")
+
+
 def need(name: str) -> Path:
     """The official program ``name`` (etcd, etcdctl, etcdutl, benchmark, h2spec; etcd-3.6 and etcd-3.5)."""
     path = FOLDER / name

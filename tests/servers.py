@@ -7,6 +7,7 @@ started side by side on different ports carry the same ids and their answers can
 
 from __future__ import annotations
 
+import atexit
 import os
 import shlex
 import subprocess
@@ -17,7 +18,7 @@ from pathlib import Path
 from pyetcd.launch.etcd_process import Advertised, EtcdProcess
 from pyetcd.launch.ports import free_port
 from pyetcd.launch.program import NotReady
-from tests.peers import FOLDER, ROOT
+from tests.peers import FOLDER, ROOT, need
 
 __all__ = ["ADVERTISED_PEER", "OFFICIAL", "NotReady", "Server", "etcdctl", "free_ports", "our_command"]
 
@@ -54,11 +55,20 @@ class Server(EtcdProcess):
         cpu: int | None = None,
         environment: Mapping[str, str] | None = None,
     ) -> None:
+        if Path(command[0]).parent == FOLDER:
+            need(Path(command[0]).name)
         pin = () if cpu is None else ("taskset", "-c", str(cpu))
         super().__init__((*pin, *command), folder, flags, environment=environment, advertised=ADVERTISED)
 
     def start(self, timeout: float = 120) -> float:
         return super().start(timeout)
+
+    def launch(self) -> int:
+        """Start it; it ends with the tests at the latest, also behind one that failed or was skipped halfway."""
+        log_start = super().launch()
+        assert self.process is not None
+        atexit.register(self.process.kill)
+        return log_start
 
     def is_ready(self) -> bool:
         return READY in self.log_text(self.log_start)
@@ -73,7 +83,7 @@ def etcdctl(
     """
     patience = ("--dial-timeout=60s", "--command-timeout=60s")
     return subprocess.run(
-        [str(FOLDER / "etcdctl"), f"--endpoints={endpoint}", *patience, *arguments],
+        [str(need("etcdctl")), f"--endpoints={endpoint}", *patience, *arguments],
         input=None if stdin is None else stdin.encode(),
         stdin=subprocess.DEVNULL if stdin is None else None,
         capture_output=True,

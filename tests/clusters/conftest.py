@@ -2,13 +2,12 @@
 
 from __future__ import annotations
 
-import os
 from pathlib import Path
 
 import pytest
 
 from tests.clusters.cluster import RELEASES
-from tests.peers import need
+from tests.peers import need, need_engine
 
 FOLDER = Path(__file__).parent
 
@@ -28,5 +27,4 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
 def programs() -> None:
     need("etcd")
     need("etcdctl")
-    if os.environ.get("CI") != "true":  # there the members fail to start
-        pytest.importorskip("pyetcd.consensus.raft.raftcore", reason="the engine is not compiled: it needs Rust")
+    need_engine()

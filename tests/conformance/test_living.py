@@ -25,6 +25,7 @@ from pyetcd.conformance.target import RemoteTarget
 from pyetcd.pb import rpc_pb2 as rpc
 from tests.clusters.conftest import programs
 from tests.conformance.living import Living
+from tests.peers import need_engine
 from tests.servers import our_command
 
 __all__ = ["programs"]
@@ -41,6 +42,7 @@ def only(*names: str) -> list[str]:
 
 @pytest.fixture(scope="module", params=[pytest.param("ooo", marks=pytest.mark.all), "ppp"])
 def three(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Living]:
+    need_engine()
     with Living(request.param, tmp_path_factory.mktemp("three")) as cluster:
         yield cluster
 

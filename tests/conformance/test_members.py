@@ -5,7 +5,6 @@
 
 from __future__ import annotations
 
-import os
 from pathlib import Path
 
 import pytest
@@ -14,13 +13,12 @@ from pyetcd.conformance.duel.lockstep import parse_lines
 from pyetcd.conformance.members import answers_alone
 
 from tests.conformance.test_ours import ours
-from tests.peers import need
+from tests.peers import need, need_engine
 
 
 @pytest.fixture(autouse=True)
 def engine() -> None:
-    if os.environ.get("CI") != "true":  # there the members fail to start
-        pytest.importorskip("pyetcd.consensus.raft.raftcore", reason="the engine is not compiled: it needs Rust")
+    need_engine()
 
 
 def against_official(*arguments: str) -> int:

@@ -14,6 +14,7 @@ import pytest
 import setuptools
 from packaging.tags import sys_tags
 
+from tests.unpacking import unpack
 from tools.wheel import build
 
 ROOT = Path(__file__).resolve().parents[2]
@@ -88,7 +89,7 @@ def test_commands_and_licence_are_in_the_wheel(wheel_files: set[str], built: tup
 def unpacked(built: tuple[Path, Path], tmp_path_factory: pytest.TempPathFactory) -> Path:
     folder = tmp_path_factory.mktemp("unpacked")
     with tarfile.open(built[0]) as archive:
-        archive.extractall(folder, filter="data")
+        unpack(archive, folder)
     return folder / built[0].name.removesuffix(".tar.gz")
 
 

@@ -13,6 +13,7 @@ from tests.backup.archiver import Archiver, backup, key_flags
 from tests.backup.test_recorder import restore, values_in
 from tests.migrate.workload import Client
 from tests.peers import need
+from tests.unpacking import unpack
 from tests.upgrades.record_archive import ARCHIVES, STATES, key_of
 
 VERSIONS = sorted(path.name.removesuffix(".tar.xz") for path in ARCHIVES.glob("*.tar.xz"))
@@ -31,7 +32,7 @@ def key(version: str, tmp_path: Path) -> list[str]:
 @pytest.fixture
 def archive(version: str, tmp_path: Path) -> Path:
     with tarfile.open(ARCHIVES / f"{version}.tar.xz") as packed:
-        packed.extractall(tmp_path, filter="data")
+        unpack(packed, tmp_path)
     return tmp_path / "archive"
 
 

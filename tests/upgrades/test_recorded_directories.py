@@ -9,7 +9,9 @@ from typing import Any
 
 import pytest
 
+from tests.peers import need_engine
 from tests.servers import Server, our_command
+from tests.unpacking import unpack
 from tests.upgrades import contents
 from tests.upgrades.record import AMONG_OTHERS, ANSWERS, LANDED, RECORDED
 
@@ -26,7 +28,7 @@ def unpacked(name: str, folder: Path, *flags: str) -> Server:
     """A server of this version that will start on a recorded directory."""
     server = Server(our_command(), folder, flags)
     with tarfile.open(RECORDED / f"{name}.tar.xz") as archive:
-        archive.extractall(server.data_dir, filter="data")
+        unpack(archive, server.data_dir)
     return server
 
 
@@ -42,6 +44,7 @@ def test_a_directory_of_an_earlier_version_goes_on(version: str, told: Any, tmp_
 
 @pytest.mark.parametrize("version", AMONG_OTHERS)
 def test_one_of_three_members_goes_on_alone(version: str, told: Any, tmp_path: Path) -> None:
+    need_engine()
     with unpacked(f"{version}-member", tmp_path, "--force-new-cluster") as server:
         found = contents.answers(server.endpoint)
         assert contents.without_identity(found) == contents.without_identity(told)

@@ -12,6 +12,7 @@ import tempfile
 from pathlib import Path
 
 from tests.peers import ROOT
+from tests.unpacking import unpack
 
 FOLDER = ROOT / "build" / "versions"
 ENGINE = ROOT / "pyetcd" / "consensus" / "raft" / "raftcore.abi3.so"
@@ -53,4 +54,4 @@ def _unpack(version: str, target: Path) -> None:
     """What git has of a commit, without a branch or a worktree of its own."""
     packed = subprocess.run(["git", "archive", version], cwd=ROOT, stdout=subprocess.PIPE, check=True).stdout
     with tarfile.open(fileobj=io.BytesIO(packed)) as archive:
-        archive.extractall(target, filter="data")
+        unpack(archive, target)

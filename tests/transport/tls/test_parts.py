@@ -52,6 +52,7 @@ def client() -> ssl.SSLContext:
 
 def test_a_hello_is_read(client: ssl.SSLContext) -> None:
     client.set_alpn_protocols(["h2", "x"])
+    client.minimum_version = ssl.TLSVersion.TLSv1_2
     record = hello_of(client, "etcd.example")
     assert looks_like_tls(record) and hello_size(record) == len(record)
     assert read_hello(record) == ClientHello("etcd.example", (0x0304, 0x0303), ("h2", "x"))
