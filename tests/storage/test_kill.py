@@ -54,12 +54,12 @@ def check(directory: Path, acknowledged: int) -> int:
     return count + len(logged)
 
 
-@pytest.mark.parametrize("rounds", [12, pytest.param(30, marks=pytest.mark.all)])
-def test_kill_9_loses_nothing_acknowledged_and_halves_nothing(rounds: int, tmp_path: Path) -> None:
+@pytest.mark.parametrize(("rounds", "writes"), [(12, 400), pytest.param(30, 1000, marks=pytest.mark.all)])
+def test_kill_9_loses_nothing_acknowledged_and_halves_nothing(rounds: int, writes: int, tmp_path: Path) -> None:
     total = 0
     for seed in range(rounds):
         acknowledged = run_and_kill(tmp_path, seed)
         assert acknowledged == sorted(set(acknowledged)), "answered in order, once"
         if (tmp_path / "member" / "wal").exists():
             total = check(tmp_path, max(acknowledged, default=total))
-    assert total > 30 * rounds
+    assert total > writes
