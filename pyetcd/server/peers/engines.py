@@ -6,7 +6,7 @@ import random
 from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING, TypedDict
 
-from pyetcd.consensus.raft.conf_change import ConfChangeType, bootstrap_entries, decode_conf_change
+from pyetcd.consensus.raft.conf_change import ConfChange, ConfChangeType, bootstrap_entries, decode_conf_change
 from pyetcd.consensus.raft.engine import Engine
 from pyetcd.consensus.raft.records import Entry, EntryType, HardState
 from pyetcd.consensus.raft.solo import SoloEngine
@@ -81,14 +81,17 @@ def has_others(own_id: int, known: Sequence[int], entries: Sequence[Entry]) -> b
 
     A new member that has heard nothing but a term yet knows of nobody, itself included: it waits for the leader's log.
     """
-    changed = {decode_conf_change(entry.data).node_id for entry in entries if entry.type == EntryType.CONF_CHANGE}
-    return {*known, *changed} != {own_id}
+    return {*known, *(change.node_id for change in _conf_changes(entries))} != {own_id}
 
 
 def _votes_alone(own_id: int, voters: Sequence[int], entries: Sequence[Entry]) -> bool:
     """Tell whether no other member has a vote, or gets one in this part of the log."""
-    changes = (decode_conf_change(entry.data) for entry in entries if entry.type == EntryType.CONF_CHANGE)
-    return {*voters, *(change.node_id for change in changes if change.type == ConfChangeType.ADD_NODE)} == {own_id}
+    added = {change.node_id for change in _conf_changes(entries) if change.type == ConfChangeType.ADD_NODE}
+    return {*voters, *added} == {own_id}
+
+
+def _conf_changes(entries: Sequence[Entry]) -> list[ConfChange]:
+    return [decode_conf_change(entry.data) for entry in entries if entry.type == EntryType.CONF_CHANGE]
 
 
 def _cluster_engine() -> type[ClusterEngine]:
