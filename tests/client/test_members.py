@@ -11,7 +11,7 @@ import pytest
 
 from pyetcd.client import Client, Unanswered
 from tests.clusters.cluster import Cluster
-from tests.peers import need
+from tests.peers import need, need_engine
 
 TIMEOUT = 60
 
@@ -20,7 +20,7 @@ TIMEOUT = 60
 def test_the_leader_dies_and_nothing_is_lost(kinds: str, tmp_path: Path) -> None:
     need("etcd")
     if "p" in kinds:
-        pytest.importorskip("pyetcd.consensus.raft.raftcore", reason="the engine is not compiled: it needs Rust")
+        need_engine()
     with Cluster(kinds, tmp_path) as cluster:
         leader = cluster.members[cluster.leader()]
         others = [member.endpoint for member in cluster.members.values() if member is not leader]

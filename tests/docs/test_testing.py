@@ -6,11 +6,10 @@ import subprocess
 import sys
 from pathlib import Path
 
-import pytest
-
 from tests.pages import blocks
+from tests.peers import need_engine
 
-pytest.importorskip("pyetcd.consensus.raft.raftcore", reason="the engine is not compiled: it needs Rust")
+need_engine()
 
 
 def test_every_recipe_for_tests(tmp_path: Path) -> None:

@@ -19,6 +19,7 @@ from pyetcd.server.server import Server
 from pyetcd.transport.http2.method import Metadata
 from pyetcd.transport.net.reactor.reactor import LoopReactor
 from tests.api.rpc.recorded_call import RecordedCall
+from tests.peers import need_engine
 from tests.server.many import new_server, open_files
 from tests.transport.net.on_reactor import run
 
@@ -83,7 +84,7 @@ def test_what_cannot_be_built_leaves_nothing_open(tmp_path: Path) -> None:
 
 def test_a_member_that_has_got_others_waits_for_their_tokens(tmp_path: Path) -> None:
     """At once, and for clients of every version: the token is not known here yet, and may be another member's."""
-    pytest.importorskip("pyetcd.consensus.raft.raftcore", reason="the engine is not compiled: it needs Rust")
+    need_engine()
 
     async def live(reactor: LoopReactor) -> None:
         server = new_server(reactor, str(tmp_path), "m")

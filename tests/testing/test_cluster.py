@@ -7,9 +7,10 @@ import pytest
 from pyetcd import errors
 from pyetcd.client import Client, ClientClosed, Tls
 from pyetcd.testing import EtcdCluster, NotReady, embedded_member
+from tests.peers import need_engine
 from tests.testing.raw import HAS_LEADER, Raw, error_of
 
-pytest.importorskip("pyetcd.consensus.raft.raftcore", reason="the engine is not compiled: it needs Rust")
+need_engine()
 HOUR = 3600
 
 

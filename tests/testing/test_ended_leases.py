@@ -14,7 +14,7 @@ import pytest
 from pyetcd.errors import TooManyRequests
 from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.testing import Etcd, EtcdCluster
-from tests.peers import need
+from tests.peers import need, need_engine
 from tests.testing.raw import PATIENCE, Raw
 
 HOUR = 3600
@@ -111,7 +111,7 @@ def test_a_client_in_go_hears_at_once() -> None:
 
 
 def test_clients_of_every_member_hear() -> None:
-    pytest.importorskip("pyetcd.consensus.raft.raftcore", reason="the engine is not compiled: it needs Rust")
+    need_engine()
     with EtcdCluster(3) as cluster, ExitStack() as connections:
         raws = [connections.enter_context(Raw(member.endpoint)) for member in cluster.members]
         grant(raws[0], 1)

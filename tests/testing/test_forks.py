@@ -19,6 +19,7 @@ from pyetcd.client import Client
 from pyetcd.launch.ports import free_port
 from pyetcd.testing import Etcd, EtcdCluster, EtcdProcess
 from pyetcd.testing.existing import ExistingEtcd
+from tests.peers import need_engine
 
 pytestmark = pytest.mark.filterwarnings("ignore:.*fork.*:DeprecationWarning")
 
@@ -132,7 +133,7 @@ def test_a_child_leaves_the_keys_of_its_parent() -> None:
 
 
 def test_a_cluster_goes_on() -> None:
-    pytest.importorskip("pyetcd.consensus.raft.raftcore", reason="the engine is not compiled: it needs Rust")
+    need_engine()
     with EtcdCluster(3) as cluster:
         client = cluster.client()
         client.put("a", "1")

@@ -11,6 +11,7 @@ import pytest
 
 from pyetcd.launch.ports import free_port
 from pyetcd.testing import Etcd
+from tests.peers import need_engine
 
 TEST = """
 def test_colour(etcd):
@@ -88,7 +89,7 @@ def test_servers_of_any_kind(tmp_path: Path) -> None:
 
 
 def test_a_cluster(tmp_path: Path) -> None:
-    pytest.importorskip("pyetcd.consensus.raft.raftcore", reason="the engine is not compiled: it needs Rust")
+    need_engine()
     assert "1 passed" in run(tmp_path, CLUSTER)
 
 
