@@ -215,6 +215,8 @@ def framed_records(data: Bytes, start: int, limit: int, kind: RecordType) -> Ite
     Its framing is right.  Records begin at eights; their contents are not checked, because the checksum before them is
     not known.
     """
+    # Python 3.11.2 reads one byte behind what it searches, also behind a mapping's end.  No record is missed.
+    limit = min(limit, len(data) - 1)
     at = data.find(b"\x08%c\x10" % kind, start, limit)
     while at >= 0:
         if at % 8 == 0 and at >= start + 8 and (record := _framed(data, at)):

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import mmap
+import sys
 from pathlib import Path
 
 import pytest
@@ -11,7 +13,15 @@ from hypothesis import strategies as st
 
 from pyetcd.consensus.raft.records import Entry, decode_entry, encode_entry
 from pyetcd.pb import wal_pb2
-from pyetcd.storage.wal_codec import BadRecord, LogRecord, RecordDecoder, RecordEncoder, RecordType, length_field
+from pyetcd.storage.wal_codec import (
+    BadRecord,
+    LogRecord,
+    RecordDecoder,
+    RecordEncoder,
+    RecordType,
+    framed_records,
+    length_field,
+)
 from pyetcd.storage.wal_reader import WalContents, _take
 
 TESTDATA = Path(__file__).parent / "testdata"
@@ -119,6 +129,15 @@ def test_a_record_zeroed_from_every_byte_on_is_torn_or_gone() -> None:
             assert error.torn and error.offset == start, cut
         else:
             assert decoder.offset == start and cut == start
+
+
+@pytest.mark.skipif(sys.platform != "linux", reason="only Linux shortens a mapping")
+def test_a_search_for_records_reads_nothing_behind_the_segment() -> None:
+    """With Debian 12's Python that ended the process, when nothing was mapped there."""
+    with mmap.mmap(-1, 2 * mmap.PAGESIZE, flags=mmap.MAP_PRIVATE | mmap.MAP_ANONYMOUS) as segment:
+        segment.resize(mmap.PAGESIZE)
+        for start in range(8):
+            assert not any(list(framed_records(segment, start, len(segment), kind)) for kind in RecordType)
 
 
 def test_a_missing_sector_is_torn() -> None:
