@@ -26,6 +26,9 @@ READY = "ready to serve client requests"
 ADVERTISED_PEER = "http://127.0.0.1:2380"
 ADVERTISED = Advertised("http://127.0.0.1:2379", ADVERTISED_PEER)
 OFFICIAL = (str(FOLDER / "etcd"),)
+_NO_ENGINE = "import sys; sys.modules['pyetcd.consensus.raft.raftcore'] = None"
+WITHOUT_ENGINE = (sys.executable, "-c", f"{_NO_ENGINE}; from pyetcd.cli.main import main; sys.exit(main())")
+"""Ours as it is installed without Rust."""
 free_ports = iter(free_port, 0)
 
 

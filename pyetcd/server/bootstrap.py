@@ -242,7 +242,7 @@ def load_state(
     lessor.load(attachments(store) if has_leases else ())
     alarms = Alarms(backend)
     alarms.load()
-    membership = Membership(backend, cluster_id, config.max_learners, engine.is_alone)
+    membership = Membership(backend, cluster_id, config.max_learners, alone=False)  # its log may have had others
     membership.load()
     return LoadedState(member_id, cluster_id, storage, engine, store, lessor, alarms, membership, is_new)
 

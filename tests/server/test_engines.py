@@ -3,20 +3,27 @@
 from __future__ import annotations
 
 import sys
+from dataclasses import replace
+from pathlib import Path
 from types import SimpleNamespace
 
 import pytest
 
-from pyetcd.consensus.raft.conf_change import ConfChange, ConfChangeType, encode_conf_change
+from pyetcd.consensus.raft.conf_change import ConfChange, encode_conf_change
 from pyetcd.consensus.raft.engine import Engine
 from pyetcd.consensus.raft.records import Entry, EntryType, HardState
 from pyetcd.errors import ConfigError
+from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.server.peers.engines import next_engine
+from pyetcd.state.cluster.changes import addition, promotion, removal
 from pyetcd.state.cluster.membership import MemberInfo, Membership
 from pyetcd.state.mvcc.memory import MemoryBackend
+from tests.clusters.calls import OK, call
+from tests.servers import ADVERTISED_PEER, WITHOUT_ENGINE, Server, free_ports
 
-OWN, OTHER = 1, 2
-VOTER, REMOVAL, LEARNER = ConfChangeType.ADD_NODE, ConfChangeType.REMOVE_NODE, ConfChangeType.ADD_LEARNER_NODE
+OWN, OTHER = (MemberInfo(id, (f"http://m{id}:2380",)) for id in (1, 2))
+LEARNER = replace(OTHER, is_learner=True)
+AT_OWN_ADDRESS = replace(OWN, id=OTHER.id)
 
 
 @pytest.fixture(autouse=True)
@@ -24,38 +31,54 @@ def without_the_engine(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setitem(sys.modules, "pyetcd.consensus.raft.cluster_engine", None)
 
 
-def started(state: dict[int, int], log: list[tuple[int, int]]) -> Engine:
+def started(state: list[MemberInfo], log: list[ConfChange], commit: int) -> Engine:
     """``state`` has members that are applied, ``log`` the changes behind them."""
     backend = MemoryBackend()
-    for id, kind in state.items():
-        Membership(backend, 0).add(MemberInfo(id, (f"http://m{id}:2380",), is_learner=kind == LEARNER))
-    changes = [encode_conf_change(ConfChange(kind, id)) for kind, id in log]
-    entries = [Entry(term=1, index=n, type=EntryType.CONF_CHANGE, data=data) for n, data in enumerate(changes, 1)]
-    return next_engine(SimpleNamespace(), OWN, HardState(1, OWN, 0), entries, 0, backend)
+    for member in state:
+        Membership(backend, 0).add(member)
+    entries = [Entry(1, n, EntryType.CONF_CHANGE, encode_conf_change(change)) for n, change in enumerate(log, 1)]
+    return next_engine(SimpleNamespace(max_learners=1), OWN.id, HardState(1, OWN.id, commit), entries, 0, backend)
 
 
 @pytest.mark.parametrize(
-    ("state", "log"),
+    ("state", "log", "commit"),
     [
-        ({OWN: VOTER, OTHER: LEARNER}, []),
-        ({OWN: VOTER}, [(LEARNER, OTHER)]),
-        ({}, [(VOTER, OWN), (LEARNER, OTHER), (REMOVAL, OTHER)]),
+        ([OWN, LEARNER], [], 0),
+        ([OWN], [addition(LEARNER)], 0),
+        ([], [addition(OWN), addition(LEARNER), removal(OTHER.id)], 0),
+        ([OWN], [addition(AT_OWN_ADDRESS)], 0),
+        ([OWN, OTHER], [removal(OTHER.id)], 1),
+        ([], [addition(OTHER), addition(OWN), removal(OTHER.id)], 3),
     ],
 )
-def test_the_only_voter_starts_again_after_a_learner_was_added(state: dict, log: list) -> None:
-    assert started(state, log).is_alone
+def test_the_only_voter_starts_again(state: list, log: list, commit: int) -> None:
+    assert started(state, log, commit).is_alone
 
 
 @pytest.mark.parametrize(
-    ("state", "log"),
+    ("state", "log", "commit"),
     [
-        ({OWN: VOTER, OTHER: VOTER}, []),
-        ({OWN: VOTER, OTHER: VOTER}, [(REMOVAL, OTHER)]),
-        ({OWN: VOTER, OTHER: LEARNER}, [(VOTER, OTHER)]),
-        ({OWN: LEARNER, OTHER: VOTER}, []),
-        ({}, []),
+        ([OWN, OTHER], [], 0),
+        ([OWN, OTHER], [removal(OTHER.id)], 0),
+        ([OWN, LEARNER], [promotion(OTHER.id)], 0),
+        ([OWN], [addition(OTHER)], 0),
+        ([OWN], [addition(OTHER), removal(OTHER.id)], 0),
+        ([replace(OWN, is_learner=True), OTHER], [], 0),
+        ([], [], 0),
     ],
 )
-def test_no_member_stands_alone_where_another_may_vote(state: dict, log: list) -> None:
+def test_no_member_stands_alone_where_another_may_vote(state: list, log: list, commit: int) -> None:
     with pytest.raises(ConfigError, match="needs pyetcd's raft engine"):
-        started(state, log)
+        started(state, log, commit)
+
+
+def test_a_server_takes_no_second_voter_and_starts_again_after_every_attempt(tmp_path: Path) -> None:
+    def add(url: str, *, learner: bool = False) -> tuple[str, str]:
+        return call(server.endpoint, "Cluster/MemberAdd", rpc.MemberAddRequest(peerURLs=[url], isLearner=learner))
+
+    with Server(WITHOUT_ENGINE, tmp_path) as server:
+        assert "Peer URLs already exists" in add(ADVERTISED_PEER)[1]
+        assert add(f"http://127.0.0.1:{next(free_ports)}", learner=True)[0] == OK
+        server.kill()
+        server.start()
+        assert "second voting member" in add(f"http://127.0.0.1:{next(free_ports)}")[1]

@@ -4,13 +4,13 @@ from __future__ import annotations
 
 import json
 import tarfile
+from collections.abc import Sequence
 from pathlib import Path
 from typing import Any
 
 import pytest
 
-from tests.peers import need_engine
-from tests.servers import Server, our_command
+from tests.servers import WITHOUT_ENGINE, Server, our_command
 from tests.unpacking import unpack
 from tests.upgrades import contents
 from tests.upgrades.record import AMONG_OTHERS, ANSWERS, LANDED, RECORDED
@@ -24,9 +24,8 @@ def told() -> Any:
     return json.loads(ANSWERS.read_text())
 
 
-def unpacked(name: str, folder: Path, *flags: str) -> Server:
-    """A server of this version that will start on a recorded directory."""
-    server = Server(our_command(), folder, flags)
+def unpacked(name: str, server: Server) -> Server:
+    """The server, which will start on a recorded directory."""
     with tarfile.open(RECORDED / f"{name}.tar.xz") as archive:
         unpack(archive, server.data_dir)
     return server
@@ -34,7 +33,7 @@ def unpacked(name: str, folder: Path, *flags: str) -> Server:
 
 @pytest.mark.parametrize("version", [LANDED[0], *BETWEEN, LANDED[-1]])
 def test_a_directory_of_an_earlier_version_goes_on(version: str, told: Any, tmp_path: Path) -> None:
-    with unpacked(version, tmp_path) as server:
+    with unpacked(version, Server(our_command(), tmp_path)) as server:
         assert contents.answers(server.endpoint) == told
         written = contents.next_revision(server.endpoint)
         assert written == 1 + int(told[0]["header"]["revision"])
@@ -43,9 +42,14 @@ def test_a_directory_of_an_earlier_version_goes_on(version: str, told: Any, tmp_
 
 
 @pytest.mark.parametrize("version", AMONG_OTHERS)
-def test_one_of_three_members_goes_on_alone(version: str, told: Any, tmp_path: Path) -> None:
-    need_engine()
-    with unpacked(f"{version}-member", tmp_path, "--force-new-cluster") as server:
+@pytest.mark.parametrize("command", [our_command(), WITHOUT_ENGINE], ids=["as installed", "without the engine"])
+def test_one_of_three_members_goes_on_alone(version: str, command: Sequence[str], told: Any, tmp_path: Path) -> None:
+    with unpacked(f"{version}-member", Server(command, tmp_path, ["--force-new-cluster"])) as server:
         found = contents.answers(server.endpoint)
         assert contents.without_identity(found) == contents.without_identity(told)
-        assert contents.next_revision(server.endpoint) == 1 + int(told[0]["header"]["revision"])
+        written = contents.next_revision(server.endpoint)
+        assert written == 1 + int(told[0]["header"]["revision"])
+        server.kill()
+        server.flags = ()
+        server.start()
+        assert contents.next_revision(server.endpoint) == written + 1

@@ -6,13 +6,14 @@ import random
 from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING, TypedDict
 
-from pyetcd.consensus.raft.conf_change import ConfChange, ConfChangeType, bootstrap_entries, decode_conf_change
+from pyetcd.consensus.raft.conf_change import bootstrap_entries, decode_conf_change
 from pyetcd.consensus.raft.engine import Engine
 from pyetcd.consensus.raft.records import Entry, EntryType, HardState
 from pyetcd.consensus.raft.solo import SoloEngine
 from pyetcd.errors import ConfigError
 from pyetcd.member.applier import TERM
 from pyetcd.operations.config.config import Config
+from pyetcd.server.peers.only_voter import is_only_voter
 from pyetcd.state.cluster.membership import MemberInfo, Membership
 from pyetcd.state.mvcc.backend import Backend, Bucket
 
@@ -42,15 +43,15 @@ def next_engine(
 
     One that is new in a cluster has nothing yet: all it will know comes from the leader.
     """
-    membership = Membership(backend, 0)
+    membership = Membership(backend, 0, config.max_learners)
     membership.load()
     members = membership.conf_state()
     if not has_others(own_id, (*members.voters, *members.learners), entries):
         return SoloEngine(own_id, hard_state, entries, applied)
     try:
         kind = _cluster_engine()
-    except ConfigError:  # learners are added without it, too, and must not keep the next start from its data
-        if not _votes_alone(own_id, members.voters, entries):
+    except ConfigError:
+        if not is_only_voter(own_id, membership, entries, hard_state.commit):
             raise
         return SoloEngine(own_id, hard_state, entries, applied)
     return kind(
@@ -81,17 +82,8 @@ def has_others(own_id: int, known: Sequence[int], entries: Sequence[Entry]) -> b
 
     A new member that has heard nothing but a term yet knows of nobody, itself included: it waits for the leader's log.
     """
-    return {*known, *(change.node_id for change in _conf_changes(entries))} != {own_id}
-
-
-def _votes_alone(own_id: int, voters: Sequence[int], entries: Sequence[Entry]) -> bool:
-    """Tell whether no other member has a vote, or gets one in this part of the log."""
-    added = {change.node_id for change in _conf_changes(entries) if change.type == ConfChangeType.ADD_NODE}
-    return {*voters, *added} == {own_id}
-
-
-def _conf_changes(entries: Sequence[Entry]) -> list[ConfChange]:
-    return [decode_conf_change(entry.data) for entry in entries if entry.type == EntryType.CONF_CHANGE]
+    changes = (decode_conf_change(entry.data) for entry in entries if entry.type == EntryType.CONF_CHANGE)
+    return {*known, *(change.node_id for change in changes)} != {own_id}
 
 
 def _cluster_engine() -> type[ClusterEngine]:
