@@ -9,6 +9,8 @@ import os
 import shutil
 import socket
 import sys
+import tempfile
+from contextlib import suppress
 from pathlib import Path
 
 from pyetcd.operations.config.command_line import parse_command_line
@@ -21,29 +23,29 @@ LOOK_SECONDS = 1.0
 
 def main() -> None:
     command = [compiled.server(), QUIET, *sys.argv[1:]]
-    name = f"@pyetcd-serve-{os.getpid()}"
+    # A file, as only Linux has sockets without one; not in TMPDIR, which may be too long for the name of a socket.
+    folder = tempfile.mkdtemp(prefix="pyetcd-serve-", dir="/tmp")
+    name, server = f"{folder}/ready", os.getpid()
     with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as ready:
-        ready.bind("\0" + name[1:])
-        server = os.getpid()
-        if not os.fork():
-            os._exit(_greet(ready, server, command))
-    os.execve(command[0], command, {**os.environ, "NOTIFY_SOCKET": name})
+        ready.bind(name)
+        if os.fork():
+            os.execve(command[0], command, {**os.environ, "NOTIFY_SOCKET": name})
+        try:
+            is_ready = _hears(ready, server)
+        finally:
+            shutil.rmtree(folder)
+    if is_ready:
+        print(greeting(command), flush=True)
 
 
-def _greet(ready: socket.socket, server: int, command: list[str]) -> int:
-    """Wait, beside the server, for its word that it is ready; nothing is said when it ends before."""
+def _hears(ready: socket.socket, server: int) -> bool:
+    """Wait, beside the server, for its word that it is ready; False when it ends before."""
     ready.settimeout(LOOK_SECONDS)
-    try:
+    with suppress(KeyboardInterrupt):
         while os.getppid() == server:
-            try:
-                ready.recv(64)
-            except TimeoutError:
-                continue
-            print(greeting(command), flush=True)
-            return 0
-    except KeyboardInterrupt:
-        pass
-    return 0
+            with suppress(TimeoutError):
+                return bool(ready.recv(64))
+    return False
 
 
 def greeting(command: list[str]) -> str:
