@@ -5,6 +5,7 @@ from __future__ import annotations
 import itertools
 import os
 import socket
+import weakref
 from collections.abc import Iterator
 from functools import cache
 from threading import Lock
@@ -35,6 +36,7 @@ class _Ports:
         self._guards: list[socket.socket] = []
         self._turns = itertools.count()
         self._block: Iterator[int] = iter(())
+        weakref.finalize(self, _close, self._guards)
 
     def __next__(self) -> int:
         while True:
@@ -52,6 +54,11 @@ class _Ports:
             raise OSError(f"no port from {PORTS.start} to {PORTS.stop} is free")
         first: int = guards[next(self._turns) % len(guards)].getsockname()[1]
         return iter(range(first + 1, first + BLOCK))
+
+
+def _close(guards: list[socket.socket]) -> None:
+    for guard in guards:
+        guard.close()
 
 
 def _bound(port: int, *options: int) -> socket.socket | None:
