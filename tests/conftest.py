@@ -22,6 +22,9 @@ os.environ.update(exceptions(os.environ))  # the servers of tests are on this ma
 # A shell starts its background jobs deaf to Ctrl-C, and what they start inherits that; servers must hear it.
 if signal.getsignal(signal.SIGINT) is signal.SIG_IGN:
     signal.signal(signal.SIGINT, signal.default_int_handler)
+# So does nohup with the end of the terminal.  A handler is not inherited.
+if signal.getsignal(signal.SIGHUP) is signal.SIG_IGN:
+    signal.signal(signal.SIGHUP, lambda *_: None)
 
 
 FOLDER = Path(__file__).parent
