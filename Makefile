@@ -43,7 +43,7 @@ help:
 more:
 	@sed -n 's/^#+  //p' $(MAKEFILE_LIST)
 
-PYTHON ?= python3
+PYTHON ?=
 ARGS ?=
 PYTEST ?=
 CACHE ?= -p no:cacheprovider
@@ -60,12 +60,14 @@ FUZZ ?=
 VENV := .venv
 BIN := $(VENV)/bin
 PEERS := .peers/bin
-GO := $(shell command -v go 2>/dev/null)
+# Compilers that are too old, as Debian 12's, count as none. From 1.21 on Go fetches the release that a module asks for.
+GO := $(shell go version 2>/dev/null | awk -F. '$$2 + 0 >= 21')
+RUST := $(shell cargo --version 2>/dev/null | awk -F. '$$2 + 0 >= 85')
 # Packaging facts: when one of these changes the package is installed again. An editable
 # install follows the code itself, so code is not among them, except what is compiled.
 PACKAGING := pyproject.toml setup.py $(wildcard migrate/__init__.py backup/__init__.py conformance/__init__.py compat/__init__.py)
 # A member among others needs the raft engine, which Rust compiles; one alone does without.
-ENGINE := $(if $(shell command -v cargo 2>/dev/null),$(VENV)/.engine)
+ENGINE := $(if $(RUST),$(VENV)/.engine)
 
 .PHONY: serve cluster test test-all quick coverage check peers bench bench-tools micro simulate soak duel upstream fuzz round-trip \
   cluster-faults upgrade migrate-faults migrate-bench migrate-kubernetes clean
@@ -97,6 +99,7 @@ test-all: test-tools releases-if-go
 .PHONY: test-tools
 test-tools:
 	@$(MAKE) --no-print-directory --silent --jobs 2 $(VENV)/.collected peers-if-go
+	@$(if $(RUST),true,echo "Without Rust 1.85 or newer, tests of several members skip (with CI=true they fail).")
 
 # Makes the bytecode of all that the tests import, once; otherwise every worker would, at the same time.
 $(VENV)/.collected: $(VENV)/.installed-test
@@ -205,12 +208,9 @@ clean:
 # setuptools warns in a box of stars that an editable install follows the sources, which is what it is for
 INSTALL := PYTHONWARNINGS=ignore $(BIN)/python -m pip install --quiet --disable-pip-version-check
 
-$(BIN)/python:
-	@echo "making an environment in $(VENV)"
-	@$(PYTHON) -m venv $(VENV)
-
 # Without bytecode, which would take a third of the time: each start makes what it lacks, and tests make all of it.
-$(VENV)/.installed: $(PACKAGING) | $(BIN)/python
+$(VENV)/.installed: $(PACKAGING)
+	@sh tools/environment.sh $(VENV) $(PYTHON)
 	@echo "installing pyetcd and what it needs, once"
 	@PYETCD_ENGINE=without $(INSTALL) --no-compile --editable .
 	@touch $@
@@ -239,16 +239,19 @@ bytecode: $(VENV)/.installed
 
 .PHONY: peers-if-go releases-if-go
 ifdef GO
+# No data for debuggers, in all builds, which so share Go's cache. With this and GOGC etcd takes 100 s of CPU, not 115.
+export GOFLAGS := $(shell go env GOFLAGS) -gcflags=all=-dwarf=false -ldflags=-w
 peers-if-go: $(PEERS)/.built
 releases-if-go: releases
 else
 releases-if-go:
 peers-if-go:
-	@echo "Go is not installed: tests against the official etcd tools skip (with CI=true they fail)."
+	@echo "Without Go 1.21 or newer, tests against the official etcd tools skip (with CI=true they fail)."
 endif
 
+# Nicely: beside it pip and Rust have steps that must follow each other, and Go fills their gaps.
 $(PEERS)/.built: peers/go.mod peers/go.sum peers/build.sh
-	bash peers/build.sh $(PEERS)
+	GOGC=400 nice bash peers/build.sh $(PEERS)
 	@touch $@
 
 bench-tools: $(PEERS)/load

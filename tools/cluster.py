@@ -25,7 +25,7 @@ from tools import compiled
 QUIET = ("--log-level=warn", "--log-format=console")
 POLL_SECONDS, ANSWER_SECONDS = 0.2, 2.0
 LAST_SECONDS = 1.0  # for the last member to end, once the others have
-NO_ENGINE = "a cluster needs pyetcd's raft engine, which was not built: install Rust, then run make cluster again"
+NO_ENGINE = "a cluster needs pyetcd's raft engine, which was not built: install Rust 1.85 or newer (rustup.rs)"
 
 
 class Member(NamedTuple):

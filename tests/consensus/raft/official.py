@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import json
 import os
-import shutil
 import subprocess
 from base64 import b64decode, b64encode
 from collections.abc import Iterator, Sequence
@@ -15,6 +14,7 @@ import pytest
 
 from pyetcd.consensus.raft import ConfState, Entry
 from pyetcd.consensus.raft.records import decode_entry
+from tests.peers import need
 
 SOURCE = Path(__file__).parent / "oracle"
 
@@ -63,8 +63,7 @@ class Library:
 
 @pytest.fixture(scope="module")
 def library(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Library]:
-    if shutil.which("go") is None:
-        (pytest.fail if os.environ.get("CI") == "true" else pytest.skip)("etcd's raft library needs Go")
+    need("etcd")  # where that is built there is a Go that builds its library
     program = tmp_path_factory.mktemp("oracle") / "oracle"
     like_the_peers = os.environ | {"CGO_ENABLED": "0"}  # so Go has compiled most of it already
     subprocess.run(["go", "build", "-trimpath", "-o", program, "."], cwd=SOURCE, env=like_the_peers, check=True)

@@ -1,0 +1,75 @@
+"""What `make` does on machines whose Python, Go or Rust is old, or lacks a part."""
+
+from __future__ import annotations
+
+import os
+import shutil
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+
+from tests.repository.test_tracked_files import ROOT
+
+OLD_PYTHON = "exit 1"
+THIS_PYTHON = f'exec "{sys.executable}" "$@"'
+
+
+def path_with(folder: Path, programs: dict[str, str]) -> str:
+    """Write a script for each name, and return their folder."""
+    (folder := folder / "programs").mkdir(exist_ok=True)
+    for name, script in programs.items():
+        (folder / name).write_text(f"#!/bin/sh\n{script}\n")
+        (folder / name).chmod(0o755)
+    return str(folder)
+
+
+def make_environment(folder: Path, programs: dict[str, str], *python: str) -> subprocess.CompletedProcess[str]:
+    words = ["/bin/sh", ROOT / "tools" / "environment.sh", ".venv", *python]
+    return subprocess.run(words, cwd=folder, env={"PATH": path_with(folder, programs)}, capture_output=True, text=True)
+
+
+def test_an_old_python_gets_one_sentence_and_leaves_nothing(tmp_path: Path) -> None:
+    done = make_environment(tmp_path, {"python3": OLD_PYTHON})
+    assert done.returncode == 1 and done.stderr.count("\n") == 1
+    assert "Python 3.11 or newer" in done.stderr and "PYTHON=" in done.stderr
+    assert not (tmp_path / ".venv").exists()
+
+
+def test_a_newer_python_beside_an_old_one_is_taken(tmp_path: Path) -> None:
+    done = make_environment(tmp_path, {"python3": OLD_PYTHON, "python3.12": THIS_PYTHON})
+    assert done.returncode == 0, done.stderr
+    assert (tmp_path / ".venv" / "bin" / "pip").exists()
+
+
+def test_a_python_that_is_named_is_the_only_one_tried(tmp_path: Path) -> None:
+    done = make_environment(tmp_path, {"python3": THIS_PYTHON, "named": OLD_PYTHON}, "named")
+    assert done.returncode == 1 and "named is none" in done.stderr
+
+
+@pytest.mark.parametrize(("python", "advice"), [(OLD_PYTHON, "make clean"), ('[ "$1" = -c ]', "python3-venv")])
+def test_an_environment_that_will_not_do_stays_and_says_why(python: str, advice: str, tmp_path: Path) -> None:
+    (environment := tmp_path / ".venv").mkdir()
+    (environment / "pyvenv.cfg").touch()
+    Path(path_with(environment, {"python": python})).rename(environment / "bin")
+    done = make_environment(tmp_path, {"python3": THIS_PYTHON})
+    assert done.returncode == 1 and advice in done.stderr
+    assert python in (environment / "bin" / "python").read_text()
+
+
+@pytest.mark.skipif(not shutil.which("make"), reason="make is not installed")
+@pytest.mark.parametrize(
+    ("go", "cargo", "builds"),
+    [
+        ("echo go version go1.19.8 linux/amd64", "echo cargo 1.65.0", False),
+        ("exit 127", "echo rustup has no default toolchain >&2; exit 1", False),
+        ("echo go version go1.21rc2 darwin/arm64", "echo 'cargo 1.100.0 (5ffbef321 2027-01-07)'", True),
+    ],
+)
+def test_only_compilers_that_will_do_are_asked(go: str, cargo: str, builds: bool, tmp_path: Path) -> None:
+    path = path_with(tmp_path, {"go": f"[ $1 = version ] && {go}", "cargo": cargo}) + os.pathsep + os.environ["PATH"]
+    words = ["make", "--dry-run", "--always-make", "test"]
+    said = subprocess.run(words, cwd=ROOT, env={"PATH": path}, capture_output=True, text=True, check=True).stdout
+    assert ("peers/build.sh" in said, "PYETCD_ENGINE=required" in said) == (builds, builds)
+    assert ("Without Go" in said, "Without Rust" in said) == (not builds, not builds)
