@@ -1,4 +1,4 @@
-# Checks and all tests, as .ci/run has them.
+# Checks and all tests, as .ci/run has them; and `make test` on a machine with only Python.
 name: test
 on:
   push:
@@ -38,3 +38,19 @@ jobs:
       - run: .ci/run
         env:
           PYETCD_CHROMIUM: google-chrome
+
+  # As a newcomer has it: Debian's Python and no compiler, so tests that need one skip.
+  only-python:
+    if: github.event_name != 'pull_request' || github.event.pull_request.head.repo.fork
+    runs-on: ubuntu-24.04
+    container:
+      image: debian:12
+      options: --init  # tests leave orphans, which some process must wait for
+    timeout-minutes: 30
+    steps:
+      - run: apt-get update && apt-get install --yes --no-install-recommends python3-venv make git curl openssl ca-certificates
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
+      - run: CI=false make test
