@@ -26,7 +26,7 @@ def parser_of_verbs() -> argparse.ArgumentParser:
         "plan", allow_abbrev=False, help="look at both sides, change nothing; give it the flags that start will get"
     )
     _source_flags(plan)
-    plan.add_argument("--json", action="store_true")
+    plan.add_argument("--json", action="store_true", help="print for programs")
     start = verbs.add_parser(
         "start",
         allow_abbrev=False,
@@ -41,8 +41,7 @@ def parser_of_verbs() -> argparse.ArgumentParser:
     _cutover_flags(_running_verb(verbs, "cutover", "let this member take the writes"))
     rollback = _running_verb(verbs, "rollback", "let the old cluster take the writes again")
     rollback.add_argument("--dry-run", action="store_true", help="what stands in the way")
-    rollback.add_argument("--max-lag", type=int, default=1000, metavar="REVISIONS")
-    rollback.add_argument("--max-pause", type=float, default=10.0, metavar="SECONDS")
+    _switch_limits(rollback)
     stop = _running_verb(verbs, "stop", "end the process; start goes on where it was")
     stop.add_argument("--complete", action="store_true", help="after cutover: end the migration, go on serving")
     stop.add_argument("--unfence", action="store_true", help="with --complete: let writers into the old cluster again")
@@ -111,17 +110,25 @@ def _cutover_flags(parser: argparse.ArgumentParser) -> None:
     )
     add("--fence-command", dest="command", default="", metavar="COMMAND", help="for --fence command")
     add("--unfence-command", dest="undo", default="", metavar="COMMAND", help="its way back")
-    add("--max-lag", type=int, default=1000, metavar="REVISIONS", help="refuse when further behind")
-    add("--max-lag-seconds", type=float, default=5.0, metavar="SECONDS", help="the same in time")
-    add("--verify-age", type=float, default=3600.0, metavar="SECONDS", help="refuse when the last verify is older")
-    add("--max-pause", type=float, default=10.0, metavar="SECONDS", help="undo all when it takes longer")
+    _switch_limits(parser)
+    _limit(parser, "--max-lag-seconds", 5.0, "SECONDS", "refuse when the follower is further behind")
+    _limit(parser, "--verify-age", 3600.0, "SECONDS", "refuse when the last verify that passed is older")
+
+
+def _switch_limits(parser: argparse.ArgumentParser) -> None:
+    _limit(parser, "--max-pause", 10.0, "SECONDS", "undo all when the pause takes longer")
+    _limit(parser, "--max-lag", 1000, "REVISIONS", "refuse when the follower is further behind")
+
+
+def _limit(parser: argparse.ArgumentParser, flag: str, default: float, unit: str, text: str) -> None:
+    parser.add_argument(flag, type=type(default), default=default, metavar=unit, help=f"{text} (default: {default:g})")
 
 
 def _running_verb(verbs: Any, name: str, text: str) -> argparse.ArgumentParser:
     """Add a verb for the process that runs on a data directory, and return its parser."""
     parser: argparse.ArgumentParser = verbs.add_parser(name, allow_abbrev=False, help=text)
-    parser.add_argument("--data-dir", required=True)
-    parser.add_argument("--json", action="store_true")
+    parser.add_argument("--data-dir", required=True, help="the one that start was given")
+    parser.add_argument("--json", action="store_true", help="print for programs")
     return parser
 
 

@@ -1,6 +1,8 @@
 """etcd's robustness tests: traffic on a cluster, one fault, and a judgement of what clients, watchers and logs say.
 
 The suite chooses the fault of most scenarios by chance, so there is no list of cases to compare: each run must pass.
+Faults come from outside (fail_points.py).  Downgrades are left out, as official 3.6 cannot read our data directory.
+Issue20221 needs spare cores: a member that is cut off from one side must fall 20 revisions behind within a minute.
 """
 
 from __future__ import annotations
