@@ -80,9 +80,9 @@ class Proxy:
                 carried += len(data)
                 if carried > self._allowed:
                     self._passing.wait()
-                target.sendall(data)
                 if self._last_words and self._last_words in data:
-                    self.stall_after(0)
+                    self.stall_after(0)  # first: the answer may be quicker than this thread
+                target.sendall(data)
         for each in (source, target):
             with contextlib.suppress(OSError):
                 each.shutdown(socket.SHUT_RDWR)

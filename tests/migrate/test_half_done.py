@@ -164,7 +164,7 @@ def test_after_kill_9_the_next_command_opens_the_source_whichever_it_is(
 def test_a_command_opens_a_source_that_only_root_gets_into(tmp_path: Path) -> None:
     """Authentication was on before: the fence has taken the rights, and no process is left that knows a password."""
     need("etcd")
-    source = official(tmp_path / "source", "--bcrypt-cost=4")
+    source = official(tmp_path / "source")
     source.start()
     client = Client(source.endpoint)
     for name in ("root", "ann"):
@@ -172,7 +172,7 @@ def test_a_command_opens_a_source_that_only_root_gets_into(tmp_path: Path) -> No
         ask(client, "UserGrantRole", rpc.AuthUserGrantRoleRequest(user=name, role="root"))
     ask(client, "AuthEnable", rpc.AuthEnableRequest())
     network = Proxy(source.endpoint)
-    mirror = Mirror([network.endpoint], tmp_path / "mirror", "--user=root:secret", "--bcrypt-cost=4")
+    mirror = Mirror([network.endpoint], tmp_path / "mirror", "--user=root:secret")
     mirror.start()
     try:
         assert verb("verify", mirror.data_dir)["passed"]
@@ -196,6 +196,8 @@ def may_write(source: Server, name: str) -> bool:
     try:
         User(source.endpoint, name, "secret").put(b"k", b"2")
     except grpc.RpcError as error:
+        if "revision of auth store is old" in error.details():  # rights have changed while the put was under way
+            return may_write(source, name)
         assert error.code() is grpc.StatusCode.PERMISSION_DENIED
         return False
     return True
