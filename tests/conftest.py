@@ -15,9 +15,11 @@ from pyetcd.launch.proxies import exceptions
 from tests import quick_starts
 from tests.examples import load_profiles
 from tests.offline import Offline
+from tests.servers import FEWER_COLLECTIONS
 
 load_profiles()
 os.environ.update(exceptions(os.environ))  # the servers of tests are on this machine
+os.environ.update(FEWER_COLLECTIONS)
 
 # A shell starts its background jobs deaf to Ctrl-C, and what they start inherits that; servers must hear it.
 if signal.getsignal(signal.SIGINT) is signal.SIG_IGN:

@@ -26,6 +26,9 @@ READY = "ready to serve client requests"
 ADVERTISED_PEER = "http://127.0.0.1:2380"
 ADVERTISED = Advertised("http://127.0.0.1:2379", ADVERTISED_PEER)
 OFFICIAL = (str(FOLDER / "etcd"),)
+FEWER_COLLECTIONS = {"GOGC": "400"}
+"""For official programs that live a short time: etcdctl takes a third less CPU, etcd a fifth."""
+CHEAP_HASHES = "--bcrypt-cost=4"
 _NO_ENGINE = "import sys; sys.modules['pyetcd.consensus.raft.raftcore'] = None"
 WITHOUT_ENGINE = (sys.executable, "-c", f"{_NO_ENGINE}; from pyetcd.cli.main import main; sys.exit(main())")
 """Ours as it is installed without Rust."""
@@ -47,7 +50,6 @@ class Server(EtcdProcess):
     """One server process on a data directory that outlives its restarts; it is ready when its log says so."""
 
     cwd = ROOT
-    pause = 0.005
 
     def __init__(
         self,
@@ -80,7 +82,7 @@ class Server(EtcdProcess):
 def etcdctl(
     endpoint: str, *arguments: str, stdin: str | None = None, timeout: float = 120
 ) -> subprocess.CompletedProcess[bytes]:
-    """One call of official etcdctl; its environment holds nothing but PATH, so no ETCDCTL_* leaks in.
+    """One call of official etcdctl; no ETCDCTL_* of the environment leaks in.
 
     By itself it gives a connection two seconds and a call five, which a busy machine may need.
     """
@@ -91,5 +93,5 @@ def etcdctl(
         stdin=subprocess.DEVNULL if stdin is None else None,
         capture_output=True,
         timeout=timeout,
-        env={"PATH": os.environ.get("PATH", "")},
+        env={"PATH": os.environ.get("PATH", ""), **FEWER_COLLECTIONS},
     )

@@ -11,7 +11,7 @@ from typing import Any, TypeVar
 
 from tests.clusters.calls import put_all
 from tests.peers import need
-from tests.servers import OFFICIAL, Server, etcdctl, our_command
+from tests.servers import CHEAP_HASHES, OFFICIAL, Server, etcdctl, our_command
 
 T = TypeVar("T")
 RELEASES = {"o": OFFICIAL, "6": (f"{OFFICIAL[0]}-3.6",), "5": (f"{OFFICIAL[0]}-3.5",)}
@@ -37,7 +37,7 @@ class Cluster:
         self, kinds: str, folder: Path, flags: Iterable[str] = (), *, scheme: str = "http", cpu: int | None = None
     ) -> None:
         self.folder = folder
-        self.flags = tuple(flags)
+        self.flags = (CHEAP_HASHES, *flags)
         self._scheme = scheme
         self._cpu = cpu
         self.members = {name: self._member(kind, name) for name, kind in zip("abcde", kinds, strict=False)}

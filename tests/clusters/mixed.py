@@ -27,7 +27,7 @@ BELOW = {"3.7": "3.6", "3.6": "3.5"}
 """Where a release can be taken down to: 3.5 cannot."""
 SHORT_LOG = ("--snapshot-catchup-entries=20",)
 SHORT_LOGS = {"5": ("--snapshot-count=100", "--experimental-snapshot-catchup-entries=20")}
-QUICK = ("--bcrypt-cost=4", "--strict-reconfig-check=false")
+QUICK = ("--strict-reconfig-check=false",)
 """Neither passwords nor members that came back a moment ago take seconds."""
 ENTRIES = 300
 """More than a short log holds."""

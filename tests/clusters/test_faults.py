@@ -12,7 +12,7 @@ from pyetcd.conformance.hunt.site.namespaces import possible
 from tests.peers import ROOT
 
 
-@pytest.mark.parametrize("seconds", [15, pytest.param(40, marks=pytest.mark.all)])
+@pytest.mark.parametrize("seconds", [8, pytest.param(40, marks=pytest.mark.all)])
 def test_nothing_acknowledged_is_lost_whatever_happens(seconds: int, tmp_path: Path) -> None:
     if not possible(network=True):
         pytest.skip("this machine lets us make no networks")

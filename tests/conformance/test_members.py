@@ -47,10 +47,16 @@ def test_random_calls(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> Non
     assert code == 0, "\n".join([capsys.readouterr().err, *(each.read_text() for each in tmp_path.iterdir())])
 
 
-def test_recorded_cases_at_members_at_random(capsys: pytest.CaptureFixture[str]) -> None:
+@pytest.mark.parametrize(
+    "names",
+    [
+        "lease/leases watch/compacted",
+        pytest.param("txn/shapes lock/lock_waiting election/election traps/07*", marks=pytest.mark.all),
+    ],
+)
+def test_recorded_cases_at_members_at_random(names: str, capsys: pytest.CaptureFixture[str]) -> None:
     """Some that a member alone was recorded with; ``make duel`` plays all."""
-    names = ("lease/leases", "watch/compacted", "txn/shapes", "lock/lock_waiting", "election/election", "traps/07*")
-    code = against_official(*(word for name in names for word in ("--cases", name)))
+    code = against_official(*(word for name in names.split() for word in ("--cases", name)))
     assert code == 0, capsys.readouterr().err
 
 

@@ -14,11 +14,11 @@ import pytest
 from pyetcd.conformance.cli import main
 
 from tests.peers import need
-from tests.servers import our_command
+from tests.servers import CHEAP_HASHES, our_command
 
 
 def ours() -> str:
-    return shlex.join([*our_command(), "--log-level=error", "--unsafe-no-fsync"])
+    return shlex.join([*our_command(), "--log-level=error", "--unsafe-no-fsync", CHEAP_HASHES])
 
 
 def test_every_recorded_case(capsys: pytest.CaptureFixture[str]) -> None:

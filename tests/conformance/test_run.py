@@ -32,6 +32,7 @@ def test_official_is_the_same_as_its_recordings(capsys: pytest.CaptureFixture[st
     assert "(100.00 %)" in capsys.readouterr().err
 
 
+@pytest.mark.all  # official etcd against its recordings; test_endpoint.py does it with ours
 def test_a_running_endpoint_is_judged_with_shifted_numbers(
     official: EtcdProcess, tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:

@@ -99,7 +99,7 @@ def main() -> None:
     given = parser.parse_args()
     with tempfile.TemporaryDirectory(prefix="migrate-bench-") as name:
         folder = Path(name)
-        source = official(folder / "source")
+        source = official(folder / "source", "--bcrypt-cost=10")  # as users have it: the fence adds a user
         source.start()
         try:
             fill(Client(source.endpoint), given.keys)

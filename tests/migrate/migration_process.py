@@ -11,7 +11,7 @@ from typing import Any
 from pyetcd.migrate.control_socket import NotRunning, ask
 
 from tests.migrate.workload import until
-from tests.servers import OFFICIAL, Server, our_command
+from tests.servers import CHEAP_HASHES, OFFICIAL, Server, our_command
 
 PATIENT = {
     "cutover": ("--max-pause=60", "--max-lag-seconds=60", "--max-lag=100000"),
@@ -27,7 +27,7 @@ class Mirror(Server):
 
     def __init__(self, source: Sequence[str], folder: Path, *flags: str) -> None:
         command = (*our_command(), "migrate", "start", f"--from={','.join(source)}")
-        super().__init__(command, folder, flags)
+        super().__init__(command, folder, (CHEAP_HASHES, *flags))
 
     def start(self, timeout: float = 60) -> float:
         """Start as Server does, and wait until the source is followed: the member serves a moment before that."""
@@ -66,4 +66,4 @@ def verb(name: str, data_dir: Path, *arguments: str, check: bool = True) -> dict
 
 def official(folder: Path, *flags: str, program: Sequence[str] = OFFICIAL) -> Server:
     """Return a source of one member, with an identity of its own."""
-    return Server(program, folder, flags)
+    return Server(program, folder, (CHEAP_HASHES, *flags))

@@ -25,7 +25,7 @@ SECRET = "geheim"
 def source(tmp_path: Path) -> Iterator[Server]:
     """Official etcd, where only root may do anything."""
     need("etcd")
-    server = official(tmp_path / "source", "--bcrypt-cost=4")
+    server = official(tmp_path / "source")
     server.start()
     client = Client(server.endpoint)
     add_user(client, "root", SECRET)

@@ -24,7 +24,7 @@ READWRITE = authpb.Permission.READWRITE
 def source(tmp_path: Path) -> Iterator[Server]:
     """Root and a user ann who may do everything under /ann/; tokens live three seconds."""
     need("etcd")
-    server = official(tmp_path / "source", "--auth-token-ttl=3", "--bcrypt-cost=4")
+    server = official(tmp_path / "source", "--auth-token-ttl=3")
     server.start()
     client = Client(server.endpoint)
     add_user(client, "root", "secret")
@@ -80,8 +80,7 @@ def can_log_in(endpoint: str, name: str, password: str) -> bool:
 
 def test_users_come_along(source: Server, tmp_path: Path) -> None:
     User(source.endpoint, "ann", "first").put(b"/ann/1", b"1")
-    flags = ("--user=root:secret", "--bcrypt-cost=4")
-    mirror = Mirror([source.endpoint], tmp_path / "mirror", *flags)
+    mirror = Mirror([source.endpoint], tmp_path / "mirror", "--user=root:secret")
     mirror.start()
     try:
         ann = User(mirror.endpoint, "ann", "first")

@@ -25,7 +25,7 @@ class Guarded:
         self.files = {"cacert": authority.file, "cert": own.cert, "key": own.key}
         self.password = folder / "password"
         self.password.write_text(password + "\n")
-        self.server = official(folder, "--bcrypt-cost=4")
+        self.server = official(folder)
         self.server.flags += (
             *(f"--listen-client-urls=https://{self.endpoint}", f"--advertise-client-urls=https://{self.endpoint}"),
             *(f"--cert-file={pair.cert}", f"--key-file={pair.key}", f"--trusted-ca-file={authority.file}"),

@@ -13,11 +13,10 @@ import grpc
 
 from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.storage.wal_reader import read_wal
-from tests.servers import Server
+from tests.servers import CHEAP_HASHES, Server
 
 BATCH = 1000
 MORE_OPS = "--max-txn-ops=5000"
-CHEAP_HASHES = "--bcrypt-cost=4"
 FLAGS = (MORE_OPS, CHEAP_HASHES)
 NOSPACE = 1
 
