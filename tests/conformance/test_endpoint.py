@@ -78,5 +78,6 @@ def test_an_interrupted_run_leaves_the_server_as_it_was(
         running.send_signal(number)
         time.sleep(0.01)  # signals that come at once are one
     _, said = running.communicate(timeout=PATIENCE)
-    assert running.returncode == 2 and said.endswith("interrupted, nothing was judged\n"), said
-    assert standing(server) == before
+    assert standing(server) == before and "are as they were" in said, said
+    if times == 1:  # a later one may meet the process when the server is given back, and end it as it ends any
+        assert running.returncode == 2 and said.endswith("interrupted, nothing was judged\n"), said
