@@ -26,7 +26,7 @@ def path_with(folder: Path, programs: dict[str, str]) -> str:
 
 
 def make_environment(folder: Path, programs: dict[str, str], *python: str) -> subprocess.CompletedProcess[str]:
-    words = ["/bin/sh", ROOT / "tools" / "environment.sh", ".venv", *python]
+    words = ["/bin/sh", f"{ROOT}/tools/environment.sh", ".venv", *python]
     return subprocess.run(words, cwd=folder, env={"PATH": path_with(folder, programs)}, capture_output=True, text=True)
 
 
