@@ -51,12 +51,13 @@ class Borrowed:
 
         The first case may find keys that were surveyed, and are to be deleted; all others find an empty store.
         """
-        if self._in_use:  # the last case could not be tidied up after
-            self._tidy(channel)
         if self._begun or not self.survey.standing.contents:
+            if self._in_use:  # the last case could not be tidied up after
+                self._tidy(channel)
             self._see_nobody(channel)
+        self._in_use = True  # first: to empty the store writes, too, and may be interrupted
         empty_store(channel)
-        self._begun = self._in_use = True
+        self._begun = True
         return probe(channel).numbers
 
     def _see_nobody(self, channel: grpc.Channel) -> None:
@@ -111,7 +112,7 @@ class Borrowed:
 
         Raises CannotJudge when it is not.
         """
-        if not self._begun:
+        if not (self._begun or self._in_use):
             return f"{self.survey.address}: nothing was written"
         if self._in_use:
             self.tidy()

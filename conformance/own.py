@@ -6,6 +6,7 @@ from pyetcd.pb.election_pb2 import CampaignRequest
 from pyetcd.pb.lock_pb2 import LockRequest
 
 from .case import Step
+from .emptied import SEPARATOR
 from .number_mapping import leaves
 from .requests import asked
 
@@ -19,7 +20,7 @@ class Own:
     def __init__(self) -> None:
         self.users: set[str] = set()
         self.roles: set[str] = set()
-        self._keys: set[bytes] = set()
+        self._keys = {SEPARATOR}
         self._stems: set[bytes] = set()
         self._any_key = False
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import itertools
 import signal
 import subprocess
 import time
@@ -9,6 +10,7 @@ from collections.abc import Iterator
 from typing import Any
 
 import pytest
+from pyetcd.conformance import emptied
 from pyetcd.conformance.case_files import load_all
 from pyetcd.conformance.cli import main
 from pyetcd.conformance.client import connect
@@ -81,3 +83,20 @@ def test_an_interrupted_run_leaves_the_server_as_it_was(
     assert standing(server) == before and "are as they were" in said, said
     if times == 1:  # a later one may meet the process when the server is given back, and end it as it ends any
         assert running.returncode == 2 and said.endswith("interrupted, nothing was judged\n"), said
+
+
+@pytest.mark.parametrize("emptying", [0, 1, 2], ids=["before the first case", "after it", "before the second"])
+def test_ctrl_c_while_the_store_is_emptied_leaves_nothing(
+    emptying: int, server: EtcdProcess, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+) -> None:
+    def interrupted(channel: Any, path: str, *more: Any, **named: Any) -> Any:
+        answer = ask(channel, path, *more, **named)
+        if path == "KV/Put" and next(puts) == emptying:
+            raise KeyboardInterrupt
+        return answer
+
+    before, puts = standing(server), itertools.count()
+    monkeypatch.setattr(emptied, "ask", interrupted)
+    assert main(["run", "--endpoint", f"http://{server.endpoint}", "--only", "kv"]) == 2
+    assert capsys.readouterr().err.endswith("holds nothing\npyetcd conformance: interrupted, nothing was judged\n")
+    assert standing(server) == before
