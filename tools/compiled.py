@@ -75,8 +75,9 @@ def main() -> int:
     try:
         make()
     except KeyboardInterrupt:
-        shutil.rmtree(FOLDER)
+        shutil.rmtree(FOLDER, ignore_errors=True)  # the first time there is none yet
         return 130
+    print(f"`make serve` and `make cluster` start {SERVER} now, until a source changes")
     return 0
 
 

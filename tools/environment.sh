@@ -15,7 +15,7 @@ first_new_enough() {
 }
 
 create() {
-  is_new_enough "$@" || refuse "$* is none: install one, or name it, as in make serve PYTHON=/usr/local/bin/python3.13"
+  is_new_enough "$@" || refuse "$* is older or missing: install one, or name it, as in make serve PYTHON=/usr/local/bin/python3.13"
   echo "making an environment in $folder"
   "$@" -m venv --without-pip "$folder"
 }
@@ -23,7 +23,7 @@ create() {
 shift
 [ $# != 0 ] || set -- "$(first_new_enough || echo python3)"
 [ -e "$folder/pyvenv.cfg" ] || create "$@"
-is_new_enough "$folder/bin/python" || refuse "$folder has none: make clean removes that environment"
+is_new_enough "$folder/bin/python" || refuse "that of $folder is older or missing: make clean removes that environment"
 
 # uv makes environments without pip, too.
 [ -e "$folder/bin/pip" ] || "$folder/bin/python" -m ensurepip --default-pip >/dev/null 2>&1 || {

@@ -1,4 +1,4 @@
-"""What `make` does on machines whose Python, Go or Rust is old, or lacks a part."""
+"""What the first `make` does when Python, Go or Rust is old or lacks a part, and when it is interrupted."""
 
 from __future__ import annotations
 
@@ -7,10 +7,12 @@ import shutil
 import subprocess
 import sys
 from pathlib import Path
+from unittest.mock import Mock
 
 import pytest
 
 from tests.repository.test_tracked_files import ROOT
+from tools import compiled
 
 OLD_PYTHON = "exit 1"
 THIS_PYTHON = f'exec "{sys.executable}" "$@"'
@@ -45,7 +47,7 @@ def test_a_newer_python_beside_an_old_one_is_taken(tmp_path: Path) -> None:
 
 def test_a_python_that_is_named_is_the_only_one_tried(tmp_path: Path) -> None:
     done = make_environment(tmp_path, {"python3": THIS_PYTHON, "named": OLD_PYTHON}, "named")
-    assert done.returncode == 1 and "named is none" in done.stderr
+    assert done.returncode == 1 and "named is older or missing" in done.stderr
 
 
 @pytest.mark.parametrize(("python", "advice"), [(OLD_PYTHON, "make clean"), ('[ "$1" = -c ]', "python3-venv")])
@@ -73,3 +75,11 @@ def test_only_compilers_that_will_do_are_asked(go: str, cargo: str, builds: bool
     said = subprocess.run(words, cwd=ROOT, env={"PATH": path}, capture_output=True, text=True, check=True).stdout
     assert ("peers/build.sh" in said, "PYETCD_ENGINE=required" in said) == (builds, builds)
     assert ("Without Go" in said, "Without Rust" in said) == (not builds, not builds)
+
+
+def test_ctrl_c_ends_the_first_compilation_without_a_traceback(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(compiled, "FOLDER", tmp_path / "compiled")
+    monkeypatch.setattr(compiled, "MADE_OF", tmp_path / "compiled" / "made-of")
+    monkeypatch.setattr(compiled, "has_compiler", lambda: True)
+    monkeypatch.setattr(compiled, "build_compiled", Mock(side_effect=KeyboardInterrupt))
+    assert compiled.main() == 130
