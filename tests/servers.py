@@ -29,8 +29,8 @@ OFFICIAL = (str(FOLDER / "etcd"),)
 FEWER_COLLECTIONS = {"GOGC": "400"}
 """For official programs that live a short time: etcdctl takes a third less CPU, etcd a fifth."""
 CHEAP_HASHES = "--bcrypt-cost=4"
-_NO_ENGINE = "import sys; sys.modules['pyetcd.consensus.raft.raftcore'] = None"
-WITHOUT_ENGINE = (sys.executable, "-c", f"{_NO_ENGINE}; from pyetcd.cli.main import main; sys.exit(main())")
+HIDE_ENGINE = "import sys; sys.modules['pyetcd.consensus.raft.raftcore'] = None"
+WITHOUT_ENGINE = (sys.executable, "-c", f"{HIDE_ENGINE}; from pyetcd.cli.main import main; sys.exit(main())")
 """Ours as it is installed without Rust."""
 free_ports = iter(free_port, 0)
 

@@ -87,7 +87,7 @@ def test_the_usual_steps_to_switch_authentication_on_leave_a_consistent_director
     """Nobody makes the role root: a user may be granted it all the same."""
     need("etcdctl")
     command = our_command() if program == "pyetcd" else (str(need("etcd")),)
-    server = Server(command, tmp_path, [*FLAGS, "--bcrypt-cost=4"])
+    server = Server(command, tmp_path, FLAGS)
     user: tuple[str, ...] = ()
     for steps in STEPS:
         server.start()

@@ -22,7 +22,7 @@ from pyetcd.launch.etcd_process import EtcdProcess
 from pyetcd.launch.ports import free_port
 from tests.client.conftest import command_of
 from tests.peers import need
-from tests.servers import Server, etcdctl, our_command
+from tests.servers import CHEAP_HASHES, Server, etcdctl, our_command
 
 NOWHERE = "127.0.0.1:1"
 TIMEOUT = 60
@@ -205,7 +205,7 @@ EARLIER = [pytest.param(release, marks=pytest.mark.all) for release in ("etcd-3.
 def guarded(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[EtcdProcess]:
     """Return a server with a root and a user ``app`` who may do anything under ``app/``."""
     need("etcdctl")
-    with EtcdProcess(command_of(request.param), tmp_path, ["--auth-token-ttl=1", "--bcrypt-cost=4"]) as server:
+    with EtcdProcess(command_of(request.param), tmp_path, ["--auth-token-ttl=1", CHEAP_HASHES]) as server:
         for words in (
             "user add root:secret", "user add app:word", "role add app", "user grant-role app app",
             "role grant-permission app --prefix=true readwrite app/", "user grant-role root root", "auth enable",

@@ -16,7 +16,7 @@ from pyetcd.client import AsyncClient, Client, ClientClosed, Compacted, Permissi
 from pyetcd.launch.etcd_process import EtcdProcess
 from tests.client.conftest import command_of
 from tests.peers import need
-from tests.servers import etcdctl
+from tests.servers import CHEAP_HASHES, etcdctl
 
 TIMEOUT = 60
 
@@ -136,7 +136,7 @@ def test_a_watch_goes_on_after_a_restart(own_etcd: EtcdProcess) -> None:
 
 def test_a_watch_survives_the_end_of_its_login(tmp_path: Path) -> None:
     need("etcdctl")
-    with EtcdProcess(command_of("pyetcd"), tmp_path, ["--bcrypt-cost=4"]) as server:
+    with EtcdProcess(command_of("pyetcd"), tmp_path, [CHEAP_HASHES]) as server:
         for words in ("user add root:secret", "user grant-role root root", "auth enable"):
             etcdctl(server.endpoint, *words.split())
         client = Client(server.endpoint, user="root", password="secret", timeout=TIMEOUT)
@@ -150,7 +150,7 @@ def test_a_watch_survives_the_end_of_its_login(tmp_path: Path) -> None:
 
 def test_a_refused_watch_says_why(tmp_path: Path) -> None:
     need("etcdctl")
-    with EtcdProcess(command_of("pyetcd"), tmp_path, ["--bcrypt-cost=4"]) as server:
+    with EtcdProcess(command_of("pyetcd"), tmp_path, [CHEAP_HASHES]) as server:
         for words in ("user add root:secret", "user grant-role root root", "user add app:word", "auth enable"):
             etcdctl(server.endpoint, *words.split())
         client = Client(server.endpoint, user="app", password="word")

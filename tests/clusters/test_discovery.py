@@ -11,7 +11,7 @@ import pytest
 from pyetcd.launch.certificates import Authority
 from tests.clusters.cluster import Cluster, eventually
 from tests.clusters.dns_server import DnsServer, can_redirect
-from tests.servers import OFFICIAL, NotReady, Server, etcdctl, our_command
+from tests.servers import CHEAP_HASHES, OFFICIAL, NotReady, Server, etcdctl, our_command
 
 SIZE = "/_etcd/registry/secret/_config/size"
 
@@ -61,7 +61,7 @@ def secure_service(folder: Path, authority: Authority) -> Server:
         f"--key-file={pair.key}",
         f"--trusted-ca-file={authority.file}",
         "--client-cert-auth",
-        "--bcrypt-cost=4",
+        CHEAP_HASHES,
     )
     return server
 

@@ -11,7 +11,7 @@ from pathlib import Path
 
 from tests.clusters.cluster import eventually
 from tests.peers import ROOT
-from tests.servers import etcdctl, free_ports
+from tests.servers import HIDE_ENGINE, etcdctl, free_ports
 from tools.cluster import Member
 
 NAMES = ("infra1", "infra2", "infra3")
@@ -57,7 +57,6 @@ def test_a_cluster_in_one_terminal(tmp_path: Path) -> None:
 
 
 def test_without_the_engine_it_says_what_is_missing() -> None:
-    missing = "sys.modules['pyetcd.consensus.raft.raftcore'] = None"
-    done = subprocess.run(words([], missing), cwd=ROOT, capture_output=True, text=True)
+    done = subprocess.run(words([], HIDE_ENGINE), cwd=ROOT, capture_output=True, text=True)
     assert done.returncode == 1
     assert "install Rust" in done.stderr and done.stderr.count("\n") == 1

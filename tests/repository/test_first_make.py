@@ -11,7 +11,7 @@ from unittest.mock import Mock
 
 import pytest
 
-from tests.repository.test_tracked_files import ROOT
+from tests.peers import ROOT
 from tools import compiled
 
 OLD_PYTHON = "exit 1"
