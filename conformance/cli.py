@@ -17,6 +17,7 @@ from pyetcd.passwords import add_login_flags
 
 SAME, DIFFERENT, CANNOT_JUDGE = 0, 1, 2
 STARTED = "start COMMAND with etcd's flags, or with its {port}, {peer} and {data} filled in"
+ALLOW_DIRTY_HELP = "delete all keys and leases before the run; users and roles are kept"
 
 
 def main(argv: Sequence[str]) -> int:
@@ -68,7 +69,7 @@ def _add_run(parser: argparse.ArgumentParser) -> None:
     where = parser.add_mutually_exclusive_group(required=True)
     where.add_argument("--endpoint", metavar="URL", help="judge a server that is running; its store must be empty")
     where.add_argument("--server", metavar="COMMAND", help=f"{STARTED}; a fresh one for every case")
-    parser.add_argument("--allow-dirty", action="store_true", help="delete everything in the endpoint's store first")
+    parser.add_argument("--allow-dirty", action="store_true", help=ALLOW_DIRTY_HELP)
     _add_selection(parser)
     _add_reports(parser)
     parser.add_argument("--kubernetes", action="store_true", help="judge only what an API server asks and reads")
@@ -98,7 +99,7 @@ def _add_duel(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--shrink", type=int, default=80, metavar="N", help="replays spent on shrinking (default 80)")
     parser.add_argument("--save", metavar="DIR", help="write the shrunk script there as a case")
     parser.add_argument("--keep-going", action="store_true", help="go on with the next seed after a difference")
-    parser.add_argument("--allow-dirty", action="store_true", help="delete everything in the endpoints' stores first")
+    parser.add_argument("--allow-dirty", action="store_true", help=ALLOW_DIRTY_HELP)
     _add_reach(parser)
 
 
@@ -113,7 +114,7 @@ def _add_stress(parser: argparse.ArgumentParser) -> None:
     _add_callers(parser)
     parser.add_argument("--pause", type=float, default=0.002, metavar="S", help="mean pause of a caller")
     parser.add_argument("--seed", type=int, default=1, metavar="N")
-    parser.add_argument("--allow-dirty", action="store_true", help="delete everything in the endpoint's store first")
+    parser.add_argument("--allow-dirty", action="store_true", help=ALLOW_DIRTY_HELP)
     _add_reach(parser)
 
 

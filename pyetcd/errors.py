@@ -280,7 +280,11 @@ class PermissionNotGranted(StateConflict):
 
 
 class Unavailable(EtcdError):
-    """The member cannot answer now; the client may try again."""
+    """The member cannot serve the request at the moment.
+
+    Retrying a write is not always safe: ``pyetcd.client.Unanswered`` is a subclass, and it means that the write may
+    have been applied. Catch ``Unanswered`` before ``Unavailable``.
+    """
 
 
 class NoLeader(Unavailable):

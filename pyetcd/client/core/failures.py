@@ -11,7 +11,10 @@ from .transport import CANCELLED, DEADLINE_EXCEEDED, UNAVAILABLE, CallFailed, No
 
 
 class Unanswered(errors.Unavailable):
-    """A write was sent and its answer did not come: it may have been done, or not."""
+    """A write was sent, but no response arrived. The write may or may not have been applied.
+
+    This is a subclass of ``Unavailable``. Catch it first if you retry on ``Unavailable``.
+    """
 
 
 class ClientClosed(errors.EtcdError):
