@@ -1,4 +1,4 @@
-# docker build -t pyetcd .                                docs/start.md#docker
+# docker build -t pyetcd .                                docs/guides/deployment.md#docker
 FROM python:3.13-slim-trixie AS build
 RUN apt-get update && apt-get install -y --no-install-recommends cargo gcc libc6-dev
 COPY . /source

@@ -29,7 +29,7 @@
 #+  make migrate-faults   migrations and replacements there and back while everything fails  (MIGRATE="--seeds 20")
 #+  make migrate-bench    300,000 keys there and back under load, beside make-mirror; then member by member
 #+  make migrate-kubernetes  a control plane there and back under load; builds Kubernetes first, as make kubernetes does
-#+  make operators  the operator of docs/operators.md and one in Go, with their tests; builds Kubernetes first, too
+#+  make operators  the operator of docs/guides/testing/kubernetes-operators.md and one in Go, with their tests; builds Kubernetes first, too
 #+  make soak      one server under mixed load and kill -9: memory, files and disk  (SOAK="--seconds 600")
 #+  make mixed     official 3.7, 3.6 and 3.5 members beside ours  (MIXED="--only 3.6")
 #+  make upgrade   three members go from an earlier version to this one and back, under load  (UPGRADE="--from COMMIT")

@@ -1,7 +1,7 @@
 # Long runs of the backup, and the programs that its tests need.
 #+  make backup-peers   SeaweedFS, kube-apiserver, kubectl and etcd 3.4 for the backup's tests  (micromamba)
 #+  make backup-faults  recordings while source, bucket and recorder fail  (BACKUP="--seeds 20")
-#+  make backup-bench   the figures of docs/backup-costs.md  (BACKUP="--only burst")
+#+  make backup-bench   the figures of docs/concepts/benchmarks.md  (BACKUP="--only burst")
 BACKUP ?=
 
 CONDA_PEERS := .peers/conda

@@ -1,4 +1,4 @@
-"""Files of changes: a heading, then blocks, each as long as it says and with a checksum (docs/backup-format.md).
+"""Change files: a header, then blocks that each have a length and a checksum (docs/reference/archive-format.md).
 
 A block has what came within about a second.  Files are joined by writing their blocks one behind the other.
 """

@@ -1,4 +1,4 @@
-"""pytest's fixtures for an etcd (docs/testing.md); nothing of the server is imported before one of them is used."""
+"""The pytest fixtures (docs/guides/testing/pytest.md). The server is not imported until a test uses a fixture."""
 
 from __future__ import annotations
 

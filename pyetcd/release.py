@@ -1,7 +1,7 @@
 """The differences of the releases before 3.7, seen from a client: the one table behind ``--compat-release``.
 
 Each difference was seen on official etcd of that release, by replaying the cases recorded from 3.7.1 on it
-(``tests/compat/releases.py`` compares; ``docs/compat.md`` lists which ones are imitated and which are not).  The table
+(``tests/compat/releases.py`` compares; docs/reference/etcd-versions.md lists what is emulated).  The table
 is read when the member is built; a running server reads at most one attribute, and only where releases differ.
 """
 

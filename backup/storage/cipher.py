@@ -1,4 +1,4 @@
-"""Encrypts files with AES-256-GCM in pieces, each file under a key of its own (docs/backup-format.md#encryption)."""
+"""Chunked AES-256-GCM encryption with one key per file (docs/reference/archive-format.md#encryption)."""
 
 from __future__ import annotations
 

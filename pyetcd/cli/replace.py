@@ -1,4 +1,4 @@
-"""``pyetcd migrate replace``: new members join a living cluster, and the old ones leave (docs/migrate-members.md)."""
+"""``pyetcd migrate replace``: replace members one at a time (docs/guides/migration/rolling-replacement.md)."""
 
 from __future__ import annotations
 

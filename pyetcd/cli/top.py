@@ -1,4 +1,4 @@
-"""``pyetcd top URL``: which keys of a living cluster are written, and how much (docs/top.md)."""
+"""``pyetcd top URL``: which keys of a living cluster are written, and how much (docs/guides/monitoring.md)."""
 
 from __future__ import annotations
 

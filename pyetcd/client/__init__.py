@@ -1,4 +1,4 @@
-"""A client for any etcd from 3.4 on: ``Client``, and ``AsyncClient`` with the same names (docs/client.md).
+"""``Client`` and ``AsyncClient``: clients for pyetcd and etcd 3.4 or later (docs/guides/python-client.md).
 
 with Client("127.0.0.1:2379") as client:
     client.put("greeting", "hello")

@@ -35,7 +35,7 @@ def main() -> None:
 def _parser() -> argparse.ArgumentParser:
     parser = CommandParser(
         prog=COMMAND,
-        description="An etcd in memory on 127.0.0.1, and over HTTP what can happen to it (docs/testing.md).",
+        description="Run an in-memory test server on 127.0.0.1, with an HTTP API for fault injection.",
         epilog="Any flag of etcd may follow.",
     )
     parser.add_argument("--port", type=int, default=2379, help="for clients of etcd; 0: a free one (default: 2379)")

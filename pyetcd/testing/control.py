@@ -1,4 +1,4 @@
-"""An embedded etcd that tests in other languages control over HTTP (docs/testing.md#other-languages)."""
+"""An embedded etcd that tests in other languages control over HTTP (docs/guides/testing/pytest.md#other-languages)."""
 
 from __future__ import annotations
 

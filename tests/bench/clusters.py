@@ -203,7 +203,7 @@ def main() -> int:
     parser.add_argument("--runs", type=int, default=5)
     parser.add_argument("--keys", type=int, default=1_000_000, help="of the cluster that a learner joins")
     parser.add_argument("--quick", action="store_true", help="one run with a tenth of the operations, not kept")
-    parser.add_argument("--write", type=Path, default=ROOT / "docs" / "benchmarks.md")
+    parser.add_argument("--write", type=Path, default=ROOT / "docs" / "concepts/benchmarks.md")
     chosen = parser.parse_args()
     runs, scale = (1, 10) if chosen.quick else (chosen.runs, 1)
     results: Results = {}

@@ -221,7 +221,9 @@ def main() -> int:
     )
     parser.add_argument("--quick", action="store_true", help="one short run of each; results are not kept in the docs")
     parser.add_argument("--folder", type=Path, help="where the data directories go (a temporary folder in build/)")
-    parser.add_argument("--write", type=Path, help="page that gets the tables (the whole suite: docs/benchmarks.md)")
+    parser.add_argument(
+        "--write", type=Path, help="page that gets the tables (the whole suite: docs/concepts/benchmarks.md)"
+    )
     chosen = parser.parse_args()
     if not (FOLDER / "benchmark").exists():
         parser.error("the official tools are not built: run `make peers`")
@@ -244,7 +246,7 @@ def main() -> int:
     text = report(suite.results, commands, suite.runs)
     print(text)
     whole = chosen.only == names and {*table.SIDES} <= {*commands} and not chosen.quick
-    if target := chosen.write or (ROOT / "docs" / "benchmarks.md" if whole else None):
+    if target := chosen.write or (ROOT / "docs" / "concepts/benchmarks.md" if whole else None):
         rewrite(target, "make bench", table.without_goals(text))
     return 1 if suite.failures else 0
 

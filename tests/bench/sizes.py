@@ -1,4 +1,4 @@
-"""How much memory and disk so many keys take, as docs/sizing.md has it.
+"""How much memory and disk so many keys take, as docs/guides/sizing.md has it.
 
 usage: python -m tests.bench.sizes [--official]
 """

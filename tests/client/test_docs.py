@@ -1,4 +1,4 @@
-"""Every piece of code in docs/client.md runs, and prints what stands behind its ``print``."""
+"""Every piece of code in docs/guides/python-client.md runs, and prints what stands behind its ``print``."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ EXPECTED = re.compile(r"(?:print\(.*\)|if change\.deleted:)  # (.*)$", re.M)
 
 
 def test_the_page_lists_every_error_that_has_the_servers_text() -> None:
-    listed = (DOCS / "client.md").read_text().split("- refusals: ")[1].split("\n## ")[0]
+    listed = (DOCS / "guides/python-client.md").read_text().split("- refusals: ")[1].split("\n## ")[0]
     refusals, _, unavailable = listed.partition("- `Unavailable`, too: ")
     kinds = {kind.__name__: issubclass(kind, client.Unavailable) for kind in KNOWN.values()}
     assert set(re.findall(r"`(\w+)`", refusals)) == {name for name, is_away in kinds.items() if not is_away}
@@ -27,13 +27,13 @@ def test_the_page_lists_every_error_that_has_the_servers_text() -> None:
 def test_the_page_names_every_error_of_the_client() -> None:
     kinds = {name: getattr(client, name) for name in client.__all__}
     errors = {name for name, kind in kinds.items() if isinstance(kind, type) and issubclass(kind, client.EtcdError)}
-    section = (DOCS / "client.md").read_text().split("\n## Errors\n")[1].split("\n## ")[0]
+    section = (DOCS / "guides/python-client.md").read_text().split("\n## Errors\n")[1].split("\n## ")[0]
     assert errors <= set(re.findall(r"`(\w+)`", section))
 
 
 def test_the_page_runs_and_prints_what_it_says(own_etcd: EtcdProcess) -> None:
     names: dict[str, object] = {}
-    for block in blocks("client.md", "python"):
+    for block in blocks("guides/python-client.md", "python"):
         printed = StringIO()
         with redirect_stdout(printed):
             exec(block.replace("127.0.0.1:2379", own_etcd.endpoint), names)

@@ -1,8 +1,8 @@
 """Official members of one release beside one of ours, through everything that may happen in a cluster's life.
 
-usage: python -m tests.clusters.mixed [--only 3.6] [--page docs/clusters.md]
+usage: python -m tests.clusters.mixed [--only 3.6] [--page docs/concepts/verification.md]
 
-``make mixed`` writes the table of docs/clusters.md.
+``make mixed`` writes the table of docs/concepts/verification.md.
 """
 
 from __future__ import annotations
@@ -32,7 +32,7 @@ QUICK = ("--strict-reconfig-check=false",)
 ENTRIES = 300
 """More than a short log holds."""
 AT_ONCE = 2  # clusters; most of the time they wait
-PAGE = Path("docs/clusters.md")
+PAGE = Path("docs/concepts/verification.md")
 
 
 class MixedCluster(Cluster):

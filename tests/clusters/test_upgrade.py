@@ -1,4 +1,4 @@
-"""The procedure of docs/operations.md, from this version to this version; ``make upgrade`` begins at an earlier one."""
+"""The rolling upgrade of docs/guides/upgrades.md, to the same version; ``make upgrade`` starts from an earlier one."""
 
 from __future__ import annotations
 
@@ -16,5 +16,5 @@ def test_members_are_replaced_one_after_the_other_under_load(tmp_path: Path) -> 
 
 
 def test_the_documentation_has_the_commands_that_are_run() -> None:
-    page = (ROOT / "docs" / "operations.md").read_text()
+    page = (ROOT / "docs" / "guides/clustering.md").read_text()
     assert all(f"\netcdctl {command}\n" in page for command in (rolling.HEALTH, rolling.SNAPSHOT))

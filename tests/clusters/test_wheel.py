@@ -16,7 +16,7 @@ from tools.wheel import build
 pytestmark = pytest.mark.all  # the engine is compiled once more, for what other tests do in the clone
 
 PYTHONS = ("3.11", "3.12", "3.13")
-PAGE = Path(__file__).parents[2] / "docs" / "testing.md"
+PAGE = Path(__file__).parents[2] / "docs" / "guides/testing/pytest.md"
 
 
 @pytest.fixture(scope="module")

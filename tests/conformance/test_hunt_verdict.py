@@ -120,7 +120,7 @@ def test_a_mistyped_known_find_is_named(tmp_path: Path, line: str, said: str) ->
 
 
 def test_the_manual_names_every_fault() -> None:
-    manual = (ROOT / "docs/hunt.md").read_text("utf-8")
+    manual = (ROOT / "docs/guides/conformance/fault-injection.md").read_text("utf-8")
     assert [name for name in FAULTS if f"`{name}`" not in manual] == []
 
 

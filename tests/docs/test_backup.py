@@ -1,4 +1,4 @@
-"""The commands with which docs/backup.md begins, beside official etcd; only ports and the time are others."""
+"""Run the procedures of the point-in-time recovery guide against upstream etcd, with other ports and times."""
 
 from __future__ import annotations
 
@@ -41,7 +41,7 @@ class Typed(Program):
 
 
 def lines(source: str, served: str) -> list[str]:
-    text = "".join(blocks("backup.md", "sh"))
+    text = "".join(blocks("guides/backup/point-in-time-recovery.md", "sh"))
     text = re.sub(r"127\.0\.0\.1:(2379|2399)", lambda found: source if found[1] == "2379" else served, text)
     return text.replace("backup serve", f"backup serve --listen-client-urls=http://{served}").splitlines()
 

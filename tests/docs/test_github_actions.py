@@ -1,4 +1,4 @@
-"""The jobs of docs/github-actions.md are workflows, and their commands give tests a server."""
+"""The jobs of docs/guides/testing/github-actions.md are workflows, and their commands give tests a server."""
 
 from __future__ import annotations
 
@@ -20,7 +20,9 @@ INSTALLED = re.compile(r"^(pip|pipx) install .*git\+https://github.com/OWNER/pye
 def steps(job: str) -> list[dict[str, Any]]:
     """What a job runs behind its installation."""
     (found,) = [
-        jobs[job] for block in blocks("github-actions.md", "yaml") if job in (jobs := yaml.safe_load(block)["jobs"])
+        jobs[job]
+        for block in blocks("guides/testing/github-actions.md", "yaml")
+        if job in (jobs := yaml.safe_load(block)["jobs"])
     ]
     commands = [step for step in found["steps"] if "run" in step]
     assert INSTALLED.match(commands[0]["run"])

@@ -1,4 +1,4 @@
-"""The way of docs/migrate-copy.md, there and back and for good, from an official member."""
+"""The way of docs/guides/migration/replication.md, there and back and for good, from an official member."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ def test_there_and_back_and_for_good(tmp_path: Path) -> None:
     need("etcd")
     with EtcdProcess(OFFICIAL, tmp_path / "old") as old:
         ports = defaultdict(free_port, {"2379": int(old.endpoint.rpartition(":")[2])})
-        (text,) = blocks("migrate-copy.md", "sh")
+        (text,) = blocks("guides/migration/replication.md", "sh")
         text = re.sub(r"(?<=127\.0\.0\.1:)\d+", lambda port: str(ports[port[0]]), text)
         key = f"etcdctl --endpoints=127.0.0.1:{ports['4379']}"
         told = run(f"{SERVER.sub(STARTED, text)}\n{key} put a 1\n{key} get a --print-value-only", tmp_path)

@@ -1,4 +1,4 @@
-"""What docs/operations.md tells an operator to type does what the page says."""
+"""What docs/guides/clustering.md tells an operator to type does what the page says."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from tests.docs.test_start import PATH, SERVER, STARTED, TIMEOUT, own_ports
 from tests.pages import DOCS, blocks
 from tests.peers import need
 
-PAGE = "operations.md"
+PAGE = "guides/clustering.md"
 ADDRESS = re.compile(r"(?:127\.0\.0\.1|10\.0\.0\.\d+):\d+")
 
 

@@ -1,4 +1,4 @@
-"""What docs/start.md and the README tell their readers to type does what the pages say."""
+"""What docs/guides/deployment.md and the README tell their readers to type does what the pages say."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ from pyetcd.testing import Etcd
 from tests.pages import DOCS, blocks
 from tests.peers import FOLDER, need
 
-PAGE = "start.md"
+PAGE = "guides/deployment.md"
 TIMEOUT = 120
 SERVER = re.compile(r"^(pyetcd .*) &$", re.MULTILINE)
 STARTED = r'\1 2>log & until grep -q "ready to serve" log; do sleep 0.1; done; mv log log.$!'

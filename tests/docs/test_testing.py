@@ -1,4 +1,4 @@
-"""Every recipe of docs/testing.md is a file of tests that pass."""
+"""Every recipe of docs/guides/testing/pytest.md is a file of tests that pass."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ need_engine()
 
 
 def test_every_recipe_for_tests(tmp_path: Path) -> None:
-    recipes = blocks("testing.md", "python")
+    recipes = blocks("guides/testing/pytest.md", "python")
     for number, recipe in enumerate(recipes):
         (tmp_path / f"test_recipe_{number}.py").write_text(recipe)
     command = [sys.executable, "-m", "pytest", "-q", "-p", "no:cacheprovider"]

@@ -1,4 +1,4 @@
-"""What docs/tls.md tells its readers to type serves clients with a certificate, and tells others what the page says."""
+"""Run the procedure of docs/guides/tls.md, and check the client errors that the page quotes."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from tests.docs.test_start import SERVER, STARTED
 from tests.pages import DOCS, blocks
 from tests.peers import need
 
-PAGE = "tls.md"
+PAGE = "guides/tls.md"
 OTHERS = """
 complaint() {  # until it has the words: a client that writes before it reads the refusal sees a broken pipe
   for seconds in 1 1 2 2 4 4 8 16; do

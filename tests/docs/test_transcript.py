@@ -1,4 +1,4 @@
-"""The session of docs/session.md is what a reader sees who types the same."""
+"""The session of docs/getting-started/quickstart.md is what a reader sees who types the same."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ GRANTED = re.compile(r"lease (\w+) granted")
 
 def calls() -> Iterator[tuple[list[str], str]]:
     """(arguments of etcdctl, what is printed below them)."""
-    (session,) = SESSION.findall((DOCS / "session.md").read_text())
+    (session,) = SESSION.findall((DOCS / "getting-started/quickstart.md").read_text())
     for call in session.split("$ etcdctl ")[1:]:
         command, _, printed = call.partition("\n")
         yield shlex.split(command), printed

@@ -1,4 +1,4 @@
-"""What docs/twisted.md tells its readers to write and to type, on Twisted's own reactor and on ours."""
+"""What docs/guides/twisted.md tells its readers to write and to type, on Twisted's own reactor and on ours."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from pyetcd.operations.logs import messages
 from tests.clusters.cluster import eventually
 from tests.pages import DOCS, blocks
 
-PAGE = "twisted.md"
+PAGE = "guides/twisted.md"
 TWISTD = str(Path(sys.executable).parent / "twistd")
 REACTORS = pytest.mark.parametrize("reactor", [[], ["--reactor=uvloop"]], ids=["epoll", "uvloop"])
 

@@ -11,10 +11,10 @@ from tests.bench import table
 from tests.pages import DOCS, rewrite
 
 WRITERS = {
-    "make bench": "benchmarks.md",
-    "make bench-cluster": "benchmarks.md",
-    "make mixed": "clusters.md",
-    "make upstream": "conformance.md",
+    "make bench": "concepts/benchmarks.md",
+    "make bench-cluster": "concepts/benchmarks.md",
+    "make mixed": "concepts/verification.md",
+    "make upstream": "concepts/verification.md",
 }
 
 

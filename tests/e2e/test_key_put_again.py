@@ -1,4 +1,4 @@
-"""A key that official etcd 3.7.1 loses, so that no recording can have it (docs/differences.md#requests)."""
+"""A key that official etcd 3.7.1 loses, so that no recording can have it (docs/reference/differences.md#requests)."""
 
 from pathlib import Path
 

@@ -1,4 +1,4 @@
-"""docs/security.md names a test for every advisory that could concern us; it has to be there."""
+"""docs/concepts/security.md names a test for every advisory that could concern us; it has to be there."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from tests.peers import ROOT
 
 
 def test_every_test_named_exists() -> None:
-    named = re.findall(r"`(tests/[\w/]+\.py)::(\w+)`", (ROOT / "docs/security.md").read_text())
+    named = re.findall(r"`(tests/[\w/]+\.py)::(\w+)`", (ROOT / "docs/concepts/security.md").read_text())
     assert len(named) > 20
     missing = [name for path, name in named if f"def {name}(" not in (ROOT / path).read_text()]
     assert not missing

@@ -1,4 +1,4 @@
-"""docs/operators.md as it stands: its operator and its test, on a real API server; then one in Go, by envtest.
+"""Run the example of docs/guides/testing/kubernetes-operators.md on a real API server, then a Go envtest example.
 
 usage: python -m tests.testing.operators
 
@@ -22,7 +22,7 @@ from tests.peers import ROOT
 from tests.servers import our_command
 
 HERE = Path(__file__).parent
-PAGE = ROOT / "docs" / "operators.md"
+PAGE = ROOT / "docs" / "guides/testing/kubernetes-operators.md"
 FILE = re.compile(r"^`(\w+\.py)`:\n\n```python\n(.*?)^```", re.DOTALL | re.MULTILINE)
 
 

@@ -25,7 +25,7 @@ from tests.upgrades.record import LANDED
 from tests.upgrades.versions import installed
 
 HEALTH, SNAPSHOT = "endpoint health --cluster", "snapshot save before.db"
-"""As docs/operations.md has them."""
+"""As docs/guides/upgrades.md has them."""
 
 
 def main() -> int:
@@ -58,7 +58,7 @@ def roll(cluster: Cluster, title: str, command: Sequence[str], seconds: float) -
 
 
 def replace_all(cluster: Cluster, command: Sequence[str], seconds: float) -> None:
-    """As docs/operations.md says: followers first, the leader last, and the next one when all are healthy."""
+    """As docs/guides/upgrades.md says: followers first, the leader last, and the next one when all are healthy."""
     time.sleep(seconds)
     leader = cluster.leader()
     cluster.ask(leader, *HEALTH.split())

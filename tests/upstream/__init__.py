@@ -12,7 +12,7 @@ plain text:
     left_out.txt   those that upstream itself skips
     reasons.txt    why a case fails on ours
 
-    python -m tests.upstream                          every case on ours; writes docs/conformance.md's table
+    python -m tests.upstream                          every case on ours; updates docs/concepts/verification.md
     python -m tests.upstream --only Snapshot          some of them; writes nothing
     python -m tests.upstream --server .peers/bin/etcd the same on another program
     python -m tests.upstream survey                   the same on official etcd; writes selected.txt and left_out.txt

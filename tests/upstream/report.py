@@ -1,4 +1,4 @@
-"""The part of docs/conformance.md that a run of the suites writes: counts, and why cases fail."""
+"""The part of docs/concepts/verification.md that a run of the suites writes: counts, and why cases fail."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from tests.peers import ROOT
 from tests.upstream.checkout import RELEASE, SUITES
 from tests.upstream.lists import Line, by_test, reason
 
-PAGE = ROOT / "docs" / "conformance.md"
+PAGE = ROOT / "docs" / "concepts/verification.md"
 UNASKED = "unasked"
 """of a case that official etcd was not run for"""
 UNEXPLAINED = "**not looked into yet**"

@@ -1,4 +1,4 @@
-"""``pyetcd backup``: an archive beside any etcd, out of which every revision can be had again (docs/backup.md)."""
+"""``pyetcd backup``: continuous backup and point-in-time recovery (docs/guides/backup/point-in-time-recovery.md)."""
 
 from __future__ import annotations
 

@@ -1,1 +1,1 @@
-"""The faults of a real cluster, made to happen to the clients of a test (docs/testing.md#faults)."""
+"""The faults of a real cluster, made to happen to the clients of a test (docs/guides/testing/pytest.md#faults)."""
