@@ -12,6 +12,7 @@
 #
 #+  make coverage  which branches of the core the quick tests take
 #+  make peers     official etcd tools into .peers/bin  (Go)
+#+  make engine    rebuild the Raft extension  (Rust)
 #+  make wheel     the wheels for users into dist/, the raft engine in them  (Rust)
 #+  make bench     ours beside official etcd, half an hour  (BENCH="--only put --quick")
 #+  make bench-before  ours beside an earlier version, exact to a few percent  (BENCH="../earlier/.venv/bin/pyetcd")
@@ -224,6 +225,12 @@ $(VENV)/.installed-dev: $(VENV)/.installed-test
 	@echo "installing what the checks need"
 	@PYETCD_ENGINE=without $(INSTALL) --editable '.[test,dev]'
 	@touch $@
+
+# Rebuilds the Raft extension even if the timestamps say that it is current.
+.PHONY: engine
+engine:
+	@rm -f $(VENV)/.engine
+	@$(MAKE) --no-print-directory $(VENV)/.engine
 
 $(VENV)/.engine: $(wildcard raftcore/Cargo.* raftcore/src/*.rs raftcore/*/Cargo.toml raftcore/*/src/*.rs) | $(VENV)/.installed
 	@echo "building the raft engine; this takes some minutes, once"

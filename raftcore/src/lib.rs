@@ -237,8 +237,12 @@ fn handed_out(py: Python<'_>, batch: Batch) -> Work<'_> {
     )
 }
 
+/// Must equal `REQUIRED_VERSION` in pyetcd/consensus/raft/extension.py, which rejects stale builds at import.
+const VERSION: u32 = 1;
+
 #[pymodule]
 fn raftcore(module: &Bound<'_, PyModule>) -> PyResult<()> {
     set_hook(Box::new(|_| ())); // the reason arrives as an exception
+    module.add("VERSION", VERSION)?;
     module.add_class::<Core>()
 }

@@ -13,12 +13,15 @@ from typing import Final
 from pyetcd.consensus.raft.conf_change import ConfChange, decode_conf_change
 from pyetcd.consensus.raft.early_election import EarlyElection
 from pyetcd.consensus.raft.engine import Engine, Role
+from pyetcd.consensus.raft.extension import check_extension
 from pyetcd.consensus.raft.raftcore import Core
 from pyetcd.consensus.raft.ready import ReadState, Ready
 from pyetcd.consensus.raft.records import ConfState, Entry, HardState
 from pyetcd.consensus.raft.under_way import ProposalsPassedOn, Requests, SharedReads
 from pyetcd.errors import NoLeader
 from pyetcd.pb import raft_pb2
+
+check_extension()
 
 PROPOSAL: Final = b"\x08\x02"  # how such a raftpb.Message begins
 QUESTION: Final = b"\x08\x0f"  # and one that asks up to where a read must wait
@@ -59,7 +62,7 @@ class ClusterEngine:
             (applied, applied_term),
             [entry.row() for entry in entries],
             election_ticks,
-            *(() if pre_vote else (False,)),  # an engine that was compiled earlier does not know it
+            pre_vote,
         )
         self._waiting = list(entries)  # handed out, not committed yet
         self._requests = Requests()
@@ -238,7 +241,7 @@ class ClusterEngine:
         return [(data, request) for data in found if (request := self._requests.take_back(data)) is not None]
 
     def tell_commit(self) -> None:
-        getattr(self._core, "tell_commit", bool)()  # an engine that was compiled earlier does so by itself
+        self._core.tell_commit()
 
     def report_unreachable(self, member: int) -> None:
         self._core.report_unreachable(member)

@@ -22,6 +22,8 @@ _Batch: TypeAlias = tuple[
     bytes | None,  # raftpb.Snapshot that replaces state and log
 ]
 
+VERSION: int
+
 @final
 class Core:
     def __new__(

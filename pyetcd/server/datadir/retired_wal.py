@@ -7,8 +7,8 @@ nothing of that, and the cluster could lose writes.  Without a log it counts as 
 from __future__ import annotations
 
 import os
-from importlib.util import find_spec
 
+from pyetcd.consensus.raft.extension import StaleExtension, check_extension
 from pyetcd.server.datadir.official import Unusable
 from pyetcd.storage.file_ops import Files
 from pyetcd.storage.wal_reader import list_segments
@@ -17,13 +17,17 @@ FOLDER = "before-pyetcd"
 
 
 def must_have_engine(data_dir: str) -> None:
-    """Raise Unusable where a member among others could not run."""
-    if find_spec("pyetcd.consensus.raft.raftcore") is None:
+    """Raise Unusable if the Raft extension, which a multi-node cluster requires, is missing or stale."""
+    try:
+        check_extension()
+    except StaleExtension as error:
+        raise Unusable(f"cannot import {data_dir}, which was not modified: {error}") from None
+    except ImportError:
         raise Unusable(
             f"{data_dir} is that of a member among others, and pyetcd's raft engine was not built. It was not touched. "
             "Install Rust 1.85 or later, and then pyetcd again, or make a cluster of this member alone with "
             "--force-new-cluster"
-        )
+        ) from None
 
 
 def before_retirement(wal: str) -> str:

@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, TypedDict
 
 from pyetcd.consensus.raft.conf_change import bootstrap_entries, decode_conf_change
 from pyetcd.consensus.raft.engine import Engine
+from pyetcd.consensus.raft.extension import StaleExtension
 from pyetcd.consensus.raft.records import Entry, EntryType, HardState
 from pyetcd.consensus.raft.solo import SoloEngine
 from pyetcd.errors import ConfigError
@@ -89,6 +90,8 @@ def has_others(own_id: int, known: Sequence[int], entries: Sequence[Entry]) -> b
 def _cluster_engine() -> type[ClusterEngine]:
     try:
         from pyetcd.consensus.raft.cluster_engine import ClusterEngine
+    except StaleExtension as error:
+        raise ConfigError(str(error)) from None
     except ImportError:
         raise ConfigError(
             "a cluster of several members needs pyetcd's raft engine, which was not built: "

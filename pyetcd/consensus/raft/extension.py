@@ -1,0 +1,29 @@
+"""Check that the Raft extension was compiled from the current sources in raftcore/.
+
+An editable install follows the Python sources but keeps its compiled extension.  Without this check, a member could
+run Rust code with bugs that have since been fixed.
+"""
+
+from __future__ import annotations
+
+from importlib import import_module
+from typing import Final
+
+REQUIRED_VERSION: Final = 1
+"""The value of VERSION in raftcore/src/lib.rs.  Increase both numbers with every change in raftcore/."""
+
+
+class StaleExtension(ImportError):
+    """The Raft extension was compiled for another version of pyetcd."""
+
+
+def check_extension() -> None:
+    """Raise ImportError if the extension is missing, or StaleExtension if the extension must be rebuilt."""
+    extension = import_module("pyetcd.consensus.raft.raftcore")
+    found = getattr(extension, "VERSION", 0)  # The first builds had no version.
+    if found != REQUIRED_VERSION:
+        raise StaleExtension(
+            f"the Raft extension {extension.__file__} is stale: it has version {found}, but this pyetcd requires "
+            f"version {REQUIRED_VERSION}. To rebuild the extension, install Rust 1.85 or later, and then run "
+            "`make engine` in the source directory or reinstall pyetcd with pip"
+        )
