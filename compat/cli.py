@@ -17,6 +17,7 @@ from pyetcd.command_parser import CommandParser
 from pyetcd.errors import sentence
 from pyetcd.launch.command import words_of
 from pyetcd.launch.proxies import exceptions
+from pyetcd.launch.python import python_module
 
 from .model import NotRun
 
@@ -106,7 +107,7 @@ def _official() -> str:
 
 def _ours() -> str:
     script = Path(sys.executable).with_name("pyetcd")
-    words = [str(script)] if script.exists() else [sys.executable, "-m", "pyetcd.cli.main"]
+    words = [str(script)] if script.exists() else list(python_module("pyetcd.cli.main"))
     return shlex.join(words)
 
 

@@ -7,11 +7,12 @@ import hashlib
 import os
 import shutil
 import subprocess
-import sys
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
+
+from pyetcd.launch.python import python_module
 
 from .model import NotRun
 
@@ -99,8 +100,13 @@ def _none(folder: Path, environment: Path, settings: Settings) -> None:
 
 
 def _python(folder: Path, environment: Path, settings: Settings) -> None:
-    _run([sys.executable, "-m", "venv", str(environment)], folder)
-    pip = [str(environment / "bin" / "python"), "-m", "pip", "install", "--quiet", "--disable-pip-version-check"]
+    _run([*python_module("venv"), str(environment)], folder)
+    pip = [
+        *python_module("pip", str(environment / "bin" / "python")),
+        "install",
+        "--quiet",
+        "--disable-pip-version-check",
+    ]
     _run([*pip, "--requirement", str(folder / "requirements.txt")], folder)
 
 
@@ -129,7 +135,7 @@ def _protoc(environment: Path) -> dict[str, str]:
     if "PROTOC" in os.environ or shutil.which("protoc"):
         return {}
     tools = environment / "protoc"
-    _run([sys.executable, "-m", "venv", str(tools)], environment)
+    _run([*python_module("venv"), str(tools)], environment)
     _run([str(tools / "bin" / "pip"), "install", "--quiet", "--disable-pip-version-check", PROTOC], environment)
     return {"PROTOC": str(tools / "bin" / "python-grpc-tools-protoc")}
 

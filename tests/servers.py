@@ -15,7 +15,7 @@ import sys
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 
-from pyetcd.launch.etcd_process import Advertised, EtcdProcess
+from pyetcd.launch.etcd_process import PYETCD, Advertised, EtcdProcess
 from pyetcd.launch.ports import free_port
 from pyetcd.launch.program import NotReady
 from tests.peers import FOLDER, ROOT, need
@@ -43,7 +43,7 @@ def our_command() -> tuple[str, ...]:
     if instead := os.environ.get("PYETCD_UNDER_TEST"):
         return tuple(shlex.split(instead))
     script = Path(sys.executable).parent / "pyetcd"
-    return (str(script),) if script.exists() else (sys.executable, "-m", "pyetcd.cli.main")
+    return (str(script),) if script.exists() else PYETCD
 
 
 class Server(EtcdProcess):

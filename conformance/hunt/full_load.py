@@ -15,6 +15,7 @@ from contextlib import contextmanager
 from itertools import count, takewhile
 
 import grpc
+from pyetcd.launch.python import python_module
 from pyetcd.pb import rpc_pb2
 
 from ..client import connect
@@ -30,7 +31,7 @@ class FullLoad:
     """The process that writes; it ends with ``close``, or after LOAD_SECONDS."""
 
     def __init__(self, address: str, *, transactions: bool) -> None:
-        self._command = [sys.executable, "-m", __name__, address, "transactions" if transactions else "puts"]
+        self._command = [*python_module(__name__), address, "transactions" if transactions else "puts"]
         self._process = self._start()
 
     def _start(self) -> subprocess.Popen[bytes]:

@@ -16,6 +16,7 @@ from pyetcd.cli.replace_flags import parser_of_replace
 from pyetcd.cli.replace_status import membership_of, show_status
 from pyetcd.cli.restart import restart
 from pyetcd.launch.command import words_of
+from pyetcd.launch.python import python_module
 
 if TYPE_CHECKING:
     from pyetcd.migrate.replace.command_line import Program
@@ -84,7 +85,7 @@ def _found(name: str) -> list[str]:
     """Return the program on this machine; pyetcd is always there."""
     beside = Path(sys.executable).parent / name
     if name == "pyetcd":
-        return [str(beside)] if beside.exists() else [sys.executable, "-m", "pyetcd.cli.main"]
+        return [str(beside)] if beside.exists() else list(python_module("pyetcd.cli.main"))
     path = shutil.which(name)
     return [path] if path else []
 

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import json
-import sys
 from collections.abc import Mapping, Sequence
 from http.client import HTTPConnection, HTTPException
 from pathlib import Path
@@ -11,9 +10,10 @@ from typing import NamedTuple
 
 from pyetcd.launch.ports import free_port
 from pyetcd.launch.program import Program
+from pyetcd.launch.python import python_module
 
 NAME = "default"
-PYETCD = (sys.executable, "-m", "pyetcd.cli.main")
+PYETCD = python_module("pyetcd.cli.main")
 ANSWER_SECONDS = 2.0
 UNDECIDED = {"etcdcluster": ("not_decided", "3.0.0"), "storage": ("unknown", "3.5.0")}
 """The answers of ``/version`` in the first moments of a new cluster."""

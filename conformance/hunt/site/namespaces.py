@@ -8,6 +8,8 @@ import subprocess
 import sys
 from collections.abc import Sequence
 
+from pyetcd.launch.python import python_module
+
 MARK = "PYETCD_OWN_NAMESPACES"
 FIRST_PROCESS = ("setpriv", "--pdeathsig=KILL", "unshare", "--mount-proc")
 TRIAL_NETWORK = "ip link add try0 type bridge && ip link add try1 type veth peer name try2"
@@ -20,7 +22,7 @@ def enter(module: str, arguments: Sequence[str], *, network: bool) -> None:
         return
     network = network and possible(network=True)
     if network or possible(network=False):
-        command = [*_unshare(network), sys.executable, "-m", __name__, sys.executable, "-m", module, *arguments]
+        command = [*_unshare(network), *python_module(__name__), *python_module(module), *arguments]
         os.execvpe(command[0], command, {**os.environ, MARK: "mounts network" if network else "mounts"})
 
 

@@ -20,6 +20,7 @@ from pyetcd.backup.past import past
 from pyetcd.backup.storage.place import Place
 from pyetcd.backup.storage.storage import Storage
 from pyetcd.cli.backup.moment import state_of
+from pyetcd.launch.python import python_module
 from pyetcd.server.datadir.past_state import write_past
 
 NICE = 10
@@ -36,7 +37,7 @@ class BaseMaker:
     def __call__(self, base: Base, target: Path) -> int:
         """Write the state that a base is to have; return its compact revision.  Raises BackupError, OSError."""
         words = [str(each) for each in (self.archive, base.history, base.revision, base.moment, target)]
-        command = [sys.executable, "-m", __name__, *words]
+        command = [*python_module(__name__), *words]
         with subprocess.Popen(command, stdin=PIPE, stdout=PIPE, stderr=PIPE, text=True) as self._process:
             printed, problem = self._process.communicate(self._key.hex())
         if self._process.returncode:

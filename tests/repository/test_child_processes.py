@@ -1,0 +1,30 @@
+"""No child process of an installed pyetcd imports modules from the current directory."""
+
+import re
+import subprocess
+
+from pyetcd.launch.etcd_process import PYETCD
+from tests.peers import ROOT
+
+PACKAGES = ("pyetcd", "backup", "migrate", "conformance", "compat")
+UNSAFE_COMMAND = re.compile(r"""(sys\.executable|python\d*\}?"\)?|python),\s*"-[a-zA-OQ-Z]*[mc]\"""")
+
+
+def test_no_source_file_starts_python_without_safe_path():
+    paths = [path for package in PACKAGES for end in ("*.py", "*.toml") for path in (ROOT / package).rglob(end)]
+    unsafe = [str(path) for path in paths if UNSAFE_COMMAND.search(path.read_text(encoding="utf-8"))]
+    assert not unsafe, "use pyetcd.launch.python.python_module, or pass -P"
+
+
+def test_unsafe_commands_are_recognized():
+    assert UNSAFE_COMMAND.search('[sys.executable, "-m", "venv"]')
+    assert UNSAFE_COMMAND.search('["{python}", "-uc", "pass"]')
+    assert not UNSAFE_COMMAND.search('["{python}", "-P", "-m", "venv"]')
+
+
+def test_child_process_ignores_modules_in_current_directory(tmp_path):
+    (tmp_path / "pyetcd").mkdir()
+    (tmp_path / "pyetcd" / "__init__.py").write_text("raise SystemExit('imported from the current directory')")
+    # The explicit umask keeps this an ordinary start; see tests/quick_starts.py.
+    done = subprocess.run([*PYETCD, "--version"], cwd=tmp_path, capture_output=True, text=True, umask=0o022)
+    assert (done.returncode, done.stderr) == (0, "")
