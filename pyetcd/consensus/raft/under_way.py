@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable
 from typing import Final
 
 LOST_AFTER: Final = 1000
@@ -61,59 +61,90 @@ class Requests:
             del self._requests[data]
 
 
-class SharedReads:
-    """Reads by question, of which one is on its way at a time, as in etcd: what comes meanwhile shares the next one.
+class ReadBatch:
+    """Reads that share one ReadIndex request.  ``contexts`` has the context of the first attempt and of each retry."""
 
-    ``run`` tells the questions of this run from those of other members and earlier runs, whose answers may be too old.
+    __slots__ = ("contexts", "reads", "since")
+
+    def __init__(self, reads: list[object], since: int) -> None:
+        self.reads = reads
+        self.since = since
+        self.contexts: list[bytes] = []
+
+
+class SharedReads:
+    """Groups reads into ReadIndex requests.  As in etcd, reads that arrive during one request share the next request.
+
+    No context is ever sent twice.  A leader of etcd 3.5 or 3.6 copies the context into its heartbeats.  With a repeated
+    context, it would count a late heartbeat response for the retry, and could serve stale reads after it was replaced.
+    ``run`` separates the contexts of this process from those of other members and of earlier runs.
     """
 
-    __slots__ = ("_asked", "_new", "_now", "_number", "_open", "_run")
+    __slots__ = ("_batches", "_last_context", "_new", "_newest", "_now", "_number", "_run", "_term")
 
     def __init__(self, run: int) -> None:
         self._run = run.to_bytes(8, "big")
         self._number = 0
         self._now = 0
         self._new: list[object] = []
-        self._asked: dict[bytes, tuple[int, list[object]]] = {}
-        self._open = 0, b""  # the last question, and the term whose leader it went to
+        self._batches: dict[bytes, ReadBatch] = {}  # unanswered, under each of their contexts
+        self._newest = self._last_context = b""  # the first context of the newest batch, and the last context sent
+        self._term = 0  # in which the newest batch was sent
 
-    def add(self, context: object) -> None:
-        self._new.append(context)
+    def add(self, read: object) -> None:
+        self._new.append(read)
 
     def __bool__(self) -> bool:
-        """Tell whether any read has not been asked for yet."""
+        """Return whether any read still waits for its request to be sent."""
         return bool(self._new)
 
     def ask(self, term: int) -> bytes | None:
-        """Return the question for the new reads; None while the leader of ``term`` has not answered the last one."""
-        if self._open[0] == term and self._open[1] in self._asked:
+        """Return the context for the new reads, or None while the leader of ``term`` owes the previous response."""
+        if self._term == term and self._newest in self._batches:
             return None
-        self._number += 1
-        question = self._run + self._number.to_bytes(8, "big")
-        self._asked[question] = (self._now, self._new)
-        self._open = term, question
+        self._term, self._newest = term, self._new_context(ReadBatch(self._new, self._now))
         self._new = []
-        return question
+        return self._newest
+
+    def _new_context(self, batch: ReadBatch) -> bytes:
+        self._number += 1
+        self._last_context = context = self._run + self._number.to_bytes(8, "big")
+        batch.contexts.append(context)
+        self._batches[context] = batch
+        return context
+
+    def _retry_context(self, batch: ReadBatch) -> bytes:
+        return self._new_context(batch)
 
     @property
     def last_question(self) -> int:
-        """Both parts of the newest question as one number."""
-        question = self._open[1]
-        return (int.from_bytes(question[:8]) + int.from_bytes(question[8:])) % (1 << 64)
+        """Both parts of the last context as one number, for log lines."""
+        context = self._last_context
+        return (int.from_bytes(context[:8]) + int.from_bytes(context[8:])) % (1 << 64)
 
-    def answered(self, question: bytes) -> list[object]:
-        """Return the reads behind a question; none for a second answer, or one to an earlier run."""
-        return self._asked.pop(question, (0, []))[1]
+    def answered(self, context: bytes) -> list[object]:
+        """Return the reads of the batch with this context.  Only the first response to a batch counts."""
+        batch = self._batches.get(context)
+        if batch is None:
+            return []
+        self._forget(batch)
+        return batch.reads
 
-    def tick(self) -> Iterator[bytes]:
-        """Yield the questions that have to be asked again."""
+    def _forget(self, batch: ReadBatch) -> None:
+        for context in batch.contexts:
+            del self._batches[context]
+
+    def tick(self) -> list[bytes]:
+        """Count a tick, and return the contexts of the retries that are due."""
         self._now += 1
-        for question, (since, _) in list(self._asked.items()):
-            waited = self._now - since
+        retries: list[bytes] = []
+        for batch in dict.fromkeys(self._batches.values()):
+            waited = self._now - batch.since
             if waited > LOST_AFTER:
-                del self._asked[question]
+                self._forget(batch)
             elif waited % ASK_AGAIN_AFTER == 0:
-                yield question
+                retries.append(self._retry_context(batch))
+        return retries
 
 
 class ProposalsPassedOn:
