@@ -315,6 +315,10 @@ class LeaderFailed(Timeout):
     """The proposal was not applied in time, perhaps because the leader before this one failed."""
 
 
+class ApplyWaitTimeout(Timeout):
+    """A lease request timed out while it waited for committed entries to be applied."""
+
+
 class ConnectionLost(Timeout):
     """The proposal was not applied in time, perhaps because a connection between leader and members was lost."""
 

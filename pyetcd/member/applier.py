@@ -71,6 +71,7 @@ class Applier:
     """Applies committed entries and answers the proposals behind them.
 
     header     made of the last applied entry
+    term       of the last entry that this run has applied completely; 0 before the first
     replaying  True until there is a leader: the log's old entries are applied without a pause, as nothing else waits,
                and a failing backend ends the start
     """
@@ -85,6 +86,7 @@ class Applier:
         member: Owner,
     ) -> None:
         self.header = ResponseHeaders(state.machine.membership.cluster_id, consensus.engine.node_id)
+        self.term = 0
         self.replaying = True
         self._machine = state.machine
         self._store = state.machine.store
@@ -127,7 +129,11 @@ class Applier:
     def restored(self, metadata: raft_pb2.SnapshotMetadata) -> None:
         """Note that the state is that of the leader at this entry, and that the log knows it."""
         self.header.set_term(metadata.term)
-        self._consensus.engine.applied(metadata.index)
+        self._advance(metadata.index, metadata.term)
+
+    def _advance(self, index: int, term: int) -> None:
+        self.term = term
+        self._consensus.engine.applied(index)
 
     # -- one batch ----------------------------------------------------------------------------------------------
 
@@ -202,7 +208,7 @@ class Applier:
     def _conclude(self, last: Entry, answers: list[Answer]) -> None:
         """Store the state up to the entry ``last``, then tell watchers and callers."""
         self._commit(last)
-        self._consensus.engine.applied(last.index)
+        self._advance(last.index, last.term)
         self._tell_watchers()
         self._pending.answer(answers)
 
@@ -304,7 +310,7 @@ class Applier:
             outcome = error
         assert outcome is not None
         self._commit(entry)
-        self._consensus.engine.applied(entry.index)
+        self._advance(entry.index, entry.term)
         if isinstance(outcome, ApplyResult):
             if outcome.changes:
                 yield from self._hub.notify_steps(outcome.revision, outcome.changes)

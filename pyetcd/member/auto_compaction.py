@@ -23,7 +23,7 @@ class Schedule(Protocol):
 
 
 class AutoCompaction:
-    """Follows one schedule for as long as the member runs."""
+    """Follows one schedule for as long as the member runs.  A follower samples revisions and does not compact."""
 
     def __init__(self, member: Member, schedule: Schedule) -> None:
         self.member = member
@@ -41,9 +41,9 @@ class AutoCompaction:
 
     def _tick(self) -> None:
         target = self.schedule.tick(self.member.now(), self.member.store.revision)
-        if target is not None:
+        if target is not None and self.member.is_leader:
             request = rpc.CompactionRequest(revision=target)
-            self.member.propose(
+            self.member.propose_as_leader(
                 "compaction", request.SerializeToString(), request, lambda result: self._compacted(target, result)
             )
         self.start()

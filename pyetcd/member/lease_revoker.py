@@ -1,13 +1,14 @@
-"""Turning expired leases into LeaseRevoke entries, and long ones into checkpoints (docs/protocol/lease.md).
+"""Turns expired leases into LeaseRevoke entries, and long leases into checkpoints (docs/protocol/lease.md).
 
-A client that renewed in time must not lose its lease because this process was busy, or stood still.  So time passes for
-leases only as far as the sockets have been read: the lessor hears ten times a second up to which moment that is.
+A client that renewed in time must not lose its lease because this process was busy or paused.  Time therefore passes
+for leases only as far as the sockets have been read.  The revoker updates that time in the lessor ten times a second.
 """
 
 from __future__ import annotations
 
 from collections.abc import Callable
 from functools import partial
+from math import inf
 from typing import Final
 
 from pyetcd.member.loop import Loop
@@ -26,7 +27,9 @@ Propose = Callable[[str, bytes, object, Done], None]
 class LeaseRevoker:
     """Proposes the end of expired leases every half second; the lessor gives a lease out again if that failed."""
 
-    def __init__(self, lessor: Lessor, propose: Propose, loop: Loop) -> None:
+    def __init__(self, lessor: Lessor, propose: Propose, loop: Loop, limit: Callable[[], float] = lambda: inf) -> None:
+        """``limit`` returns the loop time beyond which no time may pass for leases yet."""
+        self._limit = limit
         self.lessor = lessor
         self.propose = propose
         self.loop = loop
@@ -59,7 +62,8 @@ class LeaseRevoker:
         """Tell the lessor that everything that had arrived by ``moment`` has been read."""
         if self._cancel is None:
             return
-        self.lessor.read_until = moment
+        moment = min(moment, self._limit())
+        self.lessor.read_until = max(moment, self.lessor.read_until)
         if moment >= self._next_poll:
             self._next_poll = moment + PERIOD
             self._poll(moment)

@@ -4,7 +4,8 @@ One turn of the loop is one batch: every request that arrived in it becomes one 
 is on its way to the disk the batch before it is applied and answered.  Nothing is acknowledged before its entry is on
 disk (consensus/raft/ready.py has the order of effects).
 
-phase.py has the times at which requests are taken, pending.py those that wait, applier.py the effects of entries.
+phase.py has the times at which requests are taken, pending.py those that wait, applier.py the effects of entries, and
+leadership.py what the member does as the leader.
 """
 
 from __future__ import annotations
@@ -16,24 +17,26 @@ from typing import Any, Final
 from pyetcd.consensus.raft.conf_change import ConfChange, encode_conf_change
 from pyetcd.consensus.raft.engine import Engine, Role
 from pyetcd.consensus.raft.ready import Ready
-from pyetcd.errors import DiskFailure, EtcdError, RequestTooLarge, Stopped
+from pyetcd.errors import DiskFailure, EtcdError, NotPrimaryLessor, RequestTooLarge, Stopped
 from pyetcd.event_loop import WaitingCall, for_call
 from pyetcd.member.applier import Applier
 from pyetcd.member.commit_news import CommitNews
 from pyetcd.member.consensus import Consensus, Successor
 from pyetcd.member.lateness import Lateness
+from pyetcd.member.leadership import Leadership
 from pyetcd.member.loop import Loop
 from pyetcd.member.parts import Events, Limits, State, Wal
 from pyetcd.member.peers import NoPeers, PeerAccess
 from pyetcd.member.pending import Pending
 from pyetcd.member.phase import Availability, Event
-from pyetcd.member.proposal import Done, Proposal
+from pyetcd.member.proposal import Done, LeaderProposal, Proposal
 from pyetcd.member.reads import Reads
 from pyetcd.member.refused import Refused
 from pyetcd.member.timings import RequestTimings
 from pyetcd.pb import raft_pb2
 from pyetcd.state.apply import payload
 from pyetcd.state.auth.caller import Caller
+from pyetcd.state.auth.store import ROOT
 from pyetcd.state.cluster.alarms import NOSPACE, activation
 from pyetcd.transport.http2.call import Call
 
@@ -79,6 +82,7 @@ class Member:
         self.committed = events.committed
         self.applier = Applier(state, consensus, self.pending, self.availability, self.durations, self)
         self.header = self.applier.header
+        self.leadership = Leadership(consensus, self.lessor, self.pending, loop, limits, events.raft_log, self)
         self.leaders_seen = self.late_heartbeats = self.promotions = 0
         self.reads = None if engine.is_alone else Reads(consensus, loop, limits.request_timeout, events.log)
         self.peers: PeerAccess = NoPeers()
@@ -106,7 +110,7 @@ class Member:
         if self.reads is None:
             action(self.availability.read_refusal)
         else:
-            self._wake()
+            self.wake()
             self.reads.add(action, call)
 
     @property
@@ -175,6 +179,20 @@ class Member:
         self.pending.add(proposal)
         self.pending.requests.append((data, proposal))
 
+    def propose_as_leader(self, field: str, request: bytes, message: Any, done: Done) -> None:
+        """Propose a request of the leader itself, with the permissions of the root user.
+
+        The request enters this member's log in the current term, or ``done`` receives NotPrimaryLessor.
+        """
+        refusal = self.availability.refusal if self.leadership.term else NotPrimaryLessor()
+        if refusal is not None:
+            self.soon(partial(done, refusal))
+            return
+        caller = Caller(ROOT, self.auth.revision) if self.auth.enabled else None
+        proposal = LeaderProposal(field, message, done, self._deadline or self._begin_turn(), caller)
+        self.pending.add(proposal)
+        self.pending.requests.append((payload.encode(field, request, self.next_request_id(), caller), proposal))
+
     def propose_conf_change(self, change: ConfChange, done: Done) -> None:
         """Put a membership change through the log; ``done`` gets a MembershipResult or an EtcdError."""
         refusal = self.availability.refusal
@@ -197,7 +215,8 @@ class Member:
         self._deadline = self.now() + self.limits.request_timeout
         return self._deadline
 
-    def _wake(self) -> None:
+    def wake(self) -> None:
+        """Schedule a turn, unless a turn is scheduled already."""
         if not self._deadline:
             self._begin_turn()
 
@@ -210,6 +229,7 @@ class Member:
     def tick(self) -> None:
         """Note that one heartbeat interval went by."""
         self._tell_raft(self.engine.tick)
+        self.leadership.tick()
         self.pending.try_again()
 
     def process_ended(self, id: int) -> None:
@@ -238,17 +258,27 @@ class Member:
             step(*arguments)
         except RuntimeError as error:
             self._events.crash(error)
-        else:
-            self._wake()
+            return
+        if self.consensus.engine.leader != self.consensus.leader and not self._closed:
+            self._follow_at_once()
+        self.wake()
+
+    def _follow_at_once(self) -> None:
+        """Follow a new leader before the next request is read, without waiting for the member's turn."""
+        try:
+            self._follow_raft()
+        except Exception as error:
+            self._events.crash(error)
 
     def go_on_with(self, successor: Callable[[Engine], Engine], done: Callable[[], object]) -> None:
         """Exchange the engine once everything proposed so far is applied; later proposals wait for the new one."""
         self.consensus.successor = Successor(successor, done)
-        self._wake()
+        self.wake()
 
     def _change_engine(self, successor: Successor) -> None:
         self.consensus.succeed(successor)
         self.reads = Reads(self.consensus, self.loop, self.limits.request_timeout, self._events.log)
+        self.leadership.engine_changed()
         successor.done()
 
     # -- start and stop -----------------------------------------------------------------------------------------
@@ -314,9 +344,8 @@ class Member:
         self._deadline = 0.0
         consensus, pending = self.consensus, self.pending
         engine = consensus.engine
+        self._follow_raft()
         while not self._saving:
-            if engine.leader != consensus.leader:
-                self._follow(engine.leader)
             if consensus.leader and consensus.successor is None and (pending.requests or pending.changes):
                 pending.submit()
                 if not engine.is_alone:
@@ -329,6 +358,8 @@ class Member:
                     continue
                 break
             self._handle_ready(ready)
+            self._follow_raft()
+        self.leadership.applied(self.applier.term)
         if self.reads is not None:
             self.reads.serve(engine.applied_index)
         if self._idle:
@@ -338,6 +369,8 @@ class Member:
         """Do the work of one Ready: the write begins first, so that the disk works while entries are applied."""
         if ready.messages:
             self.peers.send(ready.messages)
+        if ready.reads and self.reads is not None:
+            self.reads.answered(ready.reads)
         if ready.snapshot is not None:
             self._saving = True
             self.peers.install(ready.snapshot, partial(self._installed, ready))
@@ -348,8 +381,6 @@ class Member:
             self._saving = not self._wal.save(ready, partial(self._saved, ready))
         if not self._saving:
             self._persisted(ready)
-        if ready.reads and self.reads is not None:
-            self.reads.answered(ready.reads)
         if ready.committed:
             self.applier.apply(ready.committed)
             self.pending.give_up(ready.lost)
@@ -382,6 +413,12 @@ class Member:
             self.applier.restored(raft_pb2.Snapshot.FromString(ready.snapshot).metadata)
         if ready.messages_after_persist:
             self.peers.send(ready.messages_after_persist)
+
+    def _follow_raft(self) -> None:
+        """Catch up with the engine's leader and term.  This does not wait for the disk, which may be stalled."""
+        leader = self.leadership.follow()
+        if leader != self.consensus.leader:
+            self._follow(leader)
 
     def _follow(self, leader: int) -> None:
         self.consensus.leader = leader

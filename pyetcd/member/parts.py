@@ -66,6 +66,7 @@ class Events:
     disk_failed  takes, once, the reason why no more writes are taken
     no_space     an entry was stored above the quota, and the alarm is about to be raised
     log          takes lines about slow answers of other members
+    raft_log     takes lines about elections
     """
 
     crash: Callable[[BaseException], object]
@@ -73,3 +74,4 @@ class Events:
     disk_failed: Callable[[EtcdError], object]
     no_space: Callable[[], object] = bool
     log: LineLog = NO_LOG
+    raft_log: LineLog = NO_LOG

@@ -5,10 +5,10 @@ from __future__ import annotations
 from collections import deque
 from collections.abc import Callable
 
-from pyetcd.errors import DeadlineExceeded, EtcdError, LeaderFailed, NoLeader, Timeout
+from pyetcd.errors import DeadlineExceeded, EtcdError, LeaderFailed, NoLeader, NotPrimaryLessor, Timeout
 from pyetcd.member.consensus import Consensus
 from pyetcd.member.loop import Loop
-from pyetcd.member.proposal import Proposal, Result
+from pyetcd.member.proposal import LeaderProposal, Proposal, Result
 from pyetcd.member.timings import RequestTimings
 
 Answer = tuple[Proposal, Result]
@@ -80,6 +80,14 @@ class Pending:
             waiting = [*self._returned, *self.requests]
             self.requests = sorted(waiting, key=lambda gathered: gathered[1].deadline)
             self._returned = []
+
+    def drop_leader_proposals(self) -> None:
+        """Fail the leader's own proposals that are not in the log yet, because this member has stepped down."""
+        dropped = [proposal for _, proposal in self.requests if isinstance(proposal, LeaderProposal)]
+        if dropped:
+            self.requests = [each for each in self.requests if not isinstance(each[1], LeaderProposal)]
+            for proposal in dropped:
+                self._fail(proposal, NotPrimaryLessor())
 
     def give_up(self, lost: list[object]) -> None:
         """End the proposals that a leader has taken with it.

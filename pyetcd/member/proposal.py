@@ -51,3 +51,9 @@ class Proposal:
                 done(result)
             except Exception as error:
                 failed(error, self.call)
+
+
+class LeaderProposal(Proposal):
+    """A proposal that a leader made from its own view of the cluster.  It is never forwarded to another leader."""
+
+    __slots__ = ()

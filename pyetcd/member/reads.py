@@ -37,6 +37,15 @@ class Read:
         self.index: int | None = None
 
 
+class QuorumCheck:
+    """A ReadIndex request by which a leader confirms its leadership.  ``confirmed`` receives the read index."""
+
+    __slots__ = ("confirmed",)
+
+    def __init__(self, confirmed: Callable[[int], object]) -> None:
+        self.confirmed = confirmed
+
+
 class Reads:
     """The reads that wait, in the order in which they came."""
 
@@ -73,8 +82,10 @@ class Reads:
     def answered(self, states: Iterable[ReadState]) -> None:
         """Take the leader's answers; later ones have no lower index."""
         for read, index in states:
-            assert isinstance(read, Read)
-            if read.action is not None:
+            if not isinstance(read, Read):
+                assert isinstance(read, QuorumCheck)
+                read.confirmed(index)
+            elif read.action is not None:
                 read.index = index
                 self._answered.append(read)
 

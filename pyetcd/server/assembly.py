@@ -119,7 +119,7 @@ def _member(
         Limits(
             config.request_timeout, config.max_request_bytes, config.warning_apply_duration, config.election_seconds
         ),
-        Events(crash=crash, committed=committed, disk_failed=disk_failed, no_space=no_space, log=log),
+        Events(crash, committed, disk_failed, no_space, log, raft_log=log.named("raft")),
     )
 
 

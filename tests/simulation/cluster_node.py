@@ -10,7 +10,6 @@ from pyetcd.consensus.raft import ConfState, Engine, HardState
 from pyetcd.consensus.raft.cluster_engine import ClusterEngine
 from pyetcd.consensus.raft.records import decode_conf_state
 from pyetcd.consensus.rafthttp.early_appends import EarlyAppends
-from pyetcd.errors import EtcdError
 from pyetcd.member.applier import TERM
 from pyetcd.member.lone_member import LoneMember
 from pyetcd.pb import raft_pb2 as raftpb
@@ -86,7 +85,6 @@ class ClusterNode(Node):
     def start_member(self) -> None:
         if self.member.engine.is_alone:
             self.member.start(LoneMember(self._grow))
-            super().lead(None)
         else:
             neighbours = self._meet_others()
             self.member.start(neighbours)
@@ -115,14 +113,6 @@ class ClusterNode(Node):
     def follow_leader(self) -> None:
         if self.member.is_leader:
             self.witness.leads(self)
-            self.member.linearizable(self.lead)
-        elif self.member.lessor.primary:
-            self.member.lessor.demote()
-            self.revoker.stop()
-
-    def lead(self, error: EtcdError | None) -> None:
-        if self.member.is_leader:
-            super().lead(error)
 
     # -- as server/peers/received_state.py has it ----------------------------------------------------------------------
 

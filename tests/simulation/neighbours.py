@@ -8,7 +8,7 @@ from functools import partial
 from math import inf
 from typing import TYPE_CHECKING
 
-from pyetcd.api.rpc.renewal import LATER, renew
+from pyetcd.api.rpc import renewal
 from pyetcd.errors import EtcdError, NotPrimaryLessor, Timeout
 from pyetcd.member.applier import CONSISTENT_INDEX
 from pyetcd.member.peers import Answered, Reply
@@ -139,12 +139,14 @@ class Renewal:
         self._renew(leader, rpc.LeaseKeepAliveRequest.FromString(self._body).ID)
 
     def _renew(self, leader: Node, id: int) -> None:
+        def renewed(ttl: int | EtcdError) -> None:
+            if not isinstance(ttl, EtcdError) and ttl != renewal.LATER:
+                reply = Reply(200 if ttl else 404, rpc.LeaseKeepAliveResponse(ID=id, TTL=ttl).SerializeToString())
+                self._carry(leader.id, self._own.id, lambda own: self._answer(reply))
+
         with suppress(NotPrimaryLessor):
-            ttl = renew(leader.member, id, lambda result: self._renew(leader, id), None)
-            if ttl == LATER:
-                return
-            reply = Reply(404 if ttl is None else 200, rpc.LeaseKeepAliveResponse(ID=id, TTL=ttl).SerializeToString())
-            self._carry(leader.id, self._own.id, lambda own: self._answer(reply))
+            member = leader.member
+            renewed(renewal.renew_at_once(member, id) or renewal.Renewal(member, id, renewed, None).start())
 
     def _answer(self, answer: Reply | EtcdError) -> None:
         answered, self._heard = self._heard, None

@@ -20,7 +20,6 @@ from pyetcd.consensus.raft import Engine, Entry, Ready, SoloEngine, bootstrap_en
 from pyetcd.errors import DiskFailure, EtcdError
 from pyetcd.member.applier import CONSISTENT_INDEX
 from pyetcd.member.compactor import Compactor
-from pyetcd.member.lease_revoker import LeaseRevoker
 from pyetcd.member.member import Member
 from pyetcd.member.parts import Events, Limits, State
 from pyetcd.member.proposal import Result
@@ -42,7 +41,6 @@ from tests.simulation.process import Process
 
 SEGMENT_SIZE = 5000  # a few entries, so that segments end all the time
 CHECKPOINT_ENTRIES = 10
-ELECTION_SECONDS = 1.0
 RETRY_SECONDS = 0.05
 NO_SPACE: Any = None  # of a disk, which only snapshots and sizes ask for
 
@@ -202,20 +200,13 @@ class Node(Process):
             AuthService(guard, PasswordWorker(self.background, 4, bytes)),
             MaintenanceService(member, NO_SPACE, quota_bytes=0, guard=guard),
         )
-        self.revoker = LeaseRevoker(member.lessor, guard.propose_as_root, self.loop)
+        member.leadership.start_expiry()
         self.start_member()
         self._publish({method.path: method for service in services for method in service.methods()})
 
     def start_member(self) -> None:
         """Start the member; alone it leads at once."""
         self.member.start()
-        self.lead(None)
-
-    def lead(self, error: EtcdError | None) -> None:
-        """Let leases end, unless another member leads by now."""
-        if error is None:
-            self.member.lessor.promote(self.loop.now(), ELECTION_SECONDS)
-            self.revoker.start()
 
     def _publish(self, methods: dict[bytes, Method]) -> None:
         """Serve once an entry of the member's own is applied, with all before it, as server/publish.py does."""

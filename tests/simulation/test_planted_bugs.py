@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+from math import inf
+
 import pytest
 
 import tests.consensus.raft.compiled  # noqa: F401  skips this file where the engine is not there
 from pyetcd.consensus.raft.cluster_engine import ClusterEngine
-from pyetcd.member.lease_revoker import LeaseRevoker
+from pyetcd.member.leadership import Leadership
 from pyetcd.member.member import Member
 from pyetcd.state.cluster.alarms import Alarms
 from pyetcd.state.lease.lessor import Lessor
@@ -56,8 +58,9 @@ def test_a_state_from_the_leader_that_watchers_do_not_hear_of(monkeypatch: pytes
 
 
 def test_a_former_leader_that_goes_on_ending_leases(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(Lessor, "demote", lambda lessor: None)
-    monkeypatch.setattr(LeaseRevoker, "stop", lambda revoker: None)
+    monkeypatch.setattr(Leadership, "_step_down", lambda leadership: None)
+    monkeypatch.setattr(Leadership, "_lease_time_limit", lambda leadership: inf)
+    monkeypatch.setattr(Member, "propose_as_leader", Member.propose)
     assert "too early" in first_violation(members_script, SEEDS)
 
 

@@ -77,5 +77,5 @@ def test_a_lost_event_is_found(monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 def test_a_lease_that_ends_in_spite_of_its_renewal_is_found(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(Lessor, "renew", lambda lessor, lease, now: 5)
+    monkeypatch.setattr(Lessor, "renew_if_running", lambda lessor, lease, now: 5)
     assert first_violation(script, SEEDS)

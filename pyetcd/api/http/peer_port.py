@@ -32,9 +32,16 @@ from pyetcd.api.http.site import GatewayFactory
 from pyetcd.api.rpc.authorization import caller_with
 from pyetcd.api.rpc.errors import status
 from pyetcd.api.rpc.promotion import count_refusal, promote, reason
-from pyetcd.api.rpc.renewal import LATER, renew
+from pyetcd.api.rpc.renewal import LATER, Renewal, renew_at_once
 from pyetcd.consensus.rafthttp.transport import Transport
-from pyetcd.errors import EtcdError, LearnerNotReady, MemberNotFound, MemberNotLearner, NotPrimaryLessor
+from pyetcd.errors import (
+    ApplyWaitTimeout,
+    EtcdError,
+    LearnerNotReady,
+    MemberNotFound,
+    MemberNotLearner,
+    NotPrimaryLessor,
+)
 from pyetcd.event_loop import run_in_slices
 from pyetcd.golang.json import go_json
 from pyetcd.line_log import LineLog
@@ -52,6 +59,7 @@ M = TypeVar("M", bound=Message)
 _JSON = "application/json"
 _INTERNAL_ERROR = b'{"message":"Internal Server Error"}'
 _NOT_PRIMARY = "not a primary lessor"
+_APPLY_TIMEOUT = "waiting for node to catch up its applied index has timed out"
 _BAD_REQUEST = "error unmarshalling request"
 _LARGEST_BODY = 64 * 1024
 _LONGEST_ID = 4000  # digits; Python takes a few more for a number
@@ -135,6 +143,13 @@ def _posted(kind: type[M], request: Request, done: Done) -> M | None:
     except DecodeError:
         done(http_error(400, _BAD_REQUEST))
         return None
+
+
+def _lease_error(code: int, error: EtcdError) -> Response:
+    """Return the response to a failed lease request.  The other member retries on all of these responses."""
+    if isinstance(error, ApplyWaitTimeout):
+        return http_error(408, _APPLY_TIMEOUT)
+    return http_error(code, _NOT_PRIMARY if isinstance(error, NotPrimaryLessor) else status(error)[1])
 
 
 def asked_revision(body: bytes) -> int:
@@ -241,24 +256,27 @@ class PeerHandlers:
         body = go_json({name: value for name, value in fields.items() if value})
         done(Response(200, body, {"Content-Type": _JSON, **self._cluster}))
 
+    # -- leases ----------------------------------------------------------------------------------------------------
+
     def renew(self, request: Request, done: Done) -> None:
         asked = _posted(rpc.LeaseKeepAliveRequest, request, done)
-        if asked is not None:
-            self._renew(asked.ID, done)
-
-    def _renew(self, id: int, done: Done, forgotten: Result | None = None) -> None:
-        """Answer with the TTL; ``forgotten``: the outcome of forgetting the lease's checkpoint, if it had one."""
-        if isinstance(forgotten, EtcdError):
-            done(http_error(400, status(forgotten)[1]))
+        if asked is None:
             return
+        member, answer = self._member, partial(self._answer_renewal, asked.ID, done)
         try:
-            ttl = renew(self._member, id, partial(self._renew, id, done), WaitingRequest(done))
-        except NotPrimaryLessor:
-            done(http_error(400, _NOT_PRIMARY))
+            ttl = renew_at_once(member, asked.ID) or Renewal(member, asked.ID, answer, WaitingRequest(done)).start()
+        except NotPrimaryLessor as error:
+            answer(error)
             return
-        if ttl is None:
+        if ttl != LATER:
+            answer(ttl)
+
+    def _answer_renewal(self, id: int, done: Done, ttl: int | EtcdError) -> None:
+        if isinstance(ttl, EtcdError):
+            done(_lease_error(400, ttl))
+        elif ttl == 0:
             done(http_error(404, "lease not found"))
-        elif ttl != LATER:
+        else:
             body = rpc.LeaseKeepAliveResponse(ID=id, TTL=ttl).SerializeToString()
             done(Response(200, body, {"Content-Type": "application/protobuf"}))
 
@@ -266,12 +284,20 @@ class PeerHandlers:
         question = _posted(leases.LeaseInternalRequest, request, done)
         if question is None:
             return
-        asked = question.LeaseTimeToLiveRequest
-        try:
-            found = self._member.lessor.time_to_live(asked.ID, self._member.now())
-        except NotPrimaryLessor:
-            done(http_error(500, _NOT_PRIMARY))
+        leadership = self._member.leadership
+        answer = partial(self._answer_time_to_live, question.LeaseTimeToLiveRequest, done)
+        if not leadership.is_primary:
+            answer(NotPrimaryLessor())
+        elif leadership.is_current():
+            answer(None)
+        else:
+            leadership.when_current(answer, WaitingRequest(done))
+
+    def _answer_time_to_live(self, asked: rpc.LeaseTimeToLiveRequest, done: Done, error: EtcdError | None) -> None:
+        if error is not None:
+            done(_lease_error(500, error))
             return
+        found = self._member.lessor.time_to_live(asked.ID, self._member.now())
         if found is None:
             done(http_error(404, "lease not found"))
             return

@@ -73,6 +73,7 @@ TABLE: Final[dict[type[e.EtcdError], tuple[Code, str]]] = {
     e.Stopped: (Code.UNAVAILABLE, "server stopped"),
     e.Timeout: (Code.UNAVAILABLE, "request timed out"),
     e.LeaderFailed: (Code.UNAVAILABLE, "request timed out, possibly due to previous leader failure"),
+    e.ApplyWaitTimeout: (Code.UNAVAILABLE, "request timed out, waiting for the applied index took too long"),
     e.ConnectionLost: (Code.UNAVAILABLE, "request timed out, possibly due to connection lost"),
     # Our own: official etcd ends the process instead.  Unavailable lets clients go to another member.
     e.DiskFailure: (Code.UNAVAILABLE, "disk failure, the request was not stored"),

@@ -14,11 +14,10 @@ from pyetcd.api.rpc.errors import fail, passes
 from pyetcd.api.rpc.leader_leases import LeaderLeases
 from pyetcd.api.rpc.outcome import answer
 from pyetcd.api.rpc.quota import fits_quota
-from pyetcd.api.rpc.renewal import LATER, renew
+from pyetcd.api.rpc.renewal import LATER, Renewal, renew_at_once
 from pyetcd.errors import EtcdError, NotPrimaryLessor
 from pyetcd.event_loop import for_call
 from pyetcd.member.member import Member
-from pyetcd.member.proposal import Result
 from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.pb.overflow import overflows
 from pyetcd.pb.varint import varint
@@ -92,20 +91,35 @@ class LeaseService:
         r = decode(call, rpc.LeaseTimeToLiveRequest, body)
         if r is None:
             return
+        if self.member.auth.enabled and not passes(call, self._check_time_to_live, call, r):
+            return
+        leadership = self.member.leadership
+        if leadership.is_current():
+            self._read_time_to_live(call, r, None)
+        elif leadership.is_primary:
+            leadership.when_current(partial(self._read_time_to_live, call, r), call)
+        else:
+            self._forward_time_to_live(call, r)
+
+    def _check_time_to_live(self, call: Call, r: rpc.LeaseTimeToLiveRequest) -> None:
+        self.guard.check_known(call)
+        if r.keys:
+            self.guard.check_keys_shown(call, [r.ID])
+
+    def _read_time_to_live(self, call: Call, r: rpc.LeaseTimeToLiveRequest, error: EtcdError | None) -> None:
+        """Answer from this member's lessor, unless the wait for committed entries failed with ``error``."""
         member = self.member
         try:
-            if member.auth.enabled:
-                self.guard.check_known(call)
-                if r.keys:
-                    self.guard.check_keys_shown(call, [r.ID])
-            if not (member.lessor.primary or member.engine.is_alone):
-                raise NotPrimaryLessor  # one that is not known here may have been granted already
+            if error is not None:
+                raise error
+            if member.auth.enabled:  # keys may have been attached during the wait
+                self._check_time_to_live(call, r)
             found = member.lessor.time_to_live(r.ID, member.now())
         except NotPrimaryLessor:
-            self.leader.time_to_live(r, for_call(call, partial(self._answer_time_to_live, call)))
+            self._forward_time_to_live(call, r)
             return
-        except EtcdError as error:
-            fail(call, error)
+        except EtcdError as refusal:
+            fail(call, refusal)
             return
         response = rpc.LeaseTimeToLiveResponse(ID=r.ID, TTL=-1)
         if found is not None:
@@ -113,6 +127,9 @@ class LeaseService:
             if r.keys:
                 response.keys.extend(keys)
         self._answer_time_to_live(call, response)
+
+    def _forward_time_to_live(self, call: Call, r: rpc.LeaseTimeToLiveRequest) -> None:
+        self.leader.time_to_live(r, for_call(call, partial(self._answer_time_to_live, call)))
 
     def _answer_time_to_live(self, call: Call, response: rpc.LeaseTimeToLiveResponse | EtcdError) -> None:
         if isinstance(response, EtcdError):
@@ -156,7 +173,7 @@ class LeaseService:
 class KeepAliveSession:
     """A keep-alive stream with a reply for each request, in order; half-closed it ends once all are answered.
 
-    A renewal that finds its lease expired waits for the revoke, and the requests behind it wait as well.
+    While a renewal waits (see :class:`Renewal`), the requests behind it wait as well.
     """
 
     __slots__ = ("_ended", "_member", "_service", "_waiting", "call")
@@ -203,45 +220,50 @@ class KeepAliveSession:
         self.call.on_cancel = None
 
     def _renew(self, id: int, head: bytes) -> bool:
-        """Answer one request with ``head`` and the TTL; False when its answer must wait."""
+        """Answer one request with ``head`` and the TTL.  Return False if the response has to wait."""
         member = self._member
         try:
             if member.auth.enabled:
                 self._service.guard.check_renewal(self.call, id)
-            ttl = renew(member, id, self._checkpoint_forgotten, self.call)
-        except NotPrimaryLessor:
-            self._service.leader.renew(id, for_call(self.call, partial(self._renewed, head)))
-            return False
+            ttl = renew_at_once(member, id)
+            if not ttl:
+                if not (member.lessor.primary or member.engine.is_alone):
+                    self._forward(id)
+                    return False
+                ttl = Renewal(member, id, self._renewed_here, self.call, partial(self._permit, id)).start()
+                if ttl == LATER:
+                    return False
         except EtcdError as error:
             self.closed()
             fail(self.call, error)
             return True
-        if ttl == LATER:
-            return False
-        if ttl == 0:
-            member.lessor.when_settled(id, partial(member.soon, for_call(self.call, self._resume)))
-            return False
         self.call.send(head + b"\x18" + varint(ttl) if ttl else head)
         return True
 
-    def _renewed(self, head: bytes, ttl: int | EtcdError) -> None:
-        """Answer the first in the queue with what the leader has said."""
+    def _permit(self, id: int) -> None:
+        if self._member.auth.enabled:
+            self._service.guard.check_renewal(self.call, id)
+
+    def _forward(self, id: int) -> None:
+        self._service.leader.renew(id, for_call(self.call, self._renewed))
+
+    def _renewed_here(self, ttl: int | EtcdError) -> None:
+        """Take the result of a renewal that waited at this member, which may have stepped down in the meantime."""
+        if self._waiting and isinstance(ttl, NotPrimaryLessor):
+            self._forward(self._waiting[0][0])
+        else:
+            self._renewed(ttl)
+
+    def _renewed(self, ttl: int | EtcdError) -> None:
+        """Answer the first request in the queue."""
         if not self._waiting:
             return
         if isinstance(ttl, EtcdError):
             self.closed()
             fail(self.call, ttl)
             return
+        _, head = self._waiting.popleft()
         self.call.send(head + b"\x18" + varint(ttl) if ttl else head)
-        self._waiting.popleft()
-        self._resume()
-
-    def _checkpoint_forgotten(self, result: Result) -> None:
-        if isinstance(result, EtcdError):
-            if self._waiting:
-                self.closed()
-                fail(self.call, result)
-            return
         self._resume()
 
     def _resume(self) -> None:

@@ -1,29 +1,118 @@
-"""Renews a lease at its leader, for a client or for another member (docs/protocol/lease.md#leases-on-followers)."""
+"""Renews a lease at the leader, for a client or for another member (docs/protocol/lease.md#leasekeepalive)."""
 
 from __future__ import annotations
 
+from collections.abc import Callable
+from functools import partial
 from typing import Final
 
+from pyetcd.errors import EtcdError, NotPrimaryLessor
 from pyetcd.event_loop import WaitingCall, for_call
 from pyetcd.member.member import Member
-from pyetcd.member.proposal import Done
+from pyetcd.member.proposal import Result
 from pyetcd.pb import rpc_pb2 as rpc
 
 LATER: Final = -1
-"""Stands for a TTL when the lease can be renewed in a moment."""
+"""Returned instead of a TTL when the renewal has to wait."""
+
+Renewed = Callable[[int | EtcdError], object]
+"""Receives the TTL in seconds, 0 if the lease does not exist, or an error."""
 
 
-def renew(member: Member, id: int, forgotten: Done, call: WaitingCall | None) -> int | None:
-    """Renew a lease for ``call`` and return its TTL in seconds, or what ``Lessor.renew`` returns.
+def renew_at_once(member: Member, id: int) -> int:
+    """Renew a lease and return its TTL, or return 0 if the request needs a :class:`Renewal`."""
+    now = member.now()
+    return member.lessor.renew_if_running(id, now) if now < member.leadership.confirmed_until else 0
 
-    A renewed lease has its full time again on every member, so its checkpoint is forgotten first, through the log:
-    then this returns LATER, and ``forgotten`` is called when it is time to try again, or with an error.
 
-    Raises NotPrimaryLessor.
+class Renewal:
+    """A renewal that may have to wait for a quorum, a checkpoint, a revocation or unapplied entries.
+
+    done    receives the result if ``start`` returns LATER.  NotPrimaryLessor means that another member has to answer.
+    permit  raises an EtcdError if the caller may not renew the lease.  It is called again after every wait.
     """
-    lessor = member.lessor
-    if lessor.checkpoint_interval is None or not lessor.has_checkpoint(id):
-        return lessor.renew(id, member.now())
-    request = rpc.LeaseCheckpointRequest(checkpoints=[rpc.LeaseCheckpoint(ID=id, remaining_TTL=0)])
-    member.propose("lease_checkpoint", request.SerializeToString(), request, for_call(call, forgotten))
-    return LATER
+
+    def __init__(
+        self,
+        member: Member,
+        id: int,
+        done: Renewed,
+        call: WaitingCall | None,
+        permit: Callable[[], object] | None = None,
+    ) -> None:
+        self._member = member
+        self._id = id
+        self._done = done
+        self._call = call
+        self._permit = permit
+        self._is_confirmed = False  # a quorum has confirmed the leader since the request arrived
+        self._is_current = False  # the state has all entries that were committed when the request arrived
+
+    def start(self) -> int:
+        """Return the TTL, 0 if the lease does not exist, or LATER.  Raises NotPrimaryLessor."""
+        member, id = self._member, self._id
+        lessor, leadership, now = member.lessor, member.leadership, member.now()
+        if not lessor.primary:
+            raise NotPrimaryLessor
+        if id not in lessor:
+            if self._may_report_missing():
+                return 0
+            leadership.when_current(self._caught_up, self._call)
+        elif not self._may_acknowledge(now):
+            leadership.when_confirmed(self._confirmed, self._call)
+        elif lessor.has_checkpoint(id):
+            self._clear_checkpoint()
+        elif ttl := lessor.renew(id, now):
+            return ttl
+        else:
+            lessor.when_settled(id, partial(member.soon, for_call(self._call, self._settled)))
+        return LATER
+
+    def _may_report_missing(self) -> bool:
+        """Return whether a missing lease is really missing.  Its grant may be committed and not applied yet."""
+        return self._is_current or self._member.leadership.is_current()
+
+    def _may_acknowledge(self, now: float) -> bool:
+        return self._is_confirmed or now < self._member.leadership.confirmed_until
+
+    def _clear_checkpoint(self) -> None:
+        """Give the lease its full TTL on every member, so that the next leader does not shorten it."""
+        request = rpc.LeaseCheckpointRequest(checkpoints=[rpc.LeaseCheckpoint(ID=self._id, remaining_TTL=0)])
+        cleared = partial(self._checkpoint_cleared, self._member.lessor.checkpoint_serial)
+        self._member.propose_as_leader(
+            "lease_checkpoint", request.SerializeToString(), request, for_call(self._call, cleared)
+        )
+
+    def _checkpoint_cleared(self, serial: int, result: Result) -> None:
+        if isinstance(result, EtcdError):
+            self._resume(result)
+        else:
+            self._member.lessor.checkpoints_overwritten(self._id, serial)
+            self._resume(None)
+
+    def _confirmed(self, error: EtcdError | None) -> None:
+        self._is_confirmed = True
+        self._resume(error)
+
+    def _caught_up(self, error: EtcdError | None) -> None:
+        self._is_confirmed = self._is_current = True
+        self._resume(error)
+
+    def _settled(self) -> None:
+        """Continue after the expired lease was revoked, or after this member stepped down."""
+        self._resume(None)
+
+    def _resume(self, error: EtcdError | None) -> None:
+        if self._call is not None and not self._call.open:
+            return
+        result = self._retry() if error is None else error
+        if result != LATER:
+            self._done(result)
+
+    def _retry(self) -> int | EtcdError:
+        try:
+            if self._permit is not None:
+                self._permit()
+            return self.start()
+        except EtcdError as error:
+            return error

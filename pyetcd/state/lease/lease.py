@@ -42,12 +42,14 @@ class Lease:
     waiters       called once, when a renewal that found the lease expired can be decided (it is gone or paused)
     """
 
-    __slots__ = ("checkpointed", "deadline", "id", "keys", "ttl", "waiters")
+    __slots__ = ("checkpointed", "deadline", "id", "keys", "proposed_checkpoint", "ttl", "waiters")
 
     def __init__(self, id: int, ttl: int, checkpointed: int = 0) -> None:
         self.id = id
         self.ttl = ttl
         self.checkpointed = checkpointed
+        self.proposed_checkpoint = 0
+        """The serial number of a checkpoint that this member proposed and no renewal has reset, or 0."""
         self.deadline = inf
         self.keys: dict[bytes, None] = {}
         self.waiters: list[Callable[[], object]] = []

@@ -38,6 +38,7 @@ class Lessor:
         "_lease_of",
         "_leases",
         "checkpoint_interval",
+        "checkpoint_serial",
         "expired_count",
         "granted_count",
         "granted_seconds",
@@ -53,6 +54,8 @@ class Lessor:
         self._backend = backend
         self.min_ttl = min_ttl
         self.checkpoint_interval = checkpoint_interval
+        self.checkpoint_serial = 0
+        """The number of checkpoints that ``due_checkpoints`` has returned."""
         self.primary = False
         self.read_until = inf
         """The moment by which every renewal that had arrived has been read; the member keeps it up to date."""
@@ -199,10 +202,29 @@ class Lessor:
         self.renewed_count += 1
         return lease.ttl
 
-    def has_checkpoint(self, id: int) -> bool:
-        """Tell whether a renewal here must first set the checkpoint back to 0 through the log (checkpointing on)."""
+    def renew_if_running(self, id: int, now: float) -> int:
+        """Renew a running lease that has no checkpoint and return its TTL.  Return 0 for any other lease."""
         lease = self._leases.get(id)
-        return self.primary and self.checkpoint_interval is not None and lease is not None and lease.checkpointed > 0
+        if lease is None or lease.checkpointed or lease.proposed_checkpoint or not now < lease.deadline < inf:
+            return 0
+        lease.deadline = now + lease.ttl
+        self.renewed_count += 1
+        return lease.ttl
+
+    def has_checkpoint(self, id: int) -> bool:
+        """Return whether a renewal must first reset the lease's checkpoint through the log.
+
+        A checkpoint counts from the time it is proposed, because the next leader may still apply it.  A stored
+        checkpoint also counts when this member has checkpoints disabled.
+        """
+        lease = self._leases.get(id)
+        return self.primary and lease is not None and (lease.checkpointed > 0 or lease.proposed_checkpoint > 0)
+
+    def checkpoints_overwritten(self, id: int, serial: int) -> None:
+        """Record that a reset was applied which was proposed when ``checkpoint_serial`` had the value ``serial``."""
+        lease = self._leases.get(id)
+        if lease is not None and lease.proposed_checkpoint <= serial:
+            lease.proposed_checkpoint = 0
 
     def when_settled(self, id: int, wake: Callable[[], object]) -> None:
         """Call ``wake`` once when an expired lease was revoked, or when this member stopped being primary."""
@@ -229,6 +251,8 @@ class Lessor:
             remaining = ceil(lease.deadline - now)
             if 0 < remaining < lease.ttl:
                 due.append((id, remaining))
+                self.checkpoint_serial += 1
+                lease.proposed_checkpoint = self.checkpoint_serial
         return due
 
     def promote(self, now: float, extend: float) -> None:

@@ -1,0 +1,35 @@
+"""Log lines about elections, with the text that etcd's Raft library uses (docs/protocol/logs-and-metrics.md)."""
+
+from __future__ import annotations
+
+from pyetcd.consensus.raft.engine import Role
+from pyetcd.line_log import LineLog
+
+
+class ElectionLog:
+    """Logs each change of one member's role, term and leader.  ``term`` and ``leader`` are the last values seen."""
+
+    def __init__(self, log: LineLog, member_id: int, term: int) -> None:
+        self.term = term
+        self.leader = 0
+        self._role: Role | None = None
+        self._log = log
+        self._id = f"{member_id:x}"
+
+    def observe(self, role: Role, term: int, leader: int) -> None:
+        """Log what has changed since the last call."""
+        if role is not self._role or term != self.term:
+            # A candidate raises its term only after it has won the pre-vote.
+            name = "pre-candidate" if role is Role.CANDIDATE and term == self.term else role.value
+            self._log.info(f"{self._id} became {name} at term {term}")
+        if leader != self.leader:
+            self._log.info(f"raft.node: {self._id} {_leader_change(self.leader, leader)} at term {term}")
+        self._role, self.term, self.leader = role, term, leader
+
+
+def _leader_change(old: int, new: int) -> str:
+    if not old:
+        return f"elected leader {new:x}"
+    if not new:
+        return f"lost leader {old:x}"
+    return f"changed leader from {old:x} to {new:x}"

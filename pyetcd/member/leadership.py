@@ -1,0 +1,254 @@
+"""Leadership: when a member acts as the leader, and what the leader may promise about leases.
+
+The rules are in docs/protocol/lease.md#who-expires-leases.  This module has no sockets and takes its time from the
+member's loop, so the server and the simulation run the same code.
+
+    following ──Raft elects──▶ elected ──own entry applied──▶ primary
+        ▲─────────Raft steps down─┴──────────────────────────────┘
+
+A lease never expires earlier than its TTL after a renewal, for this reason.  If a quorum confirms a ReadIndex request
+that was made at time t, every later leader is elected after t.  That leader gives each lease its full TTL plus one
+election timeout.  This leader acknowledges renewals only until half an election timeout after t.  The argument does not
+depend on how long an election takes, or on how long the quorum's responses waited in a socket.
+"""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import Callable
+from functools import partial
+from math import inf
+from typing import Any, Final, Protocol
+
+from pyetcd.errors import ApplyWaitTimeout, EtcdError, NotPrimaryLessor, Timeout
+from pyetcd.event_loop import WaitingCall
+from pyetcd.line_log import LineLog
+from pyetcd.member.consensus import Consensus
+from pyetcd.member.election_log import ElectionLog
+from pyetcd.member.lease_revoker import LeaseRevoker
+from pyetcd.member.loop import Loop
+from pyetcd.member.parts import Limits
+from pyetcd.member.pending import Pending
+from pyetcd.member.proposal import Done
+from pyetcd.member.reads import Action, QuorumCheck
+from pyetcd.state.lease.lessor import Lessor
+
+CONFIRMATION_SPAN: Final = 0.5
+"""Election timeouts for which a confirmation counts.  No follower times out earlier, and the limit for safety is 1."""
+
+
+class Owner(Protocol):
+    """What Leadership needs from its member."""
+
+    def wake(self) -> None:
+        """Schedule a turn, in which the engine sends its messages."""
+
+    def propose_as_leader(self, field: str, request: bytes, message: Any, done: Done) -> None:
+        """Propose a request that is valid only in the current term."""
+
+
+class Waiter:
+    """A lease request that waits for a quorum, and possibly for entries to be applied.
+
+    action  is called once, and is None afterward
+    since   is the loop time at which the request arrived
+    index   is the entry that must be applied first, or None until the quorum has responded
+    """
+
+    __slots__ = ("action", "call", "cancel_timer", "index", "needs_state", "since")
+
+    def __init__(self, action: Action, call: WaitingCall | None, since: float, needs_state: bool) -> None:
+        self.action: Action | None = action
+        self.call = call
+        self.since = since
+        self.needs_state = needs_state
+        self.index: int | None = None
+        self.cancel_timer: Callable[[], None] | None = None
+
+
+class Leadership:
+    """The leadership of one member.
+
+    term             is the term in which this member leads, or 0 while it does not lead
+    is_primary       is true from the first applied entry of that term
+    confirmed_until  is the loop time until which renewals may be acknowledged without asking a quorum
+    on_promoted      is called once per term, when this member becomes the primary
+    """
+
+    def __init__(
+        self,
+        consensus: Consensus,
+        lessor: Lessor,
+        pending: Pending,
+        loop: Loop,
+        limits: Limits,
+        log: LineLog,
+        member: Owner,
+    ) -> None:
+        self.term = 0
+        self.is_primary = False
+        self.confirmed_until = -inf
+        self.on_promoted: Callable[[], object] | None = None
+        self._consensus = consensus
+        self._lessor = lessor
+        self._pending = pending
+        self._loop = loop
+        self._limits = limits
+        self._member = member
+        self._span = CONFIRMATION_SPAN * limits.election_timeout
+        self._elections = ElectionLog(log, consensus.engine.node_id, consensus.engine.term)
+        self._revoker = LeaseRevoker(lessor, member.propose_as_leader, loop, self._lease_time_limit)
+        self._expires_leases = False
+        self._next_refresh = -inf
+        self._waiters: deque[Waiter] = deque()  # in order of arrival
+
+    # -- terms ------------------------------------------------------------------------------------------------------
+
+    def follow(self) -> int:
+        """Catch up with the engine's role and term, and return the ID of the leader, or 0 if there is no leader."""
+        engine = self._consensus.engine
+        leader, term, elections = engine.leader, engine.term, self._elections
+        if leader and leader == elections.leader and term == elections.term:
+            return leader
+        elections.observe(engine.role, term, leader)
+        own_term = term if leader == engine.node_id else 0
+        if own_term != self.term:
+            if self.term:
+                self._step_down()
+            self.term = own_term
+        return leader
+
+    def applied(self, term: int) -> None:
+        """Continue whatever waits for the applier.  ``term`` is the term of the last applied entry."""
+        if not self.is_primary:
+            if self._is_ready_to_lead(term):
+                self._promote()
+        elif self._waiters:
+            self._serve_waiters()
+
+    def engine_changed(self) -> None:
+        """Require confirmations from now on, because this member is no longer alone."""
+        self.confirmed_until = -inf
+
+    def _is_ready_to_lead(self, applied_term: int) -> bool:
+        """Return whether an entry of this leader's term is applied, and therefore all entries of earlier leaders."""
+        return self.term != 0 and applied_term == self.term
+
+    def _promote(self) -> None:
+        self.is_primary = True
+        self._lessor.promote(self._loop.now(), self._lease_extension())
+        if self._consensus.engine.is_alone:
+            self.confirmed_until = inf
+        if self._expires_leases:
+            self._revoker.start()
+        if self.on_promoted is not None:
+            self.on_promoted()
+
+    def _lease_extension(self) -> float:
+        """Return the extra seconds that cover renewals which the previous leader may still acknowledge."""
+        return self._limits.election_timeout
+
+    def _step_down(self) -> None:
+        self.term = 0
+        self.is_primary = False
+        self.confirmed_until = self._next_refresh = -inf
+        self._revoker.stop()
+        self._lessor.demote()
+        self._pending.drop_leader_proposals()
+        waiters, self._waiters = self._waiters, deque()
+        for waiter in waiters:
+            self._finish(waiter, NotPrimaryLessor())
+
+    # -- lease expiry -----------------------------------------------------------------------------------------------
+
+    def start_expiry(self) -> None:
+        """Expire leases whenever this member is the primary."""
+        if self.is_primary and not self._expires_leases:
+            self._revoker.start()
+        self._expires_leases = True
+
+    def stop_expiry(self) -> None:
+        """Stop expiring leases, because the server stops or another cluster accepts the writes."""
+        self._expires_leases = False
+        self._revoker.stop()
+
+    def _lease_time_limit(self) -> float:
+        """Return the time up to which leases may expire.  A quorum has confirmed it, and no older request waits."""
+        waiters = self._waiters
+        return min(self.confirmed_until, waiters[0].since) if waiters else self.confirmed_until
+
+    # -- confirmation by a quorum -----------------------------------------------------------------------------------
+
+    def tick(self) -> None:
+        """Refresh the confirmation before it lapses, so that renewals do not wait.  Call this at every heartbeat."""
+        now = self._loop.now()
+        if self.is_primary and now >= self._next_refresh and len(self._lessor):
+            self._next_refresh = now + self._limits.request_timeout  # the response brings this forward
+            self._ask_quorum(None)
+
+    def when_confirmed(self, action: Action, call: WaitingCall | None) -> None:
+        """Call ``action`` once a quorum has confirmed that this member led when the request arrived.
+
+        The action never runs before this method returns.  It receives None, NotPrimaryLessor if this member steps down
+        first, or Timeout after the request timeout.  Raises NotPrimaryLessor if this member is not the primary.
+        """
+        self._wait(Waiter(action, call, self._loop.now(), False))
+
+    def when_current(self, action: Action, call: WaitingCall | None) -> None:
+        """Do the same as ``when_confirmed``, and also wait until every entry committed so far is applied."""
+        self._wait(Waiter(action, call, self._loop.now(), True))
+
+    def is_current(self) -> bool:
+        """Return whether the state has every committed entry.  Only a member that is alone knows without asking."""
+        engine = self._consensus.engine
+        return engine.is_alone and engine.applied_index >= engine.commit_index
+
+    def _wait(self, waiter: Waiter) -> None:
+        if not self.is_primary:
+            raise NotPrimaryLessor
+        waiter.cancel_timer = self._loop.later(self._limits.request_timeout, partial(self._time_out, waiter))
+        self._waiters.append(waiter)
+        engine = self._consensus.engine
+        if engine.is_alone:
+            waiter.index = engine.commit_index
+        else:
+            self._ask_quorum(waiter)
+        self._member.wake()
+
+    def _ask_quorum(self, waiter: Waiter | None) -> None:
+        self._consensus.engine.read_index(QuorumCheck(partial(self._confirmed, self.term, self._loop.now(), waiter)))
+
+    def _confirmed(self, term: int, asked_at: float, waiter: Waiter | None, index: int) -> None:
+        """Take the response to a ReadIndex request.  A response to a request of an earlier term proves nothing."""
+        if term != self.term:
+            return
+        self._extend_confirmation(asked_at)
+        self._next_refresh = asked_at + self._span / 2
+        if waiter is not None:
+            waiter.index = index if waiter.needs_state else 0
+
+    def _extend_confirmation(self, asked_at: float) -> None:
+        """Count from the time of the request, because the responses may have been delayed for any time."""
+        self.confirmed_until = max(self.confirmed_until, asked_at + self._span)
+
+    def _serve_waiters(self) -> None:
+        applied = self._consensus.engine.applied_index
+        for waiter in [waiter for waiter in self._waiters if waiter.index is not None and waiter.index <= applied]:
+            self._finish(waiter, None)
+
+    def _time_out(self, waiter: Waiter) -> None:
+        self._finish(waiter, Timeout() if waiter.index is None else ApplyWaitTimeout())
+
+    def _finish(self, waiter: Waiter, error: EtcdError | None) -> None:
+        action, waiter.action = waiter.action, None
+        if action is None:
+            return
+        if waiter.cancel_timer is not None:
+            waiter.cancel_timer()
+        waiters = self._waiters
+        while waiters and waiters[0].action is None:
+            waiters.popleft()
+        try:
+            action(error)
+        except Exception as failure:
+            self._loop.failed(failure, waiter.call)
