@@ -145,9 +145,16 @@ def end(data_dir: Path) -> dict[str, Any]:
     """
     with _reached(data_dir, ANSWER_SECONDS) as connection, _process_behind(connection) as process:
         reply = _answered(connection, {"verb": "stop"})
-        if process and not select.select([process], [], [], END_SECONDS)[0]:
+        if process and not _has_exited(process, END_SECONDS):
             raise MigrateError(f"it was told to stop, and has not ended within {END_SECONDS} seconds")
     return reply
+
+
+def _has_exited(process: int, timeout: float) -> bool:
+    """Wait up to ``timeout`` seconds for the process behind a process descriptor to exit."""
+    poller = select.poll()  # select.select() fails for descriptors of 1024 and above.
+    poller.register(process, select.POLLIN)
+    return bool(poller.poll(timeout * 1000))
 
 
 @contextmanager

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import json
 import re
-import select
 import socket
 import subprocess
 from collections.abc import Iterator
@@ -105,4 +104,6 @@ def test_the_past_does_not_reach_the_nodes_that_it_knows(past: Path) -> None:
         kubectl(past, "create serviceaccount default")
         kubectl(past, 'run web --image=web --overrides={"spec":{"nodeName":"n"}}')
         assert "no-way-out" in kubectl(past, "logs web", status=1)
-        assert not select.select([kubelet], [], [], 0)[0]
+        kubelet.setblocking(False)
+        with pytest.raises(BlockingIOError):
+            kubelet.accept()

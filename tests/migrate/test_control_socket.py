@@ -2,8 +2,11 @@
 
 from __future__ import annotations
 
+import os
+import resource
 import subprocess
 import sys
+from contextlib import ExitStack
 from pathlib import Path
 from typing import Any
 
@@ -26,13 +29,23 @@ time.sleep(0.5)
 """
 
 
-def test_whoever_ends_a_process_may_start_the_next(tmp_path: Path) -> None:
+def test_end_returns_after_the_process_has_exited(tmp_path: Path) -> None:
     """The answer to ``stop`` comes while the process still holds the directory."""
     with subprocess.Popen([sys.executable, "-c", ENDS_SLOWLY, str(tmp_path)], stdout=subprocess.PIPE) as process:
         assert process.stdout is not None
         assert process.stdout.readline() == b"ready\n"
         assert end(tmp_path) == {"state": "stopping"}
         assert process.poll() == 0
+
+
+def test_end_waits_for_the_process_when_descriptors_are_above_1023(tmp_path):
+    with ExitStack() as cleanup:
+        limits = resource.getrlimit(resource.RLIMIT_NOFILE)
+        resource.setrlimit(resource.RLIMIT_NOFILE, (max(limits[0], 2048), limits[1]))
+        cleanup.callback(resource.setrlimit, resource.RLIMIT_NOFILE, limits)
+        while cleanup.enter_context(open(os.devnull)).fileno() < 1024:
+            pass
+        test_end_returns_after_the_process_has_exited(tmp_path)
 
 
 def test_nobody_runs_there(tmp_path: Path) -> None:

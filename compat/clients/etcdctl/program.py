@@ -115,10 +115,12 @@ class Etcdctl:
 def expect(tool: Etcdctl, feature: str, process: subprocess.Popen[str], lines: int) -> None:
     """Print the next lines, read byte by byte, so that no buffer hides them from the wait."""
     assert process.stdout is not None
+    output = select.poll()
+    output.register(process.stdout, select.POLLIN)
     for _ in range(lines):
         line = b""
         while not line.endswith(b"\n"):
-            if not select.select([process.stdout], [], [], WAIT_SECONDS)[0]:
+            if not output.poll(WAIT_SECONDS * 1000):
                 tool.say(feature, f"nothing came after {line!r}")
                 return
             if not (byte := os.read(process.stdout.fileno(), 1)):
