@@ -22,6 +22,7 @@ from pyetcd.storage.wal_reader import list_segments
 
 HANDED_ON: Final = "PYETCD_HELD_DIRECTORY"
 """The variable that tells a process begun by execv which descriptor locks its directory."""
+LOCK_LOOKUPS: Final = 5
 
 
 class DirectoryInUse(Exception):
@@ -189,12 +190,23 @@ def lock_holder(path: str) -> int:
 
 
 def _holder(fd: int) -> int:
-    """Return the id of the process that has locked this file, as far as the kernel tells."""
+    """Return the ID of the process that has locked this file, or 0 if the kernel does not list one.
+
+    The kernel produces /proc/locks one page at a time.  If other locks are released between two pages, the later lines
+    move up and some of them are skipped.  A lock that seems to be missing is therefore looked up again.
+    """
     found = os.fstat(fd)
     place = f"{os.major(found.st_dev):02x}:{os.minor(found.st_dev):02x}:{found.st_ino}"
+    for _ in range(LOCK_LOOKUPS):
+        for words in map(str.split, _listed_locks()):
+            if words[-3] == place:
+                return max(int(words[-4]), 0)  # A lock that is held in another container has no process ID.
+    return 0
+
+
+def _listed_locks() -> list[str]:
     try:
         with open("/proc/locks", encoding="ascii") as locks:
-            found_id = next((int(words[-4]) for words in map(str.split, locks) if words[-3] == place), 0)
+            return locks.readlines()
     except OSError:
-        return 0
-    return max(found_id, 0)  # no id of a process where the lock is another container's
+        return []

@@ -15,7 +15,8 @@ import pytest
 from pyetcd.consensus.raft.records import Entry, HardState
 from pyetcd.errors import DiskFailure
 from pyetcd.server.datadir.offline_wal import OfflineWal
-from pyetcd.storage.directory import DataDirectory, DirectoryInUse, lock_directory
+from pyetcd.storage import directory as directory_module
+from pyetcd.storage.directory import DataDirectory, DirectoryInUse, lock_directory, lock_holder
 from pyetcd.storage.file_ops import Files
 from pyetcd.storage.wal import create_wal
 from pyetcd.storage.wal_reader import read_wal
@@ -80,8 +81,8 @@ def test_one_process_holds_a_directory(tmp_path: Path) -> None:
 def test_a_killed_process_lets_go_and_one_that_begins_anew_does_not(tmp_path: Path) -> None:
     """The second program takes the lock up; between the two nobody gets in."""
     second = (
-        "import sys, time; from pyetcd.storage.directory import lock_directory; "
-        "lock_directory(sys.argv[1]); print('held'); time.sleep(600)"
+        "import sys; from pyetcd.storage.directory import lock_directory; "
+        "lock_directory(sys.argv[1]); print('held'); sys.stdin.read()"
     )
     first = (
         "import os, sys; from pyetcd.storage.directory import lock_directory, pass_on_lock; "
@@ -104,6 +105,14 @@ def test_a_killed_process_lets_go_and_one_that_begins_anew_does_not(tmp_path: Pa
             lock_directory(str(tmp_path))
         process.kill()
     os.close(lock_directory(str(tmp_path)))
+
+
+def test_lock_holder_is_found_when_one_listing_of_locks_skips_its_line(tmp_path, monkeypatch):
+    held = lock_directory(str(tmp_path))
+    incomplete, read = [[]], directory_module._listed_locks
+    monkeypatch.setattr(directory_module, "_listed_locks", lambda: incomplete.pop() if incomplete else read())
+    assert lock_holder(str(tmp_path)) == os.getpid()
+    os.close(held)
 
 
 def test_a_log_removes_nothing_but_what_a_log_has_left(tmp_path: Path) -> None:
