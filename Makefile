@@ -100,7 +100,7 @@ test-all: test-tools releases-if-go
 .PHONY: test-tools
 test-tools:
 	@$(MAKE) --no-print-directory --silent --jobs 2 $(VENV)/.collected peers-if-go
-	@$(if $(RUST),true,echo "Without Rust 1.85 or newer, tests of several members skip (with CI=true they fail).")
+	@$(if $(RUST),true,echo "Without Rust 1.85 or newer, tests of several members skip.")
 
 # Makes the bytecode of all that the tests import, once; otherwise every worker would, at the same time.
 $(VENV)/.collected: $(VENV)/.installed-test
@@ -253,7 +253,7 @@ releases-if-go: releases
 else
 releases-if-go:
 peers-if-go:
-	@echo "Without Go 1.21 or newer, tests against the official etcd tools skip (with CI=true they fail)."
+	@echo "Without Go 1.21 or newer, tests against the official etcd tools skip."
 endif
 
 # Nicely: beside it pip and Rust have steps that must follow each other, and Go fills their gaps.

@@ -15,7 +15,7 @@ import time
 from pathlib import Path
 from typing import Any
 
-import pytest
+from tests.peers import missing
 
 QUIET = (
     "--headless",
@@ -48,10 +48,7 @@ def need_chromium() -> str:
     for name in (os.environ.get("PYETCD_CHROMIUM", ""), "chromium", "chromium-browser", "google-chrome"):
         if name and (found := shutil.which(name)):
             return found
-    reason = "no Chromium: install it (Debian: apt-get install chromium) or set PYETCD_CHROMIUM"
-    if os.environ.get("CI") == "true":
-        pytest.fail(reason)
-    pytest.skip(reason)
+    missing("no Chromium: install it (Debian: apt-get install chromium) or set PYETCD_CHROMIUM")
 
 
 class Browser:

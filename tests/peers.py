@@ -1,9 +1,14 @@
-"""Where the official tools are, and what a test does without them: skip on a bare machine, fail in CI."""
+"""Locate the upstream tools, and decide what a test does when a tool is missing.
+
+A test is skipped on a machine that lacks a tool.  With PYETCD_REQUIRE_TOOLS=1, which .ci/run sets, the test fails.
+"""
 
 from __future__ import annotations
 
 import os
+from importlib.util import find_spec
 from pathlib import Path
+from typing import NoReturn
 
 import pytest
 
@@ -11,19 +16,31 @@ ROOT = Path(__file__).resolve().parent.parent
 FOLDER = ROOT / ".peers" / "bin"
 
 
+def are_tools_required() -> bool:
+    return os.environ.get("PYETCD_REQUIRE_TOOLS") == "1"
+
+
+def missing(reason: str) -> NoReturn:
+    """Skip the test or the module, or fail it if all tools are required."""
+    if are_tools_required():
+        pytest.fail(reason)
+    pytest.skip(reason, allow_module_level=True)
+
+
+def has_engine() -> bool:
+    return find_spec("pyetcd.consensus.raft.raftcore") is not None
+
+
 def need_engine() -> None:
-    """The raft engine of a member among others; in CI such members fail to start without it."""
-    if os.environ.get("CI") != "true":
-        pytest.importorskip("pyetcd.consensus.raft.raftcore", reason="the engine is not compiled: it needs Rust")
+    """Require the Raft extension, without which a multi-node cluster cannot start."""
+    if not has_engine():
+        missing("the Raft extension is not built: install Rust and run `make engine`")
 
 
 def need(name: str) -> Path:
-    """The official program ``name`` (etcd, etcdctl, etcdutl, benchmark, h2spec; etcd-3.6 and etcd-3.5)."""
+    """Return the upstream program ``name``: etcd, etcdctl, etcdutl, benchmark, h2spec, etcd-3.6 or etcd-3.5."""
     path = FOLDER / name
-    if path.exists():
-        return path
-    target = "releases" if name.startswith("etcd-") else "peers"
-    reason = f"official {name} is not built: run `make {target}` (needs Go)"
-    if os.environ.get("CI") == "true":
-        pytest.fail(reason)
-    pytest.skip(reason)
+    if not path.exists():
+        target = "releases" if name.startswith("etcd-") else "peers"
+        missing(f"upstream {name} is not built: run `make {target}` (needs Go)")
+    return path

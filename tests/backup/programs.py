@@ -2,20 +2,16 @@
 
 from __future__ import annotations
 
-import os
 from pathlib import Path
 
-import pytest
-
-from tests.peers import FOLDER, need
+from tests.peers import FOLDER, missing, need
 from tests.servers import our_command
 
 
 def from_conda(name: str) -> Path:
     path = FOLDER.with_name("conda") / "bin" / name
     if not path.exists():
-        give_up = pytest.fail if os.environ.get("CI") == "true" else pytest.skip
-        give_up(f"{name} is not installed: run `make backup-peers` (needs micromamba)")
+        missing(f"{name} is not installed: run `make backup-peers` (needs micromamba)")
     return path
 
 

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import os
 import shlex
 
 import pytest
@@ -10,7 +9,7 @@ from pyetcd.compat.client_list import select
 from pyetcd.compat.model import Client, Verdict
 from pyetcd.compat.runner import Commands, run_client
 
-from tests.peers import need
+from tests.peers import are_tools_required, need
 from tests.servers import our_command
 
 CLIENTS = [
@@ -23,7 +22,7 @@ CLIENTS = [
 def test_a_client_sees_the_same_on_both(client: Client) -> None:
     official = need("etcd")
     row = run_client(client, Commands(shlex.quote(str(official)), shlex.join(our_command()), official.parent))
-    if not row.ran and os.environ.get("CI") != "true":
+    if not row.ran and not are_tools_required():
         pytest.skip(f"{client.name}: {row.cells[0].note}")
     assert {cell.feature: cell.note for cell in row.cells if cell.verdict is Verdict.NOT_RUN} == {}
     differing = {cell.feature: (cell.official, cell.ours) for cell in row.cells if cell.verdict is not Verdict.SAME}

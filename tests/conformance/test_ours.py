@@ -5,15 +5,13 @@
 
 from __future__ import annotations
 
-import os
 import shlex
-from importlib.util import find_spec
 from pathlib import Path
 
 import pytest
 from pyetcd.conformance.cli import main
 
-from tests.peers import need
+from tests.peers import are_tools_required, has_engine, need
 from tests.servers import CHEAP_HASHES, our_command
 
 
@@ -23,7 +21,7 @@ def ours() -> str:
 
 def test_every_recorded_case(capsys: pytest.CaptureFixture[str]) -> None:
     """Those of several members where the engine is compiled; CI has it."""
-    alone = find_spec("pyetcd.consensus.raft.raftcore") is None and os.environ.get("CI") != "true"
+    alone = not has_engine() and not are_tools_required()
     skipped = ["--skip", "members"] if alone else []
     assert main(["run", "--server", ours(), *skipped]) == 0, capsys.readouterr().err
     assert "(100.00 %)" in capsys.readouterr().err

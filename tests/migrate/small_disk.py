@@ -10,9 +10,11 @@ from pathlib import Path
 
 import pytest
 
+from tests.peers import missing
+
 
 class SmallDisk:
-    """Mounted at ``path`` until ``close``; skips where that cannot be, and fails there in CI.
+    """A file system that is mounted at ``path`` until ``close``.  The test is skipped if the user may not mount one.
 
     With ``or_folder`` it is an ordinary folder there, and only who wants it full skips.
     """
@@ -35,7 +37,7 @@ class SmallDisk:
 
     def need(self) -> None:
         if self.reason:
-            (pytest.fail if os.environ.get("CI") == "true" else pytest.skip)(f"no file system to fill: {self.reason}")
+            (missing if os.geteuid() == 0 else pytest.skip)(f"no file system to fill: {self.reason}")
 
     def fill(self) -> None:
         """To the last byte."""

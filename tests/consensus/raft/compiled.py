@@ -1,16 +1,14 @@
 """What the tests of the compiled engine share: whether it is there, and raftpb messages in a few words."""
 
+# ruff: noqa: E402
 from __future__ import annotations
 
-import os
 from typing import Any
 
-import pytest
-
 from pyetcd.pb import raft_pb2 as raftpb
+from tests.peers import need_engine
 
-if os.environ.get("CI") != "true":  # there the import has to succeed
-    pytest.importorskip("pyetcd.consensus.raft.raftcore", reason="the engine is not compiled: it needs Rust")
+need_engine()
 
 from pyetcd.consensus.raft.cluster_engine import ClusterEngine
 from pyetcd.consensus.raft.raftcore import Core
