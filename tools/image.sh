@@ -1,10 +1,26 @@
 #!/bin/sh
-# What the container image starts, with --data-dir first.  Of a volume that is somebody else's, as those of images that
-# ran as root, the server says no more than "permission denied".
-data=${1#--data-dir=}
+# The entry point of the container image.  The Dockerfile passes the image's defaults as the first flags.
+#
+# Like etcd, pyetcd refuses to start when a setting is given both as a flag and as an ETCD_* variable.  This script
+# therefore drops a default when its variable is set.  A flag from the user wins because the last flag counts.
+data=${ETCD_DATA_DIR-}
+data_flag='' listen_flag='' advertise_flag=''
+case $1 in --data-dir=*) [ -n "$data" ] || data_flag=$1; shift ;; esac
+case $1 in --listen-client-urls=*) [ -n "${ETCD_LISTEN_CLIENT_URLS-}" ] || listen_flag=$1; shift ;; esac
+case $1 in --advertise-client-urls=*) [ -n "${ETCD_ADVERTISE_CLIENT_URLS-}" ] || advertise_flag=$1; shift ;; esac
+set -- ${data_flag:+"$data_flag"} ${listen_flag:+"$listen_flag"} ${advertise_flag:+"$advertise_flag"} "$@"
+
+previous=''
+for word; do
+  case $word in --data-dir=* | -data-dir=*) data=${word#*=} ;; esac
+  case $previous in --data-dir | -data-dir) data=$word ;; esac
+  previous=$word
+done
+
+# A volume that was created by an image that ran as root would otherwise fail with only "permission denied".
 if [ -d "$data" ] && [ ! -w "$data" ]; then
   cat >&2 <<END
-$data belongs to user $(stat -c %u "$data"), and the server runs as user $(id -u). Give it the volume, once:
+$data belongs to user $(stat -c %u "$data"), and the server runs as user $(id -u). Change the owner of the volume once:
   docker run --rm --user 0 --entrypoint chown -v VOLUME:/data IMAGE -R $(id -u):$(id -g) /data
 END
 fi

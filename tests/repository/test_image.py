@@ -1,65 +1,160 @@
-"""The container image, without a container: its start as a user who is not root."""
+"""Test the container image without a container engine: its build context, its wheel and its entry point."""
 
-from __future__ import annotations
-
+import json
 import os
 import re
+import shutil
 import subprocess
+import sys
+import sysconfig
 import tempfile
-from collections.abc import Iterator
+import venv
+import zipfile
 from pathlib import Path
 
 import pytest
+from docker.utils.build import exclude_paths
 
-ROOT = Path(__file__).resolve().parents[2]
+from pyetcd.cli.sub_commands import SUB_COMMANDS
+from pyetcd.client import Client
+from pyetcd.launch.etcd_process import EtcdProcess
+from pyetcd.launch.ports import free_port
+from tests.backup.archiver import Archiver
+from tests.peers import ROOT
+from tools.wheel import build_wheel
+
 DOCKERFILE = (ROOT / "Dockerfile").read_text()
+DEFAULTS = json.loads(re.search(r"^ENTRYPOINT (.*)$", DOCKERFILE, re.MULTILINE)[1])[1:]
 USER = 10001
 AS_USER = {"user": USER, "group": USER, "extra_groups": []} if os.geteuid() == 0 else {}
 
 
 @pytest.fixture
-def volume() -> Iterator[Path]:
-    """Of somebody else; its parents let everybody through."""
-    with tempfile.TemporaryDirectory() as folder:
-        data = Path(folder, "data")
+def volume():
+    """Return a directory to which the server's user cannot write."""
+    with tempfile.TemporaryDirectory() as directory:
+        data = Path(directory, "data")
         data.mkdir(mode=0o500)
-        Path(folder).chmod(0o755)
+        Path(directory).chmod(0o755)
         yield data
 
 
-def start(data: Path) -> subprocess.CompletedProcess[str]:
-    """What the image's start says before the server does; here that is a program that shows its flags."""
-    server = data.parent / "pyetcd"
-    server.write_text('#!/bin/sh\necho "$@"\n')
+def start(volume, *flags, **variables):
+    """Run the entry point with a stand-in for the server that prints its arguments."""
+    server = volume.parent / "pyetcd"
+    server.write_text("#!/bin/sh\nprintf '%s\\n' \"$@\"\n")
     server.chmod(0o755)
-    script = (ROOT / "tools" / "image.sh").read_text()
-    around = {"PATH": f"{data.parent}{os.pathsep}{os.environ['PATH']}"}
-    command = ["sh", "-c", script, "start-pyetcd", f"--data-dir={data}", "--name=one"]
-    return subprocess.run(command, env=around, capture_output=True, text=True, cwd="/", **AS_USER)  # type: ignore[call-overload,no-any-return]
+    command = ["sh", "-c", (ROOT / "tools" / "image.sh").read_text(), "start-pyetcd", *flags]
+    environment = {"PATH": f"{volume.parent}{os.pathsep}{os.environ['PATH']}", **variables}
+    return subprocess.run(command, env=environment, capture_output=True, text=True, cwd="/", **AS_USER)
 
 
-def test_it_runs_as_a_user_who_owns_the_data() -> None:
+def test_image_runs_as_the_user_who_owns_the_data_directory():
     last = DOCKERFILE.split("FROM ")[-1]
     assert f"USER {USER}:{USER}\n" in last
     assert re.search(rf"useradd --uid {USER} .* pyetcd && install .*--owner=pyetcd .*/data\n", last)
     assert last.index("useradd") < last.index("USER ") < last.index("VOLUME /data")
 
 
-def test_a_volume_of_somebody_else_is_explained(volume: Path) -> None:
-    done = start(volume)
+@pytest.mark.parametrize("named_by", ["default", "flag", "variable"])
+def test_volume_of_another_user_is_explained(volume, named_by):
+    flags = {"default": [f"--data-dir={volume}"], "flag": [*DEFAULTS, "--data-dir", str(volume)], "variable": DEFAULTS}
+    done = start(volume, *flags[named_by], ETCD_DATA_DIR=str(volume) if named_by == "variable" else "")
     assert f"{volume} belongs to user {os.geteuid()}, and the server runs as user" in done.stderr
     assert "--entrypoint chown -v VOLUME:/data IMAGE -R" in done.stderr
-    assert done.stdout == f"--data-dir={volume} --name=one\n"
+    assert done.returncode == 0
 
 
-def test_an_own_volume_needs_no_words(volume: Path) -> None:
+def test_writable_volume_starts_the_server_with_unchanged_flags(volume):
     volume.chmod(0o777)
-    done = start(volume)
-    assert (done.stderr, done.stdout) == ("", f"--data-dir={volume} --name=one\n")
+    flags = [f"--data-dir={volume}", *DEFAULTS[1:], "--name=a b", "", "--listen-client-urls=http://127.0.0.1:1"]
+    done = start(volume, *flags)
+    assert (done.stderr, done.stdout.splitlines()) == ("", flags)
 
 
-def test_all_that_the_image_copies_is_sent_to_docker() -> None:
-    sent = (ROOT / ".dockerignore").read_text().splitlines()
+@pytest.mark.parametrize("default", DEFAULTS)
+def test_variable_replaces_only_its_own_default(volume, default):
+    variable = "ETCD_" + default.partition("=")[0].removeprefix("--").replace("-", "_").upper()
+    done = start(volume, *DEFAULTS, "--name=one", **{variable: "value"})
+    assert done.stdout.splitlines() == [*(flag for flag in DEFAULTS if flag != default), "--name=one"]
+
+
+@pytest.fixture(scope="module")
+def context(tmp_path_factory):
+    """Return a copy of exactly the files that `docker build` would send to the engine."""
+    target = tmp_path_factory.mktemp("context")
+    for name in exclude_paths(str(ROOT), (ROOT / ".dockerignore").read_text().splitlines()):
+        if (ROOT / name).is_file():
+            (target / name).parent.mkdir(parents=True, exist_ok=True)
+            shutil.copy(ROOT / name, target / name)
+    return target
+
+
+@pytest.fixture(scope="module")
+def wheel(context, tmp_path_factory):
+    return build_wheel(context, tmp_path_factory.mktemp("wheel"), ["--no-build-isolation"], {})
+
+
+@pytest.fixture(scope="module")
+def installed(wheel, tmp_path_factory):
+    """Return the `pyetcd` command of the wheel.  Its environment borrows our dependencies, but not our sources."""
+    place = tmp_path_factory.mktemp("environment")
+    venv.create(place, symlinks=True)
+    packages = Path(sysconfig.get_path("purelib", scheme="venv", vars={"base": str(place)}))
+    pip = [sys.executable, "-m", "pip", "--disable-pip-version-check", "--python", str(place)]
+    subprocess.run([*pip, "install", "--quiet", "--no-deps", "--no-compile", str(wheel)], check=True)
+    (packages / "dependencies.pth").write_text(f"{sysconfig.get_path('purelib')}\n")
+    return str(place / "bin" / "pyetcd")
+
+
+def test_context_has_every_file_that_the_build_needs(context, wheel):
     copied = re.findall(r"^COPY --chmod=755 (\S+)", DOCKERFILE, re.MULTILINE)
     assert copied == ["tools/image.sh"]
-    assert {f"!{name}" for name in copied} <= set(sent)
+    assert all((context / name).exists() for name in (*copied, "raftcore/Cargo.lock", "raftcore/messages/src/lib.rs"))
+    assert not list(context.rglob("*.so")) and not (context / "raftcore" / "target").exists()
+    with zipfile.ZipFile(wheel) as packed:
+        assert "twisted/plugins/pyetcd_plugin.py" in packed.namelist()
+
+
+def test_every_subcommand_of_the_wheel_runs_inside_a_clone(installed, tmp_path):
+    """The commands run in the clone, whose own `pyetcd` directory must not be imported by any child process."""
+    tested = set()
+
+    def run(*words):
+        done = subprocess.run([installed, *map(str, words)], cwd=ROOT, capture_output=True, text=True)
+        assert done.returncode == 0, done.stdout + done.stderr
+        tested.add(words[0])
+
+    archive, snapshot, restored = tmp_path / "archive", tmp_path / "snapshot.db", tmp_path / "restored"
+    with EtcdProcess([installed], tmp_path / "server") as server, Client(server.endpoint, timeout=120) as client:
+        client.put("greeting", "hello")
+        with Archiver(server.url, archive) as recorder:
+            recorder.wait_for(2)
+        run("top", server.url, "--count=1", "--every=0.1")
+        ports = [f"--listen-{kind}-urls=http://127.0.0.1:{free_port()}" for kind in ("peer", "client")]
+        advertise = ports[1].replace("listen", "advertise")
+        run("migrate", "plan", "--from", server.url, "--data-dir", tmp_path / "mirror", *ports, advertise)
+    run("backup", "restore", archive, "--revision=2", "--output", snapshot)
+    run("snapshot", "restore", snapshot, "--data-dir", restored)
+    run("check", restored)
+    run("compat", "list")
+    run("conformance", "hunt", "--server", installed, "--only=kill", "--seconds=1", "--load=never")
+    assert tested == set(SUB_COMMANDS)
+
+
+def test_variables_from_a_compose_file_override_the_defaults(installed, tmp_path):
+    class Container(EtcdProcess):
+        def arguments(self):
+            return ["sh", str(ROOT / "tools" / "image.sh"), *DEFAULTS]
+
+    server = Container(folder=tmp_path)
+    server.environment = {
+        "PATH": f"{Path(installed).parent}{os.pathsep}{os.environ['PATH']}",
+        "ETCD_DATA_DIR": str(server.data_dir),
+        "ETCD_LISTEN_CLIENT_URLS": server.url,
+        "ETCD_ADVERTISE_CLIENT_URLS": server.url,
+        "ETCD_LISTEN_PEER_URLS": f"http://127.0.0.1:{server.peer_port}",
+    }
+    with server, Client(server.endpoint, timeout=120) as client:
+        client.put("greeting", "hello")
+    assert (server.data_dir / "member" / "wal").is_dir()
