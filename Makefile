@@ -124,6 +124,11 @@ check: $(VENV)/.installed-dev
 	  tests/repository/test_architecture.py tests/repository/test_tracked_files.py tests/repository/test_citations.py
 	$(BIN)/python -m tools.long_files
 
+.PHONY: docs
+docs: $(VENV)/.installed-docs
+	NO_MKDOCS_2_WARNING=1 $(BIN)/python -m mkdocs build --strict
+	@echo "To read and search the site, run: $(BIN)/python -m mkdocs serve"
+
 .PHONY: wheel
 wheel: $(VENV)/.installed-dev
 	@$(BIN)/python -m tools.wheel dist
@@ -219,6 +224,11 @@ $(VENV)/.installed: $(PACKAGING)
 $(VENV)/.installed-test: $(VENV)/.installed $(ENGINE)
 	@echo "installing what the tests need"
 	@PYETCD_ENGINE=without $(INSTALL) --no-compile --editable '.[test]'
+	@touch $@
+
+$(VENV)/.installed-docs: $(VENV)/.installed
+	@echo "installing the documentation tools"
+	@PYETCD_ENGINE=without $(INSTALL) --editable '.[docs]'
 	@touch $@
 
 $(VENV)/.installed-dev: $(VENV)/.installed-test

@@ -1,4 +1,4 @@
-"""An embedded etcd that tests in other languages control over HTTP (docs/guides/testing/pytest.md#other-languages)."""
+"""An embedded etcd that tests in other languages control over HTTP (docs/guides/testing/other-languages.md)."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Every piece of code in docs/guides/python-client.md runs, and prints what stands behind its ``print``."""
+"""Every example in docs/guides/python-client.md runs and prints what its comments say."""
 
 from __future__ import annotations
 
@@ -15,8 +15,8 @@ EXPECTED = re.compile(r"(?:print\(.*\)|if change\.deleted:)  # (.*)$", re.M)
 
 
 def test_the_page_lists_every_error_that_has_the_servers_text() -> None:
-    listed = (DOCS / "guides/python-client.md").read_text().split("- refusals: ")[1].split("\n## ")[0]
-    refusals, _, unavailable = listed.partition("- `Unavailable`, too: ")
+    listed = (DOCS / "guides/python-client.md").read_text().split("- Rejected requests: ")[1].split("\n## ")[0]
+    refusals, _, unavailable = listed.partition("- Subclasses of `Unavailable`: ")
     kinds = {kind.__name__: issubclass(kind, client.Unavailable) for kind in KNOWN.values()}
     assert set(re.findall(r"`(\w+)`", refusals)) == {name for name, is_away in kinds.items() if not is_away}
     named = set(re.findall(r"`(\w+)`", unavailable)) - {"Unavailable"}

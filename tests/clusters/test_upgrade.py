@@ -5,7 +5,7 @@ from __future__ import annotations
 from pathlib import Path
 
 from tests.clusters.cluster import Cluster
-from tests.peers import ROOT
+from tests.pages import blocks
 from tests.servers import our_command
 from tests.upgrades import rolling
 
@@ -16,5 +16,5 @@ def test_members_are_replaced_one_after_the_other_under_load(tmp_path: Path) -> 
 
 
 def test_the_documentation_has_the_commands_that_are_run() -> None:
-    page = (ROOT / "docs" / "guides/clustering.md").read_text()
-    assert all(f"\netcdctl {command}\n" in page for command in (rolling.HEALTH, rolling.SNAPSHOT))
+    (commands,) = blocks("guides/upgrades.md", "sh", "Rolling upgrade")
+    assert commands.splitlines() == [f"etcdctl {command}" for command in (rolling.HEALTH, rolling.SNAPSHOT)]

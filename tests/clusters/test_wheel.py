@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import re
 import shutil
 import subprocess
 import sys
@@ -10,6 +9,7 @@ from pathlib import Path
 
 import pytest
 
+from tests import pages
 from tests.clusters.cluster import Cluster, eventually
 from tools.wheel import build
 
@@ -59,7 +59,7 @@ def test_three_members(python: Path, tmp_path: Path, monkeypatch: pytest.MonkeyP
 
 def test_every_recipe_for_tests(python: Path, tmp_path: Path) -> None:
     """Every Python block of the page is a file of tests that pass."""
-    blocks = re.findall(r"^```python\n(.*?)^```", PAGE.read_text(), re.DOTALL | re.MULTILINE)
+    blocks = pages.blocks(PAGE, "python")
     for number, block in enumerate(blocks):
         (tmp_path / f"test_block_{number}.py").write_text(block)
     command = [str(python), "-m", "pytest", "-q", "-p", "no:cacheprovider"]

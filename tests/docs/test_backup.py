@@ -1,4 +1,4 @@
-"""Run the procedures of the point-in-time recovery guide against upstream etcd, with other ports and times."""
+"""Run the procedures of the backup guides, with other ports and times."""
 
 from __future__ import annotations
 
@@ -9,10 +9,14 @@ import time
 from datetime import datetime
 from pathlib import Path
 
+import pytest
+
 from pyetcd.launch.etcd_process import PYETCD, EtcdProcess
 from pyetcd.launch.ports import free_port
 from pyetcd.launch.program import Program
+from pyetcd.testing import Etcd
 from tests.backup.archiver import PATIENCE, contents
+from tests.docs.shell import run_on_free_ports
 from tests.migrate.workload import Client, until
 from tests.pages import blocks
 from tests.peers import need
@@ -22,7 +26,7 @@ PATIENT = {"ETCDCTL_DIAL_TIMEOUT": "60s", "ETCDCTL_COMMAND_TIMEOUT": "60s"}
 
 
 class Typed(Program):
-    """A line of the page, which is ready once it has printed ``awaited``."""
+    """A command from a guide. It is ready when it has printed ``awaited``."""
 
     def __init__(self, line: str, folder: Path, awaited: str = "") -> None:
         name, *words = shlex.split(line.removesuffix("&"))
@@ -46,21 +50,21 @@ def lines(source: str, served: str) -> list[str]:
     return text.replace("backup serve", f"backup serve --listen-client-urls=http://{served}").splitlines()
 
 
-def a_recorded_second(archive: Path) -> str:
+def wait_for_restorable_second(archive: Path) -> str:
     second = math.ceil(time.time())
     assert until(lambda: datetime.fromisoformat(contents(archive)["safe_until"]).timestamp() > second)
     return time.strftime("%H:%M:%S", time.localtime(second))
 
 
-def test_what_is_deleted_comes_back(tmp_path: Path) -> None:
+def test_deleted_keys_are_recovered_and_the_whole_cluster_is_restored(tmp_path: Path) -> None:
     with EtcdProcess(str(need("etcd"))) as etcd:
-        run, delete, serve, copy, restore, unpack = lines(etcd.endpoint, f"127.0.0.1:{free_port()}")
+        run, serve, copy, restore, unpack = lines(etcd.endpoint, f"127.0.0.1:{free_port()}")
         client = Client(etcd.endpoint)
         client.put(b"/shop/apples", b"7")
         before = client.get_all().kvs
         with Typed(run, tmp_path, "safe until"):
-            second = a_recorded_second(tmp_path / "here.backup")
-            Typed(delete, tmp_path).run()
+            second = wait_for_restorable_second(tmp_path / "etcd-backup")
+            Typed(f"etcdctl --endpoints {etcd.endpoint} del --prefix /shop/", tmp_path).run()
             assert not client.get_all().kvs
             with Typed(serve.replace(SHOWN, second), tmp_path, "serves"), Typed(copy, tmp_path):
                 assert until(lambda: [kv.value for kv in client.get_all().kvs] == [b"7"])
@@ -68,3 +72,13 @@ def test_what_is_deleted_comes_back(tmp_path: Path) -> None:
     Typed(unpack, tmp_path).run()
     with EtcdProcess(str(need("etcd")), flags=[f"--data-dir={tmp_path / 'before.etcd'}"]) as restored:
         assert Client(restored.endpoint).get_all().kvs == before
+
+
+@pytest.mark.all  # tests/backup covers the same commands.
+def test_encrypted_archive_is_listed_with_its_key(tmp_path: Path) -> None:
+    generate_key, start, list_archive = blocks("guides/backup/object-storage.md", "sh", "Encrypt an archive")
+    wait = 'until grep -qs "safe until" status; do sleep 0.1; done\n'
+    script = f"{generate_key}XDG_STATE_HOME=$PWD/state {start.strip()} >status 2>&1 &\n{wait}{list_archive}"
+    with Etcd() as etcd:
+        assert "revisions 1 to 1" in run_on_free_ports(script, tmp_path, source=etcd.endpoint)
+    assert next((tmp_path / "encrypted-backup").glob("base_*")).read_bytes().startswith(b"pyetcd encrypted 1\n")

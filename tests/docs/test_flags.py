@@ -1,4 +1,4 @@
-"""Every sub-command and flag of ours that a page names is there."""
+"""Every pyetcd command and flag that the documentation mentions exists."""
 
 from __future__ import annotations
 
@@ -17,14 +17,14 @@ from tests.repository.test_tracked_files import ROOT, tracked
 
 COMMAND = re.compile(r"^(?:\$ )?pyetcd +([^#\n]*)", re.MULTILINE)
 ELSEWHERE = re.compile(r"(?:^    |`)pyetcd +([^#`\n]*)", re.MULTILINE)
-"""Between words, and indented."""
+"""Matches commands in inline code and in indented code blocks."""
 FLAG = re.compile(r"--[a-z][\w-]*")
 SERVERS = {f"--{name}" for name in FLAGS} | {"--help"}
 
 
 @cache
 def flags_of(*command: str) -> set[str]:
-    """What the help of a sub-command names."""
+    """Return the flags that the help of a command lists."""
     printed = StringIO()
     with redirect_stdout(printed), suppress(SystemExit):
         main([*command, "--help"])
@@ -32,7 +32,7 @@ def flags_of(*command: str) -> set[str]:
 
 
 def commands() -> Iterator[tuple[str, str]]:
-    """(page, what follows ``pyetcd``) of each command line; the changelog may name what is gone."""
+    """Yield the page and the arguments of each pyetcd command line, except in the changelog."""
     for page in (path for path in tracked() if path.suffix == ".md" and path.exists() and path.name != "CHANGELOG.md"):
         found = [line for block in blocks(page, r"\w*") for line in COMMAND.findall(block.replace("\\\n", ""))]
         for line in (*found, *ELSEWHERE.findall(FENCED.sub("", page.read_text()))):

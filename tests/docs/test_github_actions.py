@@ -1,4 +1,4 @@
-"""The jobs of docs/guides/testing/github-actions.md are workflows, and their commands give tests a server."""
+"""Run the commands of the workflows in docs/guides/testing/github-actions.md."""
 
 from __future__ import annotations
 
@@ -11,14 +11,14 @@ from typing import Any
 import yaml
 
 from pyetcd.launch.ports import free_port
-from tests.docs.test_operations import run
+from tests.docs.shell import run
 from tests.pages import blocks
 
-INSTALLED = re.compile(r"^(pip|pipx) install .*git\+https://github.com/OWNER/pyetcd")
+INSTALLED = re.compile(r"^(pip|pipx) install .*vars\.PYETCD_SOURCE")
 
 
 def steps(job: str) -> list[dict[str, Any]]:
-    """What a job runs behind its installation."""
+    """Return the steps that a job runs after it has installed pyetcd."""
     (found,) = [
         jobs[job]
         for block in blocks("guides/testing/github-actions.md", "yaml")
@@ -29,14 +29,14 @@ def steps(job: str) -> list[dict[str, Any]]:
     return commands[1:]
 
 
-def test_a_job_in_python_has_the_fixture(tmp_path: Path) -> None:
+def test_python_job_provides_the_etcd_fixture(tmp_path: Path) -> None:
     (step,) = steps("python")
     (tmp_path / "test_job.py").write_text("def test_it(etcd):\n    etcd.client().put('a', '1')\n")
     command = [sys.executable, "-m", step["run"], "-p", "no:cacheprovider"]
     assert "1 passed" in subprocess.run(command, cwd=tmp_path, capture_output=True, text=True).stdout
 
 
-def test_a_job_in_any_language_has_a_server(tmp_path: Path) -> None:
+def test_job_for_other_languages_starts_a_healthy_server(tmp_path: Path) -> None:
     start, test, log = steps("any-language")
     port = str(free_port())
     flags = f"--listen-client-urls=http://127.0.0.1:{port} --advertise-client-urls=http://127.0.0.1:{port}"

@@ -1,26 +1,59 @@
-"""The way of docs/guides/migration/replication.md, there and back and for good, from an official member."""
+"""Run the procedures of the migration guides against upstream etcd."""
 
 from __future__ import annotations
 
+import os
 import re
+import signal
 from collections import defaultdict
+from contextlib import suppress
 from pathlib import Path
+
+import pytest
 
 from pyetcd.launch.etcd_process import EtcdProcess
 from pyetcd.launch.ports import free_port
-from tests.docs.test_operations import run
-from tests.docs.test_start import SERVER, STARTED
+from tests.docs.shell import commands, run, run_on_free_ports
 from tests.pages import blocks
-from tests.peers import need
+from tests.peers import need, need_engine
 from tests.servers import OFFICIAL
 
 
-def test_there_and_back_and_for_good(tmp_path: Path) -> None:
+def test_replicated_member_accepts_writes_after_cutover_rollback_and_completion(tmp_path: Path) -> None:
     need("etcd")
+    page = "guides/migration/replication.md"
+    plan, start, verify, cutover, complete = blocks(page, "sh", "Migrate a cluster")
+    check = "etcdctl --endpoints=127.0.0.1:4379 put a 1\netcdctl --endpoints=127.0.0.1:4379 get a --print-value-only\n"
+    script = plan + start + verify + cutover + commands(page, "Roll back") + cutover + complete + check
     with EtcdProcess(OFFICIAL, tmp_path / "old") as old:
-        ports = defaultdict(free_port, {"2379": int(old.endpoint.rpartition(":")[2])})
-        (text,) = blocks("guides/migration/replication.md", "sh")
-        text = re.sub(r"(?<=127\.0\.0\.1:)\d+", lambda port: str(ports[port[0]]), text)
-        key = f"etcdctl --endpoints=127.0.0.1:{ports['4379']}"
-        told = run(f"{SERVER.sub(STARTED, text)}\n{key} put a 1\n{key} get a --print-value-only", tmp_path)
-    assert "\npossible\n" in told and "\npassed: True\n" in told and told.endswith("OK\n1\n")
+        output = run_on_free_ports(script, tmp_path, source=old.endpoint)
+    assert "\npossible\n" in output and "\npassed: True\n" in output and output.endswith("OK\n1\n")
+
+
+def kill_members(data_dir: Path) -> None:
+    """Kill the members that a replacement has started in ``data_dir``. They outlive the command."""
+    for process in Path("/proc").glob("[0-9]*"):
+        with suppress(OSError):  # The process has already exited.
+            if f"--data-dir={data_dir}/".encode() in (process / "cmdline").read_bytes():
+                os.kill(int(process.name), signal.SIGKILL)
+
+
+@pytest.mark.all  # tests/migrate/replace covers the same commands.
+def test_rolling_replacement_and_rollback_restore_the_original_members(tmp_path: Path) -> None:
+    need("etcd")
+    need_engine()
+    page = "guides/migration/rolling-replacement.md"
+    start, *replace = blocks(page, "sh", "Replace the members")
+    wait = 'for n in 1 2 3; do until grep -qs "ready to serve" old$n.log; do sleep 0.1; done; done\n'
+    script = start + wait + "".join(replace) + commands(page, "Roll back") + "echo ==\netcdctl member list\n"
+    script = script.replace("--data-dir replaced", f"--data-dir {tmp_path / 'replaced'}")
+    ports: dict[str, int] = defaultdict(free_port)
+    script = re.sub(r"\$\{n\}(\d{4})", r"${ports_\1[n]}", script)
+    script = re.sub(r"(?<=127\.0\.0\.1:)\d+", lambda port: str(ports[port[0]]), script)
+    arrays = "".join(f"ports_{end}=(0 {' '.join(str(ports[n + end]) for n in '123')})\n" for end in ("2379", "2380"))
+    try:
+        replaced, _, rolled_back = run(arrays + script, tmp_path).partition("\n==\n")
+    finally:
+        kill_members(tmp_path / "replaced")
+    assert sorted(re.findall(r", started, (\w+), ", replaced)) == ["new1", "new2", "new3"]
+    assert sorted(re.findall(r", started, (\w+), ", rolled_back)) == ["old1", "old2", "old3"]

@@ -1,4 +1,4 @@
-"""Targets of make and files that pages name are there."""
+"""Every make target, file and conformance case that the documentation mentions exists."""
 
 from __future__ import annotations
 
@@ -8,14 +8,14 @@ from collections.abc import Iterator
 from tests.repository.test_tracked_files import ROOT, tracked
 
 TARGETS = re.compile(r"^([\w. -]+):(?!=)", re.MULTILINE)
-MADE = re.compile(r"(?:`|^    |^\$ )make ([a-z][\w-]*)", re.MULTILINE)
+MADE = re.compile(r"(?:`|^    |^ *\$ )make ([a-z][\w-]*)", re.MULTILINE)
 FILE = re.compile(r"`((?:tests|pyetcd|conformance|compat|migrate|tools|protos|raftcore|docs|peers)/[\w./-]+)`")
 OF_ETCD = {"tests/common", "tests/e2e", "tests/integration", "tests/robustness"}
-"""Folders of etcd's own repository."""
+"""Directories in the upstream etcd repository."""
 
 
 def pages() -> Iterator[tuple[str, str]]:
-    """(name, text) of every page but the changelog, which may name what is gone."""
+    """Yield the name and text of every page except the changelog, which may mention removed things."""
     for path in tracked():
         if path.suffix == ".md" and path.exists() and path.name != "CHANGELOG.md":
             yield str(path.relative_to(ROOT)), path.read_text()
@@ -32,7 +32,7 @@ def test_every_target_of_make_exists() -> None:
 
 
 def test_every_file_exists() -> None:
-    """A recorded case is named without its ending."""
+    """Pages mention conformance cases without the file extension."""
     named = [(page, name) for page, text in pages() for name in FILE.findall(text) if name not in OF_ETCD]
     assert len(named) > 30
     assert not [

@@ -1,4 +1,4 @@
-"""Run the procedure of docs/guides/tls.md, and check the client errors that the page quotes."""
+"""Run the procedure of docs/guides/tls.md, and check the TLS errors that the troubleshooting guide quotes."""
 
 from __future__ import annotations
 
@@ -6,14 +6,13 @@ import re
 from pathlib import Path
 
 from pyetcd.launch.ports import free_port
-from tests.docs.test_operations import run
-from tests.docs.test_start import SERVER, STARTED
-from tests.pages import DOCS, blocks
+from tests.docs.shell import commands, run
+from tests.pages import section
 from tests.peers import need
 
 PAGE = "guides/tls.md"
 OTHERS = """
-complaint() {  # until it has the words: a client that writes before it reads the refusal sees a broken pipe
+complaint() {  # Repeat, because a client that writes before it reads the TLS alert sees only a broken pipe.
   for seconds in 1 1 2 2 4 4 8 16; do
     env -u ETCDCTL_CERT -u ETCDCTL_KEY ETCDCTL_COMMAND_TIMEOUT=${seconds}s "$@" etcdctl get greeting 2>&1 |
       grep certificate && return
@@ -26,17 +25,18 @@ echo == address; complaint env ETCDCTL_ENDPOINTS=https://127.0.0.2:PORT
 """
 
 
-def test_clients_with_a_certificate_get_in_and_others_hear_why_not(tmp_path: Path) -> None:
+def test_client_with_certificate_connects_and_others_get_the_documented_errors(tmp_path: Path) -> None:
     need("etcdctl")
     port = str(free_port())
-    text = "".join(blocks(PAGE, "sh")).replace("\\\n", "").replace("2379", port)
+    text = commands(PAGE).replace("\\\n", "").replace("2379", port)
     text = text.replace("--client-cert-auth", f"--client-cert-auth --listen-peer-urls=http://127.0.0.1:{free_port()}")
     text = text.replace(
-        f"--listen-client-urls https://127.0.0.1:{port}", f"--listen-client-urls https://0.0.0.0:{port}"
+        f"--listen-client-urls https://127.0.0.1:{port}",
+        f"--listen-client-urls https://127.0.0.1:{port},https://127.0.0.2:{port}",
     )
-    said = run(SERVER.sub(STARTED, text) + OTHERS.replace("PORT", port), tmp_path)
+    said = run(text + OTHERS.replace("PORT", port), tmp_path)
     stored, none, authority, address = re.split(r"^== .*\n", said, flags=re.MULTILINE)
     assert stored.endswith("OK\n")
-    complaints = re.findall(r"^\| `(.*?)`", (DOCS / PAGE).read_text().partition("what a client says")[2], re.MULTILINE)
+    complaints = re.findall(r"^\| `(.*?)`", section("guides/troubleshooting.md", "TLS errors"), re.MULTILINE)
     for heard, told in zip((none, authority, address), complaints, strict=True):
         assert all(part in heard for part in told.split("…")), (told, heard)

@@ -1,4 +1,4 @@
-"""What docs/guides/twisted.md tells its readers to write and to type, on Twisted's own reactor and on ours."""
+"""Run the examples of docs/guides/twisted.md on Twisted's default reactor and on the uvloop reactor."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ def flags(folder: Path, port: int) -> list[str]:
 
 
 def serve_and_stop(arguments: list[str], folder: Path, port: int) -> str:
-    """Run twistd, use its etcd and end it; what it has said."""
+    """Start twistd, write and read a key, stop twistd, and return its output."""
     path = folder / "said"
     around = {**os.environ, "PYTHONPATH": str(DOCS.parent), "PYTHONUNBUFFERED": "1"}  # the plugin, in a checkout
     with path.open("w") as said:
@@ -51,7 +51,7 @@ def serve_and_stop(arguments: list[str], folder: Path, port: int) -> str:
 
 
 @REACTORS
-def test_three_lines_in_an_application(reactor: list[str], tmp_path: Path) -> None:
+def test_service_in_an_application_serves_clients_and_stops_cleanly(reactor: list[str], tmp_path: Path) -> None:
     port = free_port()
     (program,) = blocks(PAGE, "python")
     (tmp_path / "app.py").write_text(program.replace('["--data-dir=/var/lib/app"]', repr(flags(tmp_path, port))))
@@ -61,7 +61,7 @@ def test_three_lines_in_an_application(reactor: list[str], tmp_path: Path) -> No
 
 
 @REACTORS
-def test_the_whole_program(reactor: list[str], tmp_path: Path) -> None:
+def test_twistd_plugin_serves_clients_and_stops_cleanly(reactor: list[str], tmp_path: Path) -> None:
     port = free_port()
     (command,) = blocks(PAGE, "sh")
     name, nodaemon, plugin, *rest = command.split()
@@ -70,7 +70,7 @@ def test_the_whole_program(reactor: list[str], tmp_path: Path) -> None:
     assert "Server Shut Down" in said and "Traceback" not in said
 
 
-def test_a_flag_that_etcd_does_not_know() -> None:
+def test_twistd_plugin_rejects_an_unknown_flag() -> None:
     around = {**os.environ, "PYTHONPATH": str(DOCS.parent)}
     done = subprocess.run([TWISTD, "pyetcd", "--nonsense"], env=around, capture_output=True, text=True, timeout=60)
     assert done.returncode == 1 and "flag provided but not defined: -nonsense" in done.stdout + done.stderr

@@ -1,4 +1,4 @@
-"""docs/concepts/security.md names a test for every advisory that could concern us; it has to be there."""
+"""docs/concepts/security.md names a test for each advisory, and each of those tests must exist."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Whoever follows a reference to docs/protocol finds the heading it names: from code, from cases, from page to page."""
+"""Every reference to docs/protocol from code, cases and other pages names an existing heading."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from tests.repository.test_tracked_files import ROOT, tracked
 
 PROTOCOL = ROOT / "docs" / "protocol"
 HEADING = re.compile(r"^#{1,4} (.+)$", re.MULTILINE)
-FENCED = re.compile(r"^```.*?^```", re.MULTILINE | re.DOTALL)
+FENCED = re.compile(r"^ *```.*?^ *```", re.MULTILINE | re.DOTALL)
 CITED = re.compile(r"docs/protocol/([a-z-]+\.md)(?:#([\w-]+))?")
 LINKED = re.compile(r"\]\(([a-z-]+\.md)?(?:#([\w-]+))?\)")
 RULES = re.compile(r"^rule: (.+)$", re.MULTILINE)

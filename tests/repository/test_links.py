@@ -1,4 +1,4 @@
-"""Every link in the project's pages leads to a file that is there, and to a heading that it has."""
+"""Every relative link in the documentation points to an existing file and heading."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ def anchors(page: Path) -> set[str]:
 
 
 def lost(page: Path) -> list[str]:
-    """The links that lead nowhere."""
+    """Return the broken links of a page."""
     found = []
     for path, heading in LINK.findall(FENCED.sub("", page.read_text())):
         target = (page.parent / path).resolve() if path else page
@@ -27,7 +27,7 @@ def lost(page: Path) -> list[str]:
     return found
 
 
-def test_every_link_leads_somewhere() -> None:
+def test_documentation_has_no_broken_links() -> None:
     pages = [path for path in tracked() if path.suffix == ".md" and path.exists()]
     assert len(pages) > 20
     assert not [link for page in pages for link in lost(page)]

@@ -1,4 +1,4 @@
-"""Programs that measure write parts of pages; what people have written around them stays."""
+"""Benchmarks and test runs update their sections of the documentation without changing the surrounding text."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ WRITERS = {
 
 
 @pytest.mark.parametrize("program", WRITERS)
-def test_a_program_finds_its_place(program: str, tmp_path: Path) -> None:
+def test_rewrite_replaces_only_the_marked_section(program: str, tmp_path: Path) -> None:
     page = tmp_path / "page.md"
     shutil.copy(DOCS / WRITERS[program], page)
     before = page.read_text()
@@ -29,7 +29,7 @@ def test_a_program_finds_its_place(program: str, tmp_path: Path) -> None:
     assert found and before.startswith(head) and before.endswith(tail)
 
 
-def test_a_page_without_such_a_place_stays_as_it_is(tmp_path: Path) -> None:
+def test_rewrite_fails_and_leaves_the_page_unchanged_without_markers(tmp_path: Path) -> None:
     page = tmp_path / "page.md"
     page.write_text("by hand")
     with pytest.raises(ValueError, match="no place for make bench"):
@@ -37,5 +37,5 @@ def test_a_page_without_such_a_place_stays_as_it_is(tmp_path: Path) -> None:
     assert page.read_text() == "by hand"
 
 
-def test_readers_see_figures_without_goals() -> None:
+def test_performance_goals_are_removed_from_published_tables() -> None:
     assert table.without_goals("| **0.41** ≤ 0.6 ✓ | 1.0 / 2.0, **2.00** ≤ 1.1 ✗ |") == "| 0.41 | 1.0 / 2.0 |"

@@ -1,4 +1,4 @@
-"""The session of docs/getting-started/quickstart.md is what a reader sees who types the same."""
+"""Run the quick start and the Python examples of the README, and compare their output with the pages."""
 
 from __future__ import annotations
 
@@ -6,41 +6,46 @@ import re
 import shlex
 from collections.abc import Iterator
 from pathlib import Path
+from typing import Any
+
+import pytest
 
 from pyetcd.launch.etcd_process import LOCALHOST, EtcdProcess
+from pyetcd.testing import Etcd
+from tests.docs.shell import commands, run_on_free_ports
 from tests.e2e.transcript import Background, Side
-from tests.pages import DOCS
+from tests.pages import blocks
 from tests.peers import need
 from tests.servers import our_command
 
-SESSION = re.compile(r"^## What it looks like\n.*?^```\n(.*?)^```", re.DOTALL | re.MULTILINE)
+PAGE = "getting-started/quickstart.md"
 PROMPTS = ("compares:", "success requests (get, put, del):", "failure requests (get, put, del):")
 GRANTED = re.compile(r"lease (\w+) granted")
 
 
 def calls() -> Iterator[tuple[list[str], str]]:
-    """(arguments of etcdctl, what is printed below them)."""
-    (session,) = SESSION.findall((DOCS / "getting-started/quickstart.md").read_text())
+    """Yield the arguments and the expected output of each etcdctl command."""
+    (session,) = blocks(PAGE, "console")
     for call in session.split("$ etcdctl ")[1:]:
         command, _, printed = call.partition("\n")
         yield shlex.split(command), printed
 
 
 def printed_by(side: Side, arguments: list[str], expected: str) -> str:
-    """What this call prints now; a watch is stopped when it has printed as much as expected."""
+    """Return the output of a command. A watch is stopped when it has printed the expected number of lines."""
     if arguments[0] == "watch":
         with Background(side, *arguments) as watch:
             return "".join(watch.wait_for(expected.count("\n")))
     if arguments[0] != "txn":
         done = side.run(*arguments)
         return done.stdout + "".join(line for line in done.stderr.splitlines(True) if line.startswith("Error:"))
-    # On a terminal what is typed stands between the prompts.
+    # A terminal shows the typed input between the prompts.
     typed, found, _ = expected.partition("SUCCESS\n")
     answers = "".join(line for line in typed.splitlines(True) if line.strip() not in PROMPTS)
     return typed + found + side.run(*arguments, stdin=answers).stdout.partition(found)[2]
 
 
-def test_the_session_with_etcdctl(tmp_path: Path) -> None:
+def test_etcdctl_session_prints_the_documented_output(tmp_path: Path) -> None:
     need("etcdctl")
     with EtcdProcess(our_command(), tmp_path, advertised=LOCALHOST) as server:
         side, seen = Side(server), 0
@@ -54,3 +59,19 @@ def test_the_session_with_etcdctl(tmp_path: Path) -> None:
             assert side.mask(got) == side.mask(expected), arguments
             seen += 1
     assert seen > 10
+
+
+def test_tutorial_prints_the_documented_output(tmp_path: Path) -> None:
+    need("etcdctl")
+    (etcdctl_output,) = blocks(PAGE, "text")
+    assert run_on_free_ports(commands(PAGE), tmp_path) == f"{etcdctl_output}hello\n"
+
+
+def test_readme_python_examples_pass(capsys: pytest.CaptureFixture[str]) -> None:
+    client_example, test_example = blocks("../README.md", "python")
+    names: dict[str, Any] = {}
+    with Etcd() as etcd:
+        exec(client_example.replace("127.0.0.1:2379", etcd.endpoint), names)
+        exec(test_example, names)
+        names["test_session_expires"](etcd)
+    assert capsys.readouterr().out == "hello\n"

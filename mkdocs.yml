@@ -1,0 +1,129 @@
+# `make docs` builds this site into build/docs. tools/docs_site.py adds the generated and the top-level pages.
+site_name: pyetcd
+site_description: An etcd-compatible key-value store written in Python
+site_dir: build/docs
+strict: true
+
+theme:
+  name: material
+  font: false
+  features: [content.code.copy, navigation.tabs, search.highlight]
+
+hooks: [tools/docs_site.py]
+
+plugins:
+  - search
+  - mkdocstrings:
+      handlers:
+        python:
+          paths: [.]
+          options:
+            filters: ["!^_"]
+            inherited_members: true
+            merge_init_into_class: true
+            members_order: source
+            show_if_no_docstring: true
+            show_root_toc_entry: false
+            show_signature_annotations: true
+            show_source: false
+
+markdown_extensions:
+  - pymdownx.superfences
+  - toc:
+      permalink: true
+      # The same anchors as on GitHub, so that links work in both places.
+      slugify: !!python/object/apply:pymdownx.slugs.slugify {kwds: {case: lower}}
+
+validation:
+  omitted_files: warn
+  absolute_links: warn
+  unrecognized_links: warn
+  anchors: warn
+
+nav:
+  - Home: index.md
+  - Getting started:
+      - getting-started/installation.md
+      - getting-started/quickstart.md
+  - Guides:
+      - Run a server:
+          - guides/deployment.md
+          - guides/clustering.md
+          - guides/kubernetes.md
+          - guides/tls.md
+          - guides/authentication.md
+          - guides/sizing.md
+          - guides/monitoring.md
+          - guides/upgrades.md
+          - guides/disaster-recovery.md
+      - Backup:
+          - guides/backup/point-in-time-recovery.md
+          - guides/backup/object-storage.md
+          - guides/backup/kubernetes.md
+      - Migration:
+          - guides/migration/overview.md
+          - guides/migration/in-place.md
+          - guides/migration/rolling-replacement.md
+          - guides/migration/replication.md
+      - Test an application:
+          - guides/testing/pytest.md
+          - guides/testing/other-languages.md
+          - guides/testing/github-actions.md
+          - guides/testing/kubernetes-operators.md
+      - Test a server:
+          - guides/conformance/conformance-testing.md
+          - guides/conformance/fault-injection.md
+      - guides/python-client.md
+      - guides/twisted.md
+      - guides/troubleshooting.md
+  - Reference:
+      - reference/cli.md
+      - reference/server-flags.md
+      - reference/json-output.md
+      - reference/metrics.md
+      - Python API:
+          - reference/api/client.md
+          - reference/api/testing.md
+          - reference/api/errors.md
+          - reference/api/service.md
+      - Compatibility with etcd:
+          - reference/features.md
+          - reference/limitations.md
+          - reference/differences.md
+          - reference/etcd-versions.md
+      - reference/compatibility-promise.md
+      - reference/archive-format.md
+      - protocol/glossary.md
+      - etcd protocol:
+          - protocol/README.md
+          - protocol/kv.md
+          - protocol/watch.md
+          - protocol/lease.md
+          - protocol/concurrency.md
+          - protocol/auth.md
+          - protocol/maintenance.md
+          - protocol/membership.md
+          - protocol/cluster.md
+          - protocol/peers.md
+          - protocol/files.md
+          - protocol/services.md
+          - protocol/errors.md
+          - protocol/grpc.md
+          - protocol/http.md
+          - protocol/flags.md
+          - protocol/logs-and-metrics.md
+          - protocol/kubernetes.md
+  - Concepts:
+      - concepts/how-backup-works.md
+      - concepts/how-migration-works.md
+      - concepts/benchmarks.md
+      - concepts/verification.md
+      - concepts/security.md
+      - concepts/other-servers.md
+  - Project:
+      - project/architecture.md
+      - project/contributing.md
+      - project/conformance-suite.md
+      - project/client-tests.md
+      - project/security-policy.md
+      - project/changelog.md

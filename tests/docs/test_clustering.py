@@ -1,0 +1,21 @@
+"""Run the procedures of docs/guides/clustering.md."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+from tests.docs.shell import START_WITH_KEY, STOP, commands, run_on_free_ports
+from tests.pages import blocks
+from tests.peers import need
+
+PAGE = "guides/clustering.md"
+
+
+def test_server_with_default_peer_url_gains_a_voting_member(tmp_path: Path) -> None:
+    need("etcdctl")
+    update, restart = blocks(PAGE, "sh", "Prepare a single node for more members")
+    check = "etcdctl --endpoints=10.0.0.4:2379 get greeting --print-value-only\netcdctl member list\n"
+    script = START_WITH_KEY + update + STOP + restart + commands(PAGE, "Add a member") + check
+    output = run_on_free_ports(script, tmp_path).splitlines()
+    assert output[-3] == "hello"
+    assert all(", started, " in member and member.endswith(", false") for member in output[-2:])

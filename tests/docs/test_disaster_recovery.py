@@ -1,0 +1,38 @@
+"""Run the procedures of docs/guides/disaster-recovery.md."""
+
+from __future__ import annotations
+
+import json
+import re
+from pathlib import Path
+
+from pyetcd.launch.etcd_process import PYETCD, EtcdProcess
+from pyetcd.operations.config.initial_cluster import bootstrap_ids, parse_initial_cluster
+from pyetcd.server.bootstrap import identity
+from pyetcd.storage.wal_reader import read_wal
+from tests.docs.shell import START_WITH_KEY, commands, run, run_on_free_ports
+from tests.peers import need
+
+PAGE = "guides/disaster-recovery.md"
+
+
+def test_restored_snapshot_has_the_keys_and_a_bumped_revision(tmp_path: Path) -> None:
+    need("etcdctl")
+    script = START_WITH_KEY + commands(PAGE, "Save a snapshot") + commands(PAGE, "Restore a snapshot")
+    assert "\nconsistent\ngreeting\n" in run_on_free_ports(script, tmp_path)
+    with EtcdProcess(PYETCD, flags=[f"--data-dir={tmp_path / 'kubernetes.etcd'}"]) as bumped:
+        response = json.loads(run(f"etcdctl --endpoints={bumped.endpoint} get greeting -w json", tmp_path))
+    assert response["count"] == 1
+    assert response["header"]["revision"] > 1_000_000_000
+
+
+def test_cluster_restored_with_a_new_token_has_new_ids(tmp_path: Path) -> None:
+    need("etcdctl")
+    run_on_free_ports(START_WITH_KEY + commands(PAGE, "Save a snapshot"), tmp_path)
+    restore = commands(PAGE, "Recover from quorum loss")
+    run(restore, tmp_path)
+    members = re.search(r"--initial-cluster (\S+)", restore)
+    assert members is not None
+    ids, cluster = bootstrap_ids(parse_initial_cluster(members[1]), "etcd-cluster")
+    new_id, new_cluster = identity(read_wal(str(tmp_path / "a.etcd/member/wal")))
+    assert new_id not in ids.values() and new_cluster != cluster

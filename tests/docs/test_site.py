@@ -1,0 +1,35 @@
+"""The hooks that generate parts of the documentation site. ``make docs`` checks the complete site."""
+
+from __future__ import annotations
+
+import pytest
+
+from pyetcd.cli.sub_commands import SUB_COMMANDS
+from tools.docs_site import command_reference, flag_reference, with_site_links
+
+
+def test_command_reference_includes_every_command_and_nested_subcommands() -> None:
+    reference = command_reference()
+    assert [name for name in SUB_COMMANDS if f"### pyetcd {name}\n" not in reference] == []
+    nested = reference.partition("##### pyetcd migrate replace start\n")[2].partition("\n#")[0]
+    assert "--new NAME=CLIENT_URL,PEER_URL" in nested
+
+
+def test_flag_reference_shows_defaults_and_omits_ignored_flags() -> None:
+    reference = flag_reference()
+    assert "| `--listen-client-urls` | `http://localhost:2379` |" in reference
+    assert "--cluster-active-size" not in reference
+
+
+@pytest.mark.parametrize(
+    ("page", "link", "expected"),
+    [
+        ("guides/tls.md", "[a](../reference/cli.md#commands)", "[a](../reference/cli.md#commands)"),
+        ("guides/tls.md", "[a](https://etcd.io)", "[a](https://etcd.io)"),
+        ("guides/tls.md", "[a](../../CHANGELOG.md)", "[a](../project/changelog.md)"),
+        ("project/architecture.md", "[a](docs/guides/tls.md#x)", "[a](../guides/tls.md#x)"),
+        ("protocol/files.md", "[raft.proto](../../protos/etcd/raft.proto)", "raft.proto"),
+    ],
+)
+def test_link_points_to_the_site_page_or_becomes_text(page: str, link: str, expected: str) -> None:
+    assert with_site_links(link, page) == expected

@@ -1,0 +1,51 @@
+"""Every error message that the troubleshooting guide quotes exists in the source."""
+
+from __future__ import annotations
+
+import ast
+import re
+from functools import cache
+from pathlib import Path
+
+from tests.pages import DOCS
+
+PACKAGES = ("pyetcd", "backup", "migrate", "conformance")
+VARIABLE = "…"
+
+
+@cache
+def sources() -> dict[Path, str]:
+    return {path: path.read_text() for package in PACKAGES for path in (DOCS.parent / package).rglob("*.py")}
+
+
+@cache
+def string_literals(path: Path) -> list[str]:
+    """Return the strings of a module, except docstrings. Each expression in an f-string is replaced with "…"."""
+    nodes = list(ast.walk(ast.parse(sources()[path])))
+    docstrings = {node.value for node in nodes if isinstance(node, ast.Expr)}
+    return [_text(node) for node in nodes if isinstance(node, ast.Constant | ast.JoinedStr) and node not in docstrings]
+
+
+def _text(node: ast.expr) -> str:
+    if isinstance(node, ast.JoinedStr):
+        return "".join(map(_text, node.values))
+    return str(node.value) if isinstance(node, ast.Constant) else VARIABLE
+
+
+def is_in_source(message: str) -> bool:
+    """Return whether one string literal contains all fixed parts of the message, in order."""
+    pattern = re.compile(".*".join(re.escape(part) for part in message.strip(f"{VARIABLE} ").split(VARIABLE)))
+    words = re.findall(r"\w+", message)
+    candidates = [path for path, text in sources().items() if all(word in text for word in words)]
+    return any(pattern.search(literal) for path in candidates for literal in string_literals(path))
+
+
+def test_every_quoted_message_is_in_the_source() -> None:
+    messages = re.findall(r"^> (.+)$", (DOCS / "guides/troubleshooting.md").read_text(), re.MULTILINE)
+    assert len(messages) > 25
+    assert [message for message in messages if not is_in_source(message)] == []
+
+
+def test_reworded_message_is_not_found() -> None:
+    assert is_in_source("etcdserver: no leader")
+    assert not is_in_source("etcdserver: leader no")
