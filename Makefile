@@ -1,41 +1,60 @@
-# One command per wish; every target works on a fresh clone, and brings what it needs.
+# Every target works in a fresh clone and installs the Python packages that it needs.
+# `make help` prints the lines that begin with "#" and three spaces. `make more` prints those that begin with "#+".
 #
-#   make serve     a server on port 2379                                    ARGS="--data-dir /tmp/d" adds flags
-#   make test      what every change must pass: some ten minutes            PYTEST="tests/state/mvcc -k compact"
+#   make serve      Start a server on port 2379.
+#                     Example: ARGS="--data-dir /tmp/data"
+#   make test       Run the tests that every change must pass (about ten minutes).
+#                     Example: PYTEST="tests/state/mvcc -k compact"
+#   make quick      Run the tests that need no server or network (about two minutes).
+#   make test-all   Run all tests, including more seeds and older etcd versions.
+#   make check      Check style, types, generated code and import layers.
+#   make docs       Build the documentation site into build/docs.
+#   make cluster    Start a three-node cluster in this terminal. Requires Rust.
+#   make compiled   Build the server with mypyc, which reduces CPU usage. Requires a C compiler.
+#   make more       List the other targets, such as benchmarks and fault-injection tests.
 #
-#   make compiled  the same server for a third less CPU                   (C compiler; some minutes, once)
-#   make cluster   three members in one terminal, Ctrl-C stops them         (Rust; some minutes, once)
-#   make quick     while you write: unit tests, twins and scripts, no servers, no network; two minutes
-#   make test-all  what CI runs: more seeds, earlier releases of etcd, official etcd against its recordings
-#   make check     style, types of the built wheel, generated code, import arrows
-#   make more      everything else: benchmarks, faults, simulations, other people's clients
-#
-#+  make coverage  which branches of the core the quick tests take
-#+  make peers     official etcd tools into .peers/bin  (Go)
-#+  make engine    rebuild the Raft extension  (Rust)
-#+  make wheel     the wheels for users into dist/, the raft engine in them  (Rust)
-#+  make bench     ours beside official etcd, half an hour  (BENCH="--only put --quick")
-#+  make bench-before  ours beside an earlier version, exact to a few percent  (BENCH="../earlier/.venv/bin/pyetcd")
-#+  make bench-cluster  three members of ours beside three official ones  (BENCH="--runs 1")
-#+  make compat    other people's clients on official etcd and on ours  (COMPAT="--only 'go*'")
-#+  make kubernetes  kube-apiserver and Kubernetes' storage tests on both  (KUBERNETES="--only script")
-#+  make simulate  members in a simulated world, every fault at any moment  (SIMULATE="--seeds 5000 --worlds members")
-#+  make simulate-compiled  the same with the compiled server's code
-#+  make micro     the hot paths one by one (codec, store, hub, HTTP/2), CPU time
-#+  make duel      200,000 random calls to official etcd and ours, compared byte by byte; recorded cases on three members
-#+  make fuzz      atheris at every input strangers reach  (FUZZ="--target json --seconds 600")
-#+  make upstream  etcd's own test suites against ours  (UPSTREAM="--only Auth --jobs 4")
-#+  make upstream UPSTREAM=robustness  etcd's robustness tests: traffic, a fault, a judgement
-#+  make round-trip  200,000 keys from official etcd to ours and back, by snapshots and data directories
-#+  make migrate-faults   migrations and replacements there and back while everything fails  (MIGRATE="--seeds 20")
-#+  make migrate-bench    300,000 keys there and back under load, beside make-mirror; then member by member
-#+  make migrate-kubernetes  a control plane there and back under load; builds Kubernetes first, as make kubernetes does
-#+  make operators  the operator of docs/guides/testing/kubernetes-operators.md and one in Go, with their tests; builds Kubernetes first, too
-#+  make soak      one server under mixed load and kill -9: memory, files and disk  (SOAK="--seconds 600")
-#+  make mixed     official 3.7, 3.6 and 3.5 members beside ours  (MIXED="--only 3.6")
-#+  make upgrade   three members go from an earlier version to this one and back, under load  (UPGRADE="--from COMMIT")
-#+  make cluster-faults  three members while everything fails  (FAULTS="--seconds 1800 --seed 2 --members opp")
-#+  make clean     remove everything that these have made
+#+  Building:
+#+  make peers               Build etcd, etcdctl and other reference binaries into .peers/bin. Requires Go.
+#+  make engine              Rebuild the Raft extension. Requires Rust.
+#+  make wheel               Build wheels with the Raft extension into dist/. Requires Rust.
+#+  make clean               Delete the virtual environment and all build output.
+#+  Benchmarks:
+#+  make bench               Compare a single node with etcd (about 30 minutes).
+#+                             Example: BENCH="--only put --quick"
+#+  make bench-cluster       Compare a three-node cluster with etcd.
+#+                             Example: BENCH="--runs 1"
+#+  make bench-before        Compare CPU usage with an earlier version of pyetcd.
+#+                             Example: BENCH="../earlier/.venv/bin/pyetcd"
+#+  make micro               Run CPU microbenchmarks of the codec, store, watch hub and HTTP/2.
+#+  make migrate-bench       Measure both live migration methods under load.
+#+  Compatibility tests:
+#+  make duel                Send the same random requests to etcd and pyetcd, and compare the responses.
+#+  make upstream            Run etcd's own test suites against pyetcd.
+#+                             Example: UPSTREAM="--only Auth --jobs 4", or UPSTREAM=robustness
+#+  make compat              Run third-party clients against etcd and pyetcd.
+#+                             Example: COMPAT="--only 'go*'"
+#+  make kubernetes          Run kube-apiserver and its storage tests against etcd and pyetcd.
+#+                             Example: KUBERNETES="--only script"
+#+  make operators           Run the example tests for Kubernetes operators. Builds Kubernetes first.
+#+  make mixed               Test clusters that mix pyetcd with etcd 3.5, 3.6 and 3.7.
+#+                             Example: MIXED="--only 3.6"
+#+  make round-trip          Move 200,000 keys from etcd to pyetcd and back, using snapshots and data directories.
+#+  make upgrade             Test a rolling upgrade and a rollback under load.
+#+                             Example: UPGRADE="--from COMMIT"
+#+  make migrate-kubernetes  Migrate a control plane under load, and roll back. Builds Kubernetes first.
+#+  Reliability tests:
+#+  make simulate            Run the deterministic simulation with fault injection.
+#+                             Example: SIMULATE="--seeds 5000 --worlds members"
+#+  make simulate-compiled   Run the simulation with the mypyc build.
+#+  make cluster-faults      Inject faults into a three-node cluster.
+#+                             Example: FAULTS="--seconds 1800 --seed 2 --members opp"
+#+  make migrate-faults      Inject faults into migrations and rollbacks.
+#+                             Example: MIGRATE="--seeds 20"
+#+  make soak                Check memory, file and disk usage under sustained load and crashes.
+#+                             Example: SOAK="--seconds 600"
+#+  make fuzz                Fuzz the parsers of untrusted input with Atheris.
+#+                             Example: FUZZ="--target json --seconds 600"
+#+  make coverage            Measure the branch coverage of the core packages with the quick tests.
 
 .PHONY: help more
 help:

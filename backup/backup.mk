@@ -1,7 +1,10 @@
-# Long runs of the backup, and the programs that its tests need.
-#+  make backup-peers   SeaweedFS, kube-apiserver, kubectl and etcd 3.4 for the backup's tests  (micromamba)
-#+  make backup-faults  recordings while source, bucket and recorder fail  (BACKUP="--seeds 20")
-#+  make backup-bench   the figures of docs/concepts/benchmarks.md  (BACKUP="--only burst")
+# Long-running backup tests and the programs that they need.
+#+  Backup:
+#+  make backup-peers        Install SeaweedFS, Kubernetes and etcd 3.4 for the backup tests. Requires micromamba.
+#+  make backup-faults       Inject faults into the cluster, the bucket and the backup process.
+#+                             Example: BACKUP="--seeds 20"
+#+  make backup-bench        Run the backup benchmarks of docs/concepts/benchmarks.md.
+#+                             Example: BACKUP="--only burst"
 BACKUP ?=
 
 CONDA_PEERS := .peers/conda

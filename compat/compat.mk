@@ -1,7 +1,7 @@
-# Other people's clients on official etcd and on ours; builds each client once, outside the tree.
-#   make compat                          the matrix, build/compat.html
-#   make compat COMPAT="--only 'go*'"    one client
-#   make release-recordings              what official 3.5 and 3.6 do differently, for --compat-release
+# Run third-party clients against etcd and pyetcd. Each client is built once, outside the repository.
+#   make compat                          Run all clients, and write build/compat.html.
+#   make compat COMPAT="--only 'go*'"    Run only the matching clients.
+#   make release-recordings              Record how etcd 3.5 and 3.6 differ from 3.7, for --compat-release.
 COMPAT ?= --skip 'kubernetes*'
 
 .PHONY: compat release-recordings

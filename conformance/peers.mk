@@ -1,8 +1,10 @@
-# Official releases beside 3.7.1, for reports that show where official etcd differs from itself.
-#   make releases           .peers/bin/etcd-3.6 and etcd-3.5
-#   make release-reports    build/conformance-pyetcd.html, -3.6.html and -3.5.html
-#+  make hunt        the known bugs of old official releases, hunted  (HUNT="--only 3.5.5 --seed 2")
-#+  make kine        kine with SQLite, judged and hunted: build/kine-run.html, build/kine-hunt.html
+# Build other etcd versions and kine, and run the conformance tools against them.
+#   make releases           Build .peers/bin/etcd-3.6 and .peers/bin/etcd-3.5.
+#   make release-reports    Write build/conformance-pyetcd.html, conformance-3.6.html and conformance-3.5.html.
+#+  Other servers:
+#+  make hunt                Reproduce known bugs in old etcd versions with fault injection.
+#+                             Example: HUNT="--only 3.5.5 --seed 2"
+#+  make kine                Test kine with SQLite, and write build/kine-run.html and build/kine-hunt.html.
 
 RELEASES := .peers/bin
 

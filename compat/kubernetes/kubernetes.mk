@@ -1,7 +1,7 @@
-# Kubernetes on official etcd and on ours; needs Go, and half an hour of one core for the first build.
-#   make kubernetes                            build/kubernetes.md
-#   make kubernetes KUBERNETES="--only script" one part; the report keeps the last results of the others
-#   make kubernetes KUBERNETES="--only members" the script on three members, the leader killed under load
+# Run Kubernetes against etcd and pyetcd. Requires Go. The first build takes about 30 minutes on one core.
+#   make kubernetes                               Run all parts, and write build/kubernetes.md.
+#   make kubernetes KUBERNETES="--only script"    Run one part. The report keeps the last results of the other parts.
+#   make kubernetes KUBERNETES="--only members"   Run the script on three members, and kill the leader under load.
 KUBERNETES ?=
 
 .PHONY: kubernetes
