@@ -13,7 +13,7 @@ from pyetcd.launch.ports import free_port
 from tests.pages import blocks
 from tests.peers import FOLDER
 
-TIMEOUT = 300
+TIMEOUT = 240
 PATH = os.pathsep.join([str(Path(sys.executable).parent), str(FOLDER), os.environ["PATH"]])
 ADDRESS = re.compile(r"(?:127\.0\.0\.1|10\.0\.0\.\d+):\d+")
 BACKGROUND_SERVER = re.compile(r"^(pyetcd [^>\n]*) &$", re.MULTILINE)
