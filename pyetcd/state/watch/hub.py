@@ -171,15 +171,22 @@ class WatchHub(Registry):
             self.catch_up.add(watcher)
 
     def replaced(self, known: int) -> None:
-        """Go on with another store, which took the place of one at revision ``known`` of the same history.
+        """Continue with another store, which has replaced a store at revision ``known`` of the same history.
 
-        Watchers read its newer revisions from history.  Those of revisions still to come stay as they are.
+        Watchers read the newer revisions from the history.  Watchers of future revisions stay as they are.  The caller
+        must not continue an unfinished ``notify_steps``.
         """
         self.flush()
+        first = self._first_undelivered(known)
+        self.notifying = False
         for watcher in [watcher for watcher in self.synced if watcher.next_revision <= self.store.revision]:
-            watcher.next_revision = max(watcher.next_revision, known + 1)
+            watcher.next_revision = max(watcher.next_revision, first)
             self.synced.remove(watcher)
             self.catch_up.add(watcher)
+
+    def _first_undelivered(self, known: int) -> int:
+        """Return the first revision that a synced watcher may lack.  A large revision may be only partly delivered."""
+        return known if self.notifying else known + 1
 
     def remove(self, watcher: Watcher) -> None:
         """Cancel a watcher, whatever state it is in."""

@@ -41,6 +41,7 @@ def notify_in_slices(registry: Registry, revision: int, changes: Sequence[Change
 def _hand_over(registry: Registry, watcher: Watcher, revision: int, head: bytes, response: LargeResponse) -> None:
     """Send a response that was put together in slices to one watcher, as WatchHub._offer does."""
     watcher.fast_path = not watcher.has_options
+    watcher.next_revision = revision + 1  # so that WatchHub.replaced does not repeat the revision
     stream = watcher.stream
     if not response.count:
         return
