@@ -254,7 +254,17 @@ impl Node {
         self.raft.raft.step(message)
     }
 
+    /// Raft has accepted a snapshot that is not installed yet.  Entries that are applied meanwhile are older than it.
+    fn awaits_snapshot(&self) -> bool {
+        let log = &self.raft.raft.raft_log;
+        log.applied + 1 < log.first_index()
+    }
+
+    /// A change that precedes an accepted snapshot is ignored, because the snapshot's configuration is newer.
     pub fn apply_conf_change(&mut self, change: &ConfChange) -> Result<ConfState> {
+        if self.awaits_snapshot() {
+            return Ok(sorted(self.raft.raft.prs().conf().to_conf_state()));
+        }
         let members = sorted(self.raft.apply_conf_change(change)?);
         self.members = Some(members.clone());
         if self.leads() && !self.raft.raft.promotable() {

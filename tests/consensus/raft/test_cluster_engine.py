@@ -12,7 +12,7 @@ from pyetcd.consensus.raft.engine import Engine
 from pyetcd.consensus.raft.ready import Ready
 from pyetcd.errors import NoLeader
 from tests.consensus.raft.cluster import Cluster, Member
-from tests.consensus.raft.compiled import ClusterEngine, message, raftpb
+from tests.consensus.raft.compiled import ClusterEngine, message, raftpb, snapshot
 
 NEW = HardState()
 
@@ -194,6 +194,28 @@ def test_a_lost_question_is_asked_again_and_answered_once() -> None:
     assert not follower.reads
     cluster.tick(20)
     assert follower.reads == [("read", 4)]
+
+
+@pytest.mark.parametrize("answered", range(3))
+def test_every_read_retry_has_a_new_context_and_the_first_response_counts(answered: int) -> None:
+    """Leaders of etcd 3.5 and 3.6 can serve stale reads if a follower repeats a context."""
+    cluster = Cluster(3)
+    leader, follower = cluster.elect(1), cluster.members[2]
+    follower.engine.read_index("read")
+    requests: list[bytes] = []
+    for _ in range(11):
+        while follower.turn() or follower.writes:
+            follower.write()
+        requests += [data for _, _, data in cluster.sent if data[1] == raftpb.MsgReadIndex]
+        cluster.sent = [each for each in cluster.sent if each[2][1] != raftpb.MsgReadIndex]
+        leader.engine.tick()
+        cluster.settle()
+        follower.engine.tick()
+    assert len({raftpb.Message.FromString(data).entries[0].Data for data in requests}) == len(requests) == 3
+    for data in (requests[answered], *requests):
+        leader.engine.step(data)
+        cluster.settle()
+        assert follower.reads == [("read", 4)]
 
 
 def test_answers_to_an_earlier_run_are_not_taken() -> None:
@@ -440,6 +462,17 @@ def test_a_learner_catches_up_and_is_promoted() -> None:
     cluster.change(2, ConfChangeType.ADD_NODE, 2)
     assert learner.state.members == ConfState((1, 2))
     cluster.elect(2)
+
+
+@pytest.mark.parametrize("is_handed_out", [False, True])
+def test_a_change_that_is_applied_behind_a_snapshot_leaves_its_members_alone(is_handed_out: bool) -> None:
+    """The applier may still hold old entries when Raft has already taken the configuration of a snapshot."""
+    follower = engine()
+    follower.step(message(raftpb.MsgSnap, term=2, snapshot=snapshot(2, 20, (1, 2, 3, 4))))
+    if is_handed_out:
+        assert follower.ready() is not None
+    follower.apply_conf_change(ConfChange(ConfChangeType.REMOVE_NODE, 4, b"", 7))
+    assert sorted(follower.matched()) == [1, 2, 3, 4]
 
 
 def test_a_second_change_waits_for_the_first() -> None:

@@ -11,7 +11,7 @@ from pyetcd.consensus.raft.extension import REQUIRED_VERSION
 from tests.peers import ROOT
 from tests.servers import free_ports
 
-VERSION_AND_SOURCES = (1, "eb5c7c09633f2b64")
+VERSION_AND_SOURCES = (2, "d1404734a126052b")
 """The version of the extension, and the checksum of the sources from which that version is compiled."""
 
 
