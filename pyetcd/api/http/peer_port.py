@@ -1,12 +1,14 @@
 """The answers of the peer port (docs/protocol/peers.md#the-peer-port).
 
-A member that is alone takes no raft messages: every one gets the first refusal official etcd has for a caller that does
-not name a cluster and a version."""
+A member that is alone accepts no Raft messages.  It rejects a member of another cluster with ``cluster ID mismatch``,
+and every other sender with ``incompatible version``, which is etcd's response to a request without version headers.
+"""
 
 from __future__ import annotations
 
 import json
 from collections.abc import Iterable
+from contextlib import suppress
 from datetime import UTC, datetime
 from functools import partial
 from typing import Any, TypeVar
@@ -33,6 +35,8 @@ from pyetcd.api.rpc.authorization import caller_with
 from pyetcd.api.rpc.errors import status
 from pyetcd.api.rpc.promotion import count_refusal, promote, reason
 from pyetcd.api.rpc.renewal import LATER, Renewal, renew_at_once
+from pyetcd.consensus.rafthttp.cluster_mismatch import MismatchLog
+from pyetcd.consensus.rafthttp.headers import INCOMPATIBLE, OTHER_CLUSTER, MemberIdentity, Refusal
 from pyetcd.consensus.rafthttp.transport import Transport
 from pyetcd.errors import (
     ApplyWaitTimeout,
@@ -44,7 +48,7 @@ from pyetcd.errors import (
 )
 from pyetcd.event_loop import run_in_slices
 from pyetcd.golang.json import go_json
-from pyetcd.line_log import LineLog
+from pyetcd.line_log import NO_LOG, LineLog
 from pyetcd.member.member import Member
 from pyetcd.member.proposal import Result
 from pyetcd.member.refused import UNKNOWN_SENDER
@@ -76,13 +80,13 @@ def peer_site(
     reactor: Reactor = None,
 ) -> GatewayFactory:
     """Return the HTTP side of the peer port; ``transport`` is that of a member with peers."""
-    peer = PeerHandlers(member, version, strict=strict)
+    peer = PeerHandlers(member, version, strict=strict, log=log)
     handlers: dict[str, Handler] = {
         "/version": version_handler(source, version),
         "/members": peer.members,
         "/members/hashkv": WithBody(peer.hash_kv),
-        "/leases": WithBody(peer.renew),
-        "/leases/internal": WithBody(peer.time_to_live),
+        "/leases": WithBody(peer.renew, rejects_large=False),
+        "/leases/internal": WithBody(peer.time_to_live, rejects_large=False),
         "/downgrade/enabled": peer.downgrade,
         "/raft": peer.pipeline,
         "/raft/probing": peer.probing,
@@ -99,15 +103,16 @@ def peer_site(
 
 
 class WithBody:
-    """A handler that reads the request's body."""
+    """A handler that reads the request's body.  Without ``rejects_large``, a body that is too large is None."""
 
     body_limit = _LARGEST_BODY
 
-    def __init__(self, handler: Handler) -> None:
+    def __init__(self, handler: Handler, *, rejects_large: bool = True) -> None:
         self._handler = handler
+        self._rejects_large = rejects_large
 
     def __call__(self, request: Request, done: Done) -> None:
-        if request.body is None:
+        if request.body is None and self._rejects_large:
             done(http_error(400, "error reading body"))
         else:
             self._handler(request, done)
@@ -138,8 +143,11 @@ def _posted(kind: type[M], request: Request, done: Done) -> M | None:
     if request.method != "POST":
         done(http_error(405, "Method Not Allowed"))
         return None
+    if request.body is None:
+        done(http_error(413, "request body too large"))
+        return None
     try:
-        return kind.FromString(request.body or b"")
+        return kind.FromString(request.body)
     except DecodeError:
         done(http_error(400, _BAD_REQUEST))
         return None
@@ -166,11 +174,12 @@ def asked_revision(body: bytes) -> int:
 class PeerHandlers:
     """The paths of the peer port, one method each."""
 
-    def __init__(self, member: Member, version: str, *, strict: bool) -> None:
+    def __init__(self, member: Member, version: str, *, strict: bool, log: LineLog = NO_LOG) -> None:
         """Answer for ``member``; ``strict`` is --strict-reconfig-check."""
         self._member = member
         self._strict = strict
         self._version = version
+        self._mismatches = MismatchLog(log)
         self._cluster = {"X-Etcd-Cluster-Id": f"{member.membership.cluster_id:x}"}
 
     def members(self, request: Request, done: Done) -> None:
@@ -315,7 +324,7 @@ class PeerHandlers:
 
     def pipeline(self, request: Request, done: Done) -> None:
         if _only("POST", done, request):
-            done(self._refusal(412, "incompatible version"))
+            done(self._refusal(*self._reject_alone(request)))
 
     def snapshot(self, request: Request, done: Done) -> None:
         self._member.refused.snapshots[UNKNOWN_SENDER] += 1
@@ -323,7 +332,17 @@ class PeerHandlers:
 
     def stream(self, request: Request, done: Done) -> None:
         if _only("GET", done, request):
-            done(self._refusal(412, "incompatible version", **{"X-Server-Version": self._version}))
+            code, text = self._reject_alone(request)
+            done(self._refusal(code, text, **{"X-Server-Version": self._version}))
+
+    def _reject_alone(self, request: Request) -> Refusal:
+        """Return why this member, which has no peers, rejects a Raft request."""
+        own = MemberIdentity(self._member.id, self._member.membership.cluster_id, self._version, ())
+        with suppress(ValueError):  # an invalid version
+            if own.check_request(request.headers) == OTHER_CLUSTER:
+                self._mismatches.rejected(own, request.headers)
+                return OTHER_CLUSTER
+        return INCOMPATIBLE
 
     def probing(self, _request: Request, done: Done) -> None:
         """Answer with the time: another member finds out how far our clock is from its own."""

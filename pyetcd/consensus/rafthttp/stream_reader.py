@@ -40,6 +40,7 @@ class StreamRefused(ConnectionError):
     def __init__(self, answer: Answer, text: str) -> None:
         super().__init__(text)
         self.removed = answer.status == REMOVED.status
+        self.cluster_id = answer.headers.get("x-etcd-cluster-id", "")
 
 
 class StreamAnswer(Protocol):
@@ -176,13 +177,20 @@ class StreamReader:
         self._status.deactivate(f"read {NAMES[self._kind]}", error)
         complaint = _IGNORED.get(str(error), "")
         if complaint and complaint != self._complaint:
-            self._tell(self._local.log.warn, f"request sent was ignored by remote peer due to {complaint}")
+            self._tell(
+                self._local.log.warn,
+                f"request sent was ignored by remote peer due to {complaint}",
+                local_member_cluster_id=f"{self._local.own.cluster_id:x}",
+                remote_peer_cluster_id=error.cluster_id if isinstance(error, StreamRefused) else "",
+                error=str(error),
+            )
         self._complaint = complaint
 
-    def _tell(self, write: Callable[..., None], text: str) -> None:
+    def _tell(self, write: Callable[..., None], text: str, **fields: str) -> None:
         write(
             text,
             stream_reader_type=NAMES[self._kind],
             local_member_id=f"{self._local.own.id:x}",
             remote_peer_id=f"{self._status.id:x}",
+            **fields,
         )

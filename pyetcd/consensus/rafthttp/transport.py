@@ -9,7 +9,9 @@ from __future__ import annotations
 import time
 from collections.abc import AsyncIterable, Iterable, Mapping, Sequence
 
+from pyetcd.consensus.rafthttp.cluster_mismatch import MismatchLog
 from pyetcd.consensus.rafthttp.headers import (
+    OTHER_CLUSTER,
     TABLES,
     UNKNOWN_SENDER,
     Refusal,
@@ -48,6 +50,7 @@ class Transport:
         self.own = local.own
         self._local = local
         self._reactor = local.dialer.reactor
+        self._mismatches = MismatchLog(local.log)
         self._unreachable: set[int] = set()
         self._closed = False
         self._beat = self._reactor.callLater(BEAT, self._send_heartbeats)
@@ -114,6 +117,8 @@ class Transport:
         judged = judge_stream_request(path, headers, self.own, self)
         if judged == UNKNOWN_SENDER:
             self._introduce(headers)
+        elif judged == OTHER_CLUSTER:
+            self._mismatches.rejected(self.own, headers)
         self._note_tables(headers)
         return judged
 
@@ -136,6 +141,8 @@ class Transport:
         if refusal is None:
             self._introduce(headers)
             self._note_tables(headers)
+        elif refusal == OTHER_CLUSTER:
+            self._mismatches.rejected(self.own, headers)
         return refusal
 
     def take_message(self, message: bytes) -> Refusal | None:

@@ -146,7 +146,12 @@ def test_members_of_different_clusters_do_not_talk(run: Run) -> None:
             one.transport.send([heartbeat(2)])
             await until(lambda: one.lost == [2])
             await until(lambda: two.port.opened > 10)  # and it goes on trying
-            assert one.log.count(TOLD) == 2
+            assert one.log.count(TOLD) == 2 and one.log.count("request cluster ID mismatch") == 1
+            for text, fields in one.log.lines:
+                if "cluster ID mismatch" in text:
+                    ids = {name.replace("_", "-"): value for name, value in fields.items()}
+                    assert ids["local-member-cluster-id"] == f"{CLUSTER:x}"
+                    assert ids["remote-peer-cluster-id"] == f"{CLUSTER + 1:x}"
             assert one.transport.peers[2].status.active_since is None
             assert not two.seen
 
