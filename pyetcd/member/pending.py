@@ -75,9 +75,9 @@ class Pending:
             self._returned.append((data, proposal))
 
     def try_again(self) -> None:
-        """Gather the returned proposals once more: a moment has passed, or there is another leader."""
+        """Queue the returned proposals again, except those that have timed out in the meantime."""
         if self._returned:
-            waiting = [*self._returned, *self.requests]
+            waiting = [each for each in (*self._returned, *self.requests) if each[1].done is not None]
             self.requests = sorted(waiting, key=lambda gathered: gathered[1].deadline)
             self._returned = []
 
@@ -88,6 +88,7 @@ class Pending:
             self.requests = [each for each in self.requests if not isinstance(each[1], LeaderProposal)]
             for proposal in dropped:
                 self._fail(proposal, NotPrimaryLessor())
+            self._forget_finished()
 
     def give_up(self, lost: list[object]) -> None:
         """End the proposals that a leader has taken with it.
@@ -98,6 +99,8 @@ class Pending:
             assert isinstance(proposal, Proposal)
             if proposal.done is not None:
                 self._fail(proposal, LeaderFailed())
+        if lost:
+            self._forget_finished()
 
     def answer(self, answers: list[Answer]) -> None:
         """Answer the callers whose entries are applied."""
@@ -106,6 +109,9 @@ class Pending:
         failed = self._loop.failed
         for proposal, outcome in answers:
             proposal.finish(outcome, failed)
+        self._forget_finished()
+
+    def _forget_finished(self) -> None:
         waiting = self._waiting
         while waiting and waiting[0].done is None:
             waiting.popleft()
@@ -122,24 +128,30 @@ class Pending:
         """End the proposals that were not applied in time; once in the log, the entry itself may still be."""
         now = self._loop.now()
         waiting = self._waiting
+        unsent = _take_expired(self.requests, now) | _take_expired(self.changes, now)
         while waiting and (waiting[0].done is None or waiting[0].deadline <= now):
             proposal = waiting.popleft()
             if proposal.done is not None:
-                self._fail(proposal, self._why_late(proposal))
+                self._fail(proposal, self._why_late(proposal, proposal in unsent))
         self._loop.later(waiting[0].deadline - now if waiting else self._timeout, self.watch_deadlines)
 
-    def _why_late(self, proposal: Proposal) -> EtcdError:
-        """Return the error of a late proposal; one that never got further than here is dropped.
-
-        It is the oldest of its kind.
-        """
-        for gathered in (self.requests, self.changes):
-            if gathered and gathered[0][1] is proposal:
-                del gathered[0]
-                return Timeout() if self._consensus.engine.leader else DeadlineExceeded()
+    def _why_late(self, proposal: Proposal, is_unsent: bool) -> EtcdError:
+        if is_unsent:
+            return Timeout() if self._consensus.engine.leader else DeadlineExceeded()
         return self._why(proposal.deadline - self._timeout)
 
     def _fail(self, proposal: Proposal, error: EtcdError) -> None:
         self.failed += 1
         self._durations.failed(proposal, self._loop.now(), self._timeout)
         proposal.finish(error, self._loop.failed)
+
+
+def _take_expired(queue: list[tuple[bytes, Proposal]], now: float) -> set[Proposal]:
+    """Remove and return the proposals whose deadline has passed.  ``queue`` is sorted by deadline."""
+    expired: set[Proposal] = set()
+    for _, proposal in queue:
+        if proposal.deadline > now:
+            break
+        expired.add(proposal)
+    del queue[: len(expired)]
+    return expired

@@ -1,0 +1,64 @@
+"""Proposals that return unsent, and their deadlines."""
+
+from __future__ import annotations
+
+from types import SimpleNamespace
+from typing import Any
+
+from pyetcd.errors import DeadlineExceeded, Timeout
+from pyetcd.member.pending import Pending
+from pyetcd.member.proposal import LeaderProposal, Proposal
+from pyetcd.member.timings import RequestTimings
+from pyetcd.pb import rpc_pb2 as rpc
+from tests.member.stepped import SteppedLoop
+
+TIMEOUT = 7.0
+
+
+class Leaderless:
+    """The pending proposals of a member that has no leader."""
+
+    def __init__(self) -> None:
+        self.loop = SteppedLoop()
+        self.results: list[object] = []
+        consensus: Any = SimpleNamespace(engine=SimpleNamespace(leader=0))
+        self.pending = Pending(consensus, self.loop, TIMEOUT, RequestTimings(0.1), lambda began: Timeout())
+        self.pending.watch_deadlines()
+
+    def sent(self, kind: type[Proposal] = Proposal) -> tuple[bytes, Proposal]:
+        """Return a proposal that has left the queue."""
+        proposal = kind("put", rpc.PutRequest(), self.results.append, self.loop.now() + TIMEOUT)
+        self.pending.add(proposal)
+        return b"", proposal
+
+
+def test_a_returned_proposal_that_timed_out_is_not_queued_again() -> None:
+    member = Leaderless()
+    member.pending.take_back([member.sent()])
+    member.loop.advance(1)
+    member.pending.requests.append(member.sent())
+    member.loop.advance(TIMEOUT - 0.5)
+    member.pending.try_again()
+    assert len(member.pending.requests) == 1
+    member.loop.advance(1)
+    assert [type(result) for result in member.results] == [Timeout, DeadlineExceeded]
+    assert member.pending.requests == []
+
+
+def test_proposals_that_return_in_another_order_leave_the_queue_at_their_deadline() -> None:
+    member = Leaderless()
+    first, second = member.sent(), member.sent()
+    member.pending.take_back([second, first])
+    member.pending.try_again()
+    member.loop.advance(TIMEOUT)
+    assert [type(result) for result in member.results] == [DeadlineExceeded] * 2
+    assert member.pending.requests == []
+
+
+def test_dropped_and_lost_proposals_do_not_delay_a_shutdown() -> None:
+    member = Leaderless()
+    member.pending.requests.append(member.sent(LeaderProposal))
+    member.pending.drop_leader_proposals()
+    assert not member.pending
+    member.pending.give_up([member.sent()[1]])
+    assert not member.pending
