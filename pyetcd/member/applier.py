@@ -125,6 +125,7 @@ class Applier:
         self._slices = None
         self._behind.clear()
         self._stored_term = 0
+        self._availability.on(Event.CAUGHT_UP)
 
     def restored(self, metadata: raft_pb2.SnapshotMetadata) -> None:
         """Note that the state is that of the leader at this entry, and that the log knows it."""

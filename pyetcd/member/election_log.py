@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from pyetcd.consensus.raft.engine import Role
+from pyetcd.consensus.raft.engine import Engine, Role
 from pyetcd.line_log import LineLog
 
 
@@ -16,8 +16,14 @@ class ElectionLog:
         self._log = log
         self._id = f"{member_id:x}"
 
-    def observe(self, role: Role, term: int, leader: int) -> None:
+    def observe(self, engine: Engine) -> None:
         """Log what has changed since the last call."""
+        role, term, leader = engine.role, engine.term, engine.leader
+        if role is Role.CANDIDATE and self._role is not Role.CANDIDATE:
+            self._log.info(f"{self._id} is starting a new election at term {self.term}")
+        # The only other leader that steps down within its term is a leader that was removed from the cluster.
+        if self._role is Role.LEADER and not leader and term == self.term and engine.node_id in engine.matched():
+            self._log.warn(f"{self._id} stepped down to follower since quorum is not active")
         if role is not self._role or term != self.term:
             # A candidate raises its term only after it has won the pre-vote.
             name = "pre-candidate" if role is Role.CANDIDATE and term == self.term else role.value

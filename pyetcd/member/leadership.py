@@ -37,7 +37,7 @@ CONFIRMATION_SPAN: Final = 0.5
 """Election timeouts for which a confirmation counts.  No follower times out earlier, and the limit for safety is 1."""
 
 
-class Owner(Protocol):
+class LeadingMember(Protocol):
     """What Leadership needs from its member."""
 
     def wake(self) -> None:
@@ -83,7 +83,7 @@ class Leadership:
         loop: Loop,
         limits: Limits,
         log: LineLog,
-        member: Owner,
+        member: LeadingMember,
     ) -> None:
         self.term = 0
         self.is_primary = False
@@ -100,6 +100,7 @@ class Leadership:
         self._revoker = LeaseRevoker(lessor, member.propose_as_leader, loop, self._lease_time_limit)
         self._expires_leases = False
         self._next_refresh = -inf
+        self._regular_election_at = -inf  # the earliest time for an election without fast failover
         self._waiters: deque[Waiter] = deque()  # in order of arrival
 
     # -- terms ------------------------------------------------------------------------------------------------------
@@ -110,7 +111,7 @@ class Leadership:
         leader, term, elections = engine.leader, engine.term, self._elections
         if leader and leader == elections.leader and term == elections.term:
             return leader
-        elections.observe(engine.role, term, leader)
+        elections.observe(engine)
         own_term = term if leader == engine.node_id else 0
         if own_term != self.term:
             if self.term:
@@ -125,6 +126,10 @@ class Leadership:
                 self._promote()
         elif self._waiters:
             self._serve_waiters()
+
+    def leader_refuses_connections(self) -> None:
+        """Record that fast failover begins.  The leader may still run behind a firewall that rejects peers."""
+        self._regular_election_at = self._loop.now() + self._limits.election_timeout
 
     def engine_changed(self) -> None:
         """Require confirmations from now on, because this member is no longer alone."""
@@ -145,8 +150,12 @@ class Leadership:
             self.on_promoted()
 
     def _lease_extension(self) -> float:
-        """Return the extra seconds that cover renewals which the previous leader may still acknowledge."""
-        return self._limits.election_timeout
+        """Return the extra seconds that cover renewals which the previous leader may still acknowledge.
+
+        An isolated leader of upstream etcd renews leases for two election timeouts.  A regular election takes one of
+        them, so the time that fast failover has saved is added.
+        """
+        return self._limits.election_timeout + max(self._regular_election_at - self._loop.now(), 0.0)
 
     def _step_down(self) -> None:
         self.term = 0

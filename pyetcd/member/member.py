@@ -234,6 +234,8 @@ class Member:
 
     def process_ended(self, id: int) -> None:
         """Note that another member has no process any more; if it led, there is no leader from now on."""
+        if id == self.leader:
+            self.leadership.leader_refuses_connections()
         self._tell_raft(self.engine.process_ended, id)
 
     def members_changed(self) -> None:

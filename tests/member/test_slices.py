@@ -268,3 +268,26 @@ def test_a_state_from_the_leader_ends_an_entry_in_the_middle() -> None:
         busy.turn()
     assert not busy.member.applier.busy
     assert busy.count() == KEYS
+
+
+def test_a_snapshot_ends_the_overload_that_a_large_entry_caused(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(applier, "MOST_BEHIND", 0)
+    busy = Busy()
+    busy.begin("delete_range", LONG["delete_range"])
+    busy.propose("put", rpc.PutRequest(key=b"behind"))
+    busy.turn()
+    assert isinstance(busy.member.availability.refusal, TooManyRequests)
+    busy.member.applier.replaced()
+    assert busy.member.availability.refusal is None
+
+
+def test_a_member_alone_reports_a_missing_lease_only_after_committed_entries_are_applied() -> None:
+    busy = Busy()
+    busy.begin("delete_range", LONG["delete_range"])
+    busy.propose("lease_grant", rpc.LeaseGrantRequest(ID=9, TTL=60))
+    busy.turn()
+    session, call = busy.keep_alive()
+    session.message(rpc.LeaseKeepAliveRequest(ID=9).SerializeToString())
+    assert call.sent == []
+    busy.world.settle()
+    assert [response.TTL for response in call.sent] == [60]

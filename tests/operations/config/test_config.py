@@ -17,6 +17,7 @@ from pyetcd.operations.config.flags import FLAGS, Support
 from pyetcd.operations.config.settings import Settings
 from pyetcd.operations.config.tls_flags import CLIENT_FLAGS, COMMON_FLAGS, PEER_FLAGS
 from pyetcd.operations.config.urls import parse_url, parse_urls, split_host_port
+from pyetcd.server.bootstrap import minimum_ttl
 
 LOGGING_FLAGS = {"log-outputs", "log-level", "log-format", "enable-log-rotation", "log-rotation-config-json"}
 
@@ -82,6 +83,16 @@ def test_every_field_has_the_type_it_declares(name: str, hint: type) -> None:
     kind = get_origin(hint) or hint
     value = getattr(build_config(Settings()), name)
     assert type(value) is kind or (kind not in (int, float, bool, str) and isinstance(value, kind))
+
+
+@pytest.mark.parametrize(
+    ("heartbeat", "election", "timeout", "ttl"), [(100, 1000, 7.0, 2), (100, 4000, 13.0, 6), (300, 2100, 9.2, 3)]
+)
+def test_request_timeout_and_minimum_ttl_follow_from_the_raft_timing(
+    heartbeat: int, election: int, timeout: float, ttl: int
+) -> None:
+    config = build_config(given_settings(heartbeat_interval=str(heartbeat), election_timeout=str(election)))
+    assert (config.request_timeout, minimum_ttl(config)) == (pytest.approx(timeout), ttl)
 
 
 def test_zero_means_etcds_own_default() -> None:

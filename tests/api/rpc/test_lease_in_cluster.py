@@ -1,0 +1,176 @@
+"""Lease requests in a cluster: a leader that is behind, followers, and the endpoints between members."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from itertools import repeat
+from typing import Any
+
+import pytest
+
+from pyetcd.api.http.response_writer import Request, Response
+from pyetcd.pb import lease_pb2
+from pyetcd.pb import rpc_pb2 as rpc
+from pyetcd.state.apply.result import ApplyResult
+from pyetcd.transport.http2.method import Code
+from tests.api.rpc.recorded_call import RecordedCall
+from tests.member.stepped_cluster import TICK, Node, SteppedCluster, ttls
+
+LEASE = 2
+RENEW = rpc.LeaseKeepAliveRequest(ID=LEASE).SerializeToString()
+TIME_TO_LIVE = lease_pb2.LeaseInternalRequest(
+    LeaseTimeToLiveRequest=rpc.LeaseTimeToLiveRequest(ID=LEASE, keys=True)
+).SerializeToString()
+
+
+class SlowApplier:
+    """Keeps the committed entries of one member from being applied, as a very large entry does."""
+
+    def __init__(self, node: Node) -> None:
+        self._node = node
+        self._resume_with(repeat(None))
+
+    def finish(self) -> None:
+        self._resume_with(iter(()))
+        self._node.member.next_turn(self._node.member.applier._next_slices)
+
+    def _resume_with(self, slices: Iterator[None]) -> None:
+        self._node.member.applier._slices = slices
+
+
+def granted_while_the_leader_is_behind() -> tuple[SteppedCluster, SlowApplier]:
+    cluster = SteppedCluster()
+    slow = SlowApplier(cluster.first)
+    results = cluster.second.grant(LEASE, 60)
+    cluster.run(TICK)
+    assert isinstance(results[0], ApplyResult) and LEASE not in cluster.first.member.lessor
+    return cluster, slow
+
+
+def post(node: Node, path: str, body: bytes) -> list[Response]:
+    responses: list[Response] = []
+    node.serve_peer(path, body, responses.append)
+    node.cluster.settle()
+    return responses
+
+
+def outcome(responses: list[Response]) -> tuple[int, bytes]:
+    [response] = responses
+    return response.code, response.body
+
+
+@pytest.mark.parametrize("member", [1, 2], ids=["leader", "follower"])
+def test_a_lease_is_not_reported_missing_before_its_grant_is_applied(member: int) -> None:
+    cluster, slow = granted_while_the_leader_is_behind()
+    renewal, query = cluster.nodes[member].renew(LEASE), cluster.nodes[member].time_to_live(LEASE)
+    cluster.run(2)
+    assert ttls(renewal) == ttls(query) == []
+    slow.finish()
+    cluster.settle()
+    assert ttls(renewal) == [60] and ttls(query) == [59]
+
+
+def test_lease_requests_time_out_when_the_leader_stays_behind() -> None:
+    cluster, _ = granted_while_the_leader_is_behind()
+    leader = cluster.first
+    calls = (leader.renew(LEASE), leader.time_to_live(LEASE))
+    forwarded = (post(leader, "/leases", RENEW), post(leader, "/leases/internal", TIME_TO_LIVE))
+    cluster.run(7.1)
+    text = "etcdserver: request timed out, waiting for the applied index took too long"
+    assert [call.status for call in calls] == [(Code.UNAVAILABLE, text)] * 2
+    assert (
+        list(map(outcome, forwarded)) == [(408, b"waiting for node to catch up its applied index has timed out\n")] * 2
+    )
+
+
+def test_a_known_lease_is_renewed_at_once_while_the_leader_is_behind() -> None:
+    cluster = SteppedCluster()
+    cluster.grant(LEASE, 60)
+    SlowApplier(cluster.first)
+    cluster.second.grant(LEASE + 1, 60)
+    cluster.run(1)
+    assert ttls(cluster.first.renew(LEASE)) == [60]
+    assert outcome(post(cluster.first, "/leases", RENEW))[0] == 200
+
+
+def test_a_lease_does_not_expire_while_its_renewal_waits_behind_a_missing_lease() -> None:
+    cluster = SteppedCluster()
+    cluster.grant(LEASE, 2)
+    slow = SlowApplier(cluster.first)
+    cluster.second.grant(LEASE + 1, 60)
+    cluster.run(TICK)
+    call = cluster.first.renew(99, LEASE)
+    cluster.run(4)
+    slow.finish()
+    cluster.run(1)
+    assert ttls(call) == [0, 2] and LEASE in cluster.first.member.lessor
+
+
+def test_a_replaced_leader_does_not_report_a_lease_of_its_successor_as_missing() -> None:
+    cluster = SteppedCluster()
+    cluster.grant(LEASE + 1, 60)
+    cluster.isolated = {1}
+    for node in (cluster.second, cluster.third):
+        node.member.process_ended(1)
+    cluster.successor().grant(LEASE, 60)
+    cluster.settle()
+    old = cluster.first
+    assert old.member.leadership.confirmed_until > cluster.time
+    renewal, query = old.renew(LEASE), old.time_to_live(LEASE)
+    cluster.isolated = set()
+    cluster.run(1)
+    assert ttls(renewal) == [60] and ttls(query) == [59]
+
+
+def test_a_follower_answers_with_its_own_header_and_lists_its_own_leases() -> None:
+    cluster = SteppedCluster()
+    cluster.grant(LEASE, 60)
+    follower = cluster.third
+    renewal, query = follower.renew(LEASE, 99), follower.time_to_live(99)
+    cluster.settle()
+    assert ttls(renewal) == [60, 0] and ttls(query) == [-1]
+    assert {response.header.member_id for response in (*renewal.sent, *query.sent)} == {3}
+    cluster.isolated = {3}
+    listed: Any = RecordedCall(rpc.LeaseLeasesResponse)
+    follower.leases.leases(listed, b"")
+    assert [lease.ID for lease in listed.sent[0].leases] == [LEASE]
+
+
+def test_a_forwarded_renewal_of_an_expired_lease_waits_for_the_revocation() -> None:
+    cluster = SteppedCluster()
+    cluster.grant(LEASE, 2)
+    slow = SlowApplier(cluster.first)
+    cluster.run(3)
+    responses = post(cluster.first, "/leases", RENEW)
+    assert responses == []
+    slow.finish()
+    cluster.settle()
+    assert outcome(responses) == (404, b"lease not found\n")
+
+
+def test_the_peer_endpoints_use_the_messages_of_etcd() -> None:
+    cluster = SteppedCluster()
+    cluster.grant(LEASE, 60)
+    cluster.first.propose("put", rpc.PutRequest(key=b"l2", lease=LEASE))
+    cluster.settle()
+    assert (RENEW.hex(), TIME_TO_LIVE.hex()) == ("0802", "0a0408021001")
+    [renewed], [found] = post(cluster.first, "/leases", RENEW), post(cluster.first, "/leases/internal", TIME_TO_LIVE)
+    assert (renewed.body.hex(), found.body.hex()) == ("1002183c", "0a0c0a001002183b203c2a026c32")
+    assert renewed.headers == found.headers == {"Content-Type": "application/protobuf"}
+
+
+def test_the_peer_endpoints_fail_with_the_errors_of_etcd() -> None:
+    cluster = SteppedCluster()
+    leader, follower = cluster.first, cluster.second
+    for path, body, code in (("/leases", RENEW, 400), ("/leases/internal", TIME_TO_LIVE, 500)):
+        assert outcome(post(leader, path, b"\xff")) == (400, b"error unmarshalling request\n")
+        assert outcome(post(leader, path, body)) == outcome(post(leader, path, b"")) == (404, b"lease not found\n")
+        assert outcome(post(follower, path, body)) == (code, b"not a primary lessor\n")
+    for handler in (leader.peer_port.renew, leader.peer_port.time_to_live):
+        responses: list[Response] = []
+        handler(Request("GET", "/leases"), responses.append)
+        handler(Request("POST", "/leases", body=None), responses.append)  # larger than the limit
+        assert [(response.code, response.body) for response in responses] == [
+            (405, b"Method Not Allowed\n"),
+            (413, b"request body too large\n"),
+        ]
