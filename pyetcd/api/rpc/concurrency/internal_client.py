@@ -14,7 +14,7 @@ from pyetcd.api.rpc.arguments import check_delete, check_txn
 from pyetcd.api.rpc.authorization import Guard
 from pyetcd.api.rpc.concurrency.internal_watch import InternalWatch
 from pyetcd.api.rpc.errors import status
-from pyetcd.errors import Compacted, EtcdError
+from pyetcd.errors import Compacted, DeadlineExceeded, EtcdError
 from pyetcd.event_loop import run_in_slices
 from pyetcd.member.member import Member
 from pyetcd.pb import kv_pb2 as kv
@@ -154,8 +154,9 @@ class InternalClient:
 
 
 def refuse(call: Call, error: EtcdError | str) -> None:
-    """End a call of Lock or Election: the text alone counts."""
-    call.fail(Code.UNKNOWN, error if isinstance(error, str) else status(error)[1])
+    """Fail a Lock or Election request.  As in etcd, every error except an exceeded deadline has the code Unknown."""
+    code = Code.DEADLINE_EXCEEDED if isinstance(error, DeadlineExceeded) else Code.UNKNOWN
+    call.fail(code, error if isinstance(error, str) else status(error)[1])
 
 
 class QueueWait:
