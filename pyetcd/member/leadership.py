@@ -9,7 +9,8 @@ member's loop, so the server and the simulation run the same code.
 A lease never expires earlier than its TTL after a renewal, for this reason.  If a quorum confirms a ReadIndex request
 that was made at time t, every later leader is elected after t.  That leader gives each lease its full TTL plus one
 election timeout.  This leader acknowledges renewals only until half an election timeout after t.  The argument does not
-depend on how long an election takes, or on how long the quorum's responses waited in a socket.
+depend on how long an election takes, or on how long the quorum's responses waited in a socket.  A renewal that arrives
+later waits for a ReadIndex request of its own, so every later leader is elected after that renewal arrived.
 """
 
 from __future__ import annotations

@@ -24,10 +24,14 @@ BEAT: Final = 0.1
 Propose = Callable[[str, bytes, object, Done], None]
 
 
+def _no_limit() -> float:
+    return inf
+
+
 class LeaseRevoker:
     """Proposes the end of expired leases every half second; the lessor gives a lease out again if that failed."""
 
-    def __init__(self, lessor: Lessor, propose: Propose, loop: Loop, limit: Callable[[], float] = lambda: inf) -> None:
+    def __init__(self, lessor: Lessor, propose: Propose, loop: Loop, limit: Callable[[], float] = _no_limit) -> None:
         """``limit`` returns the loop time beyond which no time may pass for leases yet."""
         self._limit = limit
         self.lessor = lessor

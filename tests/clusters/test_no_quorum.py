@@ -2,15 +2,19 @@
 
 from __future__ import annotations
 
+import json
+import socket
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Any
 
 import pytest
 
+from pyetcd.pb import health_pb2, lock_pb2
 from pyetcd.pb import rpc_pb2 as rpc
 from tests.clusters.calls import OK, WITH_LEADER, call, end_of, get, stream
 from tests.clusters.cluster import Cluster, eventually
+from tests.servers import free_ports
 
 LATE = ("UNAVAILABLE", "etcdserver: request timed out")
 EXPIRED = ("DEADLINE_EXCEEDED", "context deadline exceeded")
@@ -21,6 +25,11 @@ WATCH = rpc.WatchRequest(create_request=rpc.WatchCreateRequest(key=b"key"))
 
 ANSWERS: dict[str, tuple[Any, tuple[str, str]]] = {
     "KV/Put": (rpc.PutRequest(key=b"key"), EXPIRED),
+    "KV/Txn": (rpc.TxnRequest(success=[rpc.RequestOp(request_put=rpc.PutRequest(key=b"key"))]), EXPIRED),
+    "Lease/LeaseGrant": (rpc.LeaseGrantRequest(TTL=60), EXPIRED),
+    "Lease/LeaseRevoke": (rpc.LeaseRevokeRequest(ID=1), EXPIRED),
+    "v3lockpb.Lock/Lock": (lock_pb2.LockRequest(name=b"lock", lease=1), EXPIRED),
+    "Maintenance/Downgrade": (rpc.DowngradeRequest(version="3.6"), LATE),
     "KV/Compact": (rpc.CompactionRequest(revision=1), EXPIRED),
     "Maintenance/Alarm": (rpc.AlarmRequest(), EXPIRED),
     "Auth/AuthStatus": (rpc.AuthStatusRequest(), EXPIRED),
@@ -35,6 +44,13 @@ ANSWERS: dict[str, tuple[Any, tuple[str, str]]] = {
     ),
     "Maintenance/MoveLeader": (rpc.MoveLeaderRequest(targetID=1), ("FAILED_PRECONDITION", "etcdserver: not leader")),
 }
+
+FROM_LOCAL_STATE: dict[str, Any] = {
+    "Cluster/MemberList": rpc.MemberListRequest(),
+    "Maintenance/HashKV": rpc.HashKVRequest(),
+    "Lease/LeaseLeases": rpc.LeaseLeasesRequest(),
+}
+SERVING = health_pb2.HealthCheckResponse(status=health_pb2.HealthCheckResponse.SERVING).SerializeToString()
 
 
 @pytest.mark.parametrize("kinds", ["ooo", "ppp"])
@@ -56,6 +72,8 @@ def test_a_member_without_quorum(kinds: str, tmp_path: Path) -> None:
         )
         ready = pool.submit(get, endpoint, "/readyz")
         assert call(endpoint, "KV/Range", LOCAL)[0] == stream(endpoint, "Watch/Watch", WATCH)[0] == OK
+        assert {call(endpoint, method, request)[0] for method, request in FROM_LOCAL_STATE.items()} == {OK}
+        assert call(endpoint, "grpc.health.v1.Health/Check", health_pb2.HealthCheckRequest()) == (OK, SERVING)
         assert call(endpoint, "KV/Range", LOCAL, WITH_LEADER) == NO_LEADER
         assert stream(endpoint, "Watch/Watch", WATCH, WITH_LEADER) == NO_LEADER
         assert get(endpoint, "/health") == (503, '{"health":"false","reason":"RAFT NO LEADER"}\n')
@@ -68,3 +86,23 @@ def test_a_member_without_quorum(kinds: str, tmp_path: Path) -> None:
         assert "waiting for ReadIndex response took too long, retrying" in seen
         assert "timed out waiting for read index response (local node might have slow network)" in seen
         assert "[-]linearizable_read failed: etcdserver: request timed out" in ready.result()[1]
+
+
+@pytest.mark.parametrize("kind", [pytest.param("o", marks=pytest.mark.all), "p"])
+def test_a_member_that_is_not_published_serves_only_its_metrics_and_peer_ports(kind: str, tmp_path: Path) -> None:
+    metrics = f"127.0.0.1:{next(free_ports)}"
+    member = Cluster(kind * 3, tmp_path, [f"--listen-metrics-urls=http://{metrics}"]).members["a"]
+    member.launch()
+    try:
+        eventually(lambda: "serving metrics" in member.log.read_text())
+        with socket.create_connection(("127.0.0.1", member.client_port)) as client:
+            client.sendall(b"GET /version HTTP/1.1\r\nHost: a\r\n\r\n")
+            assert get(metrics, "/livez")[0] == 200
+            assert get(metrics, "/health") == (503, '{"health":"false","reason":"RAFT NO LEADER"}\n')
+            assert json.loads(get(f"127.0.0.1:{member.peer_port}", "/version")[1])["etcdcluster"] == "not_decided"
+            assert get(metrics, "/readyz")[0] == 503
+            client.setblocking(False)
+            with pytest.raises(BlockingIOError):
+                client.recv(1)
+    finally:
+        member.kill()

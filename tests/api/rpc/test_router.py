@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from pyetcd.api.rpc.router import ServiceRouter
-from pyetcd.transport.http2.method import Interceptor, Method, Start
+from pyetcd.transport.http2.method import Interceptor, Metadata, Method, Start
 from tests.transport.http2.peer import ECHO, UNARY, EchoRouter, Raw, headers
 
 
@@ -65,3 +65,12 @@ def test_a_place_has_one_interceptor_and_other_methods_none() -> None:
     for name in ("before", "after"):
         world.router.intercept(1, [UNARY, b"/not.served/Here"], world.noting(name))
     assert (world.call(), world.call(path=ECHO)) == (["after"], [])
+
+
+def test_an_invalid_api_version_is_rejected_before_a_missing_leader() -> None:
+    router = ServiceRouter((), has_leader=lambda: False)
+    method: Any = None
+    wants_leader, invalid = (b"hasleader", b"true"), (b"client-api-version", b"\xff")
+    assert router.admit(Metadata(b"", b"", (wants_leader,)), method) == (14, "etcdserver: no leader")
+    both = Metadata(b"", b"", (wants_leader, invalid))
+    assert router.admit(both, method) == (3, "etcdserver: invalid client api version")

@@ -1,0 +1,64 @@
+"""The number of ticks that Raft's timeouts take (docs/protocol/cluster.md#times).  An election timeout is 10 ticks."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+
+import pytest
+
+from pyetcd.consensus.raft import ConfState, HardState, Role
+from pyetcd.errors import NoLeader
+from tests.consensus.raft.cluster import Cluster
+from tests.consensus.raft.compiled import ClusterEngine, message, raftpb
+
+
+def ticks_until(condition: Callable[[], bool], tick: Callable[[], object]) -> int:
+    for count in range(1, 100):
+        tick()
+        if condition():
+            return count
+    raise AssertionError("the condition is still false after 99 ticks")
+
+
+@pytest.mark.parametrize(("chance", "ticks"), [(lambda below: 0, 10), (lambda below: below - 1, 19)])
+def test_a_follower_gives_up_its_leader_after_one_to_two_election_timeouts(
+    chance: Callable[[int], int], ticks: int
+) -> None:
+    follower = ClusterEngine(1, HardState(), (), 0, applied_term=0, members=ConfState((1, 2, 3)), chance=chance)
+    follower.step(message(raftpb.MsgHeartbeat, term=1))
+    assert ticks_until(lambda: not follower.leader, follower.tick) == ticks
+
+
+@pytest.mark.parametrize("phase", [0, 5, 9])
+def test_a_leader_without_a_quorum_steps_down_after_one_to_two_election_timeouts(phase: int) -> None:
+    cluster = Cluster(3)
+    leader = cluster.elect(1).engine
+    cluster.tick(10 + phase)
+    assert ticks_until(lambda: leader.role is not Role.LEADER, leader.tick) == 20 - phase
+
+
+def test_a_transfer_to_an_unreachable_member_is_abandoned_after_an_election_timeout() -> None:
+    cluster = Cluster(3)
+    leader = cluster.elect(1).engine
+    cluster.cut_off = {2}
+    leader.transfer_leader(2)
+
+    def accepts_proposals() -> bool:
+        try:
+            leader.propose([(b"data", None)])
+        except NoLeader:
+            return False
+        return True
+
+    assert ticks_until(accepts_proposals, lambda: cluster.tick(1)) == 10
+
+
+def test_a_follower_that_restarts_or_returns_changes_neither_leader_nor_term() -> None:
+    cluster = Cluster(3)
+    term = cluster.elect(1).engine.term
+    cluster.members[2].start()
+    cluster.cut_off = {3}
+    cluster.tick(50)
+    cluster.cut_off = set()
+    cluster.tick(5)
+    assert {(member.engine.leader, member.engine.term) for member in cluster.members.values()} == {(1, term)}

@@ -1,0 +1,93 @@
+"""What the server does when a leader is missing or has to change, in simulated time."""
+
+from __future__ import annotations
+
+from types import SimpleNamespace
+from typing import Any
+
+import pytest
+
+from pyetcd.api.rpc.leadership import LeadershipService
+from pyetcd.errors import DeadlineExceeded, Timeout
+from pyetcd.pb import rpc_pb2 as rpc
+from pyetcd.server.peers.handover import Handover
+from pyetcd.server.peers.leaderless import Leaderless
+from pyetcd.server.peers.peers import Peers
+from tests.api.rpc.recorded_call import RecordedCall
+from tests.consensus.rafthttp.follower import Lines
+from tests.member.stepped_cluster import TICK, SteppedCluster
+
+
+def test_writes_at_an_isolated_follower_fail_according_to_when_they_were_proposed() -> None:
+    cluster = SteppedCluster()
+    follower = cluster.third
+    cluster.isolated = {3}
+    early = follower.propose("put", rpc.PutRequest(key=b"key"))
+    cluster.run_until(lambda: not follower.member.leader)
+    late = follower.propose("put", rpc.PutRequest(key=b"key"))
+    cluster.run(6.9)
+    assert [type(error) for error in early] == [Timeout] and late == []
+    cluster.run(0.2)
+    assert [type(error) for error in late] == [DeadlineExceeded]
+
+
+def test_streams_that_require_a_leader_end_between_two_and_three_election_timeouts_without_one() -> None:
+    cluster = SteppedCluster(elect=False)
+    cluster.isolated = {1}
+    leases = cluster.first.leases
+    services: Any = SimpleNamespace(watches=leases, leases=leases)
+    calls: list[Any] = [RecordedCall(rpc.LeaseKeepAliveResponse, has_leader=wish) for wish in (True, False)]
+    for call in calls:
+        leases.keep_alive(call)
+    Leaderless(cluster.first.member, services, 1.0).follow_leader()
+    cluster.run(2)
+    assert calls[0].open
+    cluster.run(1)
+    assert [call.status for call in calls] == [(14, "etcdserver: no leader"), None]
+
+
+def test_move_leader_to_an_unreachable_member_waits_until_that_member_leads() -> None:
+    cluster = SteppedCluster()
+    cluster.isolated = {2}
+    call: Any = RecordedCall(rpc.MoveLeaderResponse)
+    LeadershipService(cluster.first.member).move_leader(call, rpc.MoveLeaderRequest(targetID=2).SerializeToString())
+    cluster.run(20)
+    assert call.open
+    cluster.isolated = set()
+    cluster.run(1)
+    cluster.first.member.transfer_leader(2)
+    cluster.run(2 * TICK)
+    assert call.status == (0, "") and call.raw == [b""]
+
+
+@pytest.mark.parametrize(
+    ("member", "connected", "line", "leader"),
+    [
+        (1, {2: 5.0, 3: 9.0}, "leadership transfer starting", 3),
+        (1, {2: 0.0, 3: 0.0}, "leadership transfer failed", 1),
+        (2, {1: 9.0, 3: 9.0}, "skipped leadership transfer; local server is not leader", 1),
+    ],
+)
+def test_only_a_leader_hands_over_at_shutdown_and_picks_the_voter_connected_longest(
+    member: int, connected: dict[int, float], line: str, leader: int, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    cluster, log = SteppedCluster(), Lines()
+    node = cluster.nodes[member]
+    monkeypatch.setattr(node, "active_for", connected.get)
+    Handover(node.member, log).begin(lambda: None)
+    cluster.settle()
+    assert [text for text, _ in log.lines] == [line] and cluster.first.member.leader == leader
+
+
+@pytest.mark.parametrize(("active", "ticks"), [(1, 0), (2, 8)])
+def test_a_starting_member_advances_its_election_ticks_once_two_peers_are_active(active: int, ticks: int) -> None:
+    ticked: list[None] = []
+    connected = {id: SimpleNamespace(status=SimpleNamespace(active_since=1.0)) for id in range(active)}
+    peers: Any = SimpleNamespace(
+        transport=SimpleNamespace(peers=connected),
+        _log=Lines(),
+        _config=SimpleNamespace(election_ticks=10),
+        _member=SimpleNamespace(tick=lambda: ticked.append(None), now=lambda: 0.0),
+    )
+    Peers._hurry(peers, until=0.0)
+    assert len(ticked) == ticks
