@@ -1,15 +1,14 @@
-"""The rule that joins state and log after any stop.
+"""Crash recovery: matches the WAL to the state after any kind of stop.
 
-1. The state is opened as the crash left it: the outcome of the entries up to some index A, whole; A is in it, written
-   in the same atomic batches.  A clean shutdown flushes, so A is then the last entry.
-2. The log is read from the segment that holds entry A + 1.  A torn tail was never acknowledged and is cut off.
-3. Entries behind A go to the engine, which has them applied again: those up to the commit index at once, the rest when
-   the next leader (a voter alone: itself) commits them.  Every acknowledged write is among them, because it was
-   answered only after its record was synced.
-4. Refused: a log that begins behind A + 1 (segments or the state were removed), one that ends before A (the state is
-   ahead: the log lost synced writes, or --unsafe-no-fsync met a power cut), and any corrupt record.  One that looks
-   torn is corrupt, too, when a commit index behind it names an entry that was not read: see
-   :func:`check_nothing_committed_after`.
+1. The state is opened as the crash left it.  It contains the result of all entries up to some index A, and A itself,
+   which is written in the same atomic batch.  A clean shutdown flushes the state, so A is then the last applied entry.
+2. The WAL is read from the segment that contains entry A + 1.  A torn tail was never acknowledged and is removed.
+3. The entries after A are passed to the Raft engine.  Entries up to the commit index are applied immediately, and the
+   rest when the next leader commits them.  They include every acknowledged write, because a response is sent only after
+   its entry is synced.
+4. Recovery fails if the WAL begins after A + 1 (segments or the state were removed), ends before A (synced writes were
+   lost, or the power failed with --unsafe-no-fsync), or has a corrupt record.  A record that looks torn is also corrupt
+   if a later commit index covers an entry that could not be read.  See :func:`check_nothing_committed_after`.
 """
 
 from __future__ import annotations
@@ -43,14 +42,27 @@ def recover(
         raise CorruptWal(
             f"{contents.segments[-1].path}: the log ends at entry {contents.last_index}, the state is at {applied}"
         )
+    _check_no_snapshot_is_missing(contents, applied)
     return contents
+
+
+def _check_no_snapshot_is_missing(contents: WalContents, applied: int) -> None:
+    """Raise CorruptWal if the WAL continues from a received snapshot that the state does not contain."""
+    for snapshot in contents.snapshots:
+        if applied < snapshot.index <= contents.hard_state.commit and (
+            snapshot.index > contents.last_index or contents.entries[snapshot.index - applied - 1].term != snapshot.term
+        ):
+            raise CorruptWal(
+                f"{contents.segments[-1].path}: the log continues from a snapshot at entry {snapshot.index}, but the "
+                f"state is at entry {applied}. Remove this member from the cluster and add it again"
+            )
 
 
 def check_nothing_committed_after(path: str, offset: int, last_index: int) -> None:
     """Raise CorruptWal when entries behind ``offset`` were committed, and so may have been acknowledged.
 
-    The log notes in a later write that an entry is committed; only a first entry is committed by decree, in its own.  A
-    sector that was lost in the middle of the log looks like a torn write otherwise.
+    The WAL marks an entry as committed only in a later write, except for the first entry of a single-node cluster.
+    Without this check, a lost sector in the middle of the WAL would look like a torn write.
     """
     behind = read_behind(path, offset)
     states = framed_records(behind, 0, len(behind), RecordType.STATE)

@@ -31,6 +31,12 @@ def settle(folder: str, files: Files) -> None:
     remove_leftovers(folder)
 
 
+def current_state(folder: str) -> str:
+    """Return the directory of the state that the next start will use, without changing anything."""
+    received = os.path.join(folder, RECEIVED)
+    return received if os.path.isdir(received) else os.path.join(folder, STATE)
+
+
 def accept(folder: str, files: Files) -> None:
     """Put the state that was being filled in the place of the old one, which may still be open."""
     files.sync_directory(os.path.join(folder, PARTIAL))

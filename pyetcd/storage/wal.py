@@ -170,13 +170,13 @@ class WriteAheadLog:
     # -- inside ---------------------------------------------------------------------------------------------------
 
     def _note_state(self, entries: Sequence[Entry]) -> None:
-        """Add the hard state, behind ``entries`` of the same write.
+        """Add the hard state after the ``entries`` of the same write.
 
-        A write never says that its own entries are committed: check_nothing_committed_after relies on it.  The engine
-        does not repeat what it has said once, so the next synced write says it.
+        A write never marks its own entries as committed, which check_nothing_committed_after relies on.  The only
+        exception is a commit index of 1.  The engine reports each commit index once, so the next synced write adds it.
         """
         state = self._hard_state
-        self._commit_withheld = bool(entries) and state.commit >= entries[0].index > 1
+        self._commit_withheld = bool(entries) and state.commit >= max(entries[0].index, 2)
         if self._commit_withheld:
             state = state._replace(commit=entries[0].index - 1)
         self._pending.append(self._encoder.record(RecordType.STATE, encode_hard_state(state)))
@@ -316,7 +316,10 @@ def _has_entries(directory: str) -> bool:
     segments = list_segments(directory)
     before = max(0, segments[0].index - 1) if segments else 0
     try:
-        return bool(segments) and bool(read_wal(directory, before).entries)
+        if not segments:
+            return False
+        contents = read_wal(directory, before)
+        return bool(contents.entries) and not contents.is_blank
     except TornTail as torn:
         return torn.last_index > before
     except CorruptWal:

@@ -1,8 +1,11 @@
-"""Reading a log directory: its segments, their records, and a torn tail.
+"""Reads a WAL directory and reconstructs the Raft log from its records.
 
-A log may end anywhere: the last write before a power cut can be missing, cut, or lack any of its sectors.  That is a
-torn tail, it was never acknowledged, and segment_writer.repair() cuts it off (keeping a copy, as etcd does).  Any other
-record that cannot be read is corruption and refused with file and offset: behind it may be acknowledged writes.
+The WAL is append-only, but the Raft log is not.  docs/protocol/files.md#wal-recovery has the rules by which later
+records discard earlier entries.
+
+The last write before a power loss can be missing, truncated, or lack any of its sectors.  Such a torn tail was never
+acknowledged, and segment_writer.repair() removes it.  Any other unreadable record is reported as corruption with its
+file and offset, because acknowledged writes may follow it.
 """
 
 from __future__ import annotations
@@ -28,7 +31,7 @@ from pyetcd.storage.wal_codec import BadRecord, RecordDecoder, RecordType
 
 
 class CorruptWal(Exception):
-    """The log cannot be trusted; the text names the file and the offset."""
+    """The WAL is corrupt.  The message names the file and the offset."""
 
     def __init__(self, text: str) -> None:
         super().__init__(readable(text))
@@ -58,7 +61,7 @@ class Segment:
 
 @dataclass(frozen=True, slots=True)
 class SnapshotRecord:
-    """A note that the state up to ``index`` is on disk elsewhere."""
+    """A record that says that the state up to entry ``index`` is on disk outside the WAL."""
 
     index: int
     term: int
@@ -67,7 +70,10 @@ class SnapshotRecord:
 
 @dataclass(slots=True)
 class WalContents:
-    """The contents of a log, and where writing goes on."""
+    """The Raft log that a WAL contains, and the position of the next write.
+
+    ``entries`` are consecutive and follow entry ``base_index``.
+    """
 
     segments: list[Segment]
     metadata: bytes = b""
@@ -78,11 +84,16 @@ class WalContents:
     last_term: int = 0
     crc: int = 0
     tail_offset: int = 0
+    base_index: int = 0
 
     @property
     def is_blank(self) -> bool:
-        """True for a log that ended before its first entry was on disk: the member has yet to be bootstrapped."""
-        return self.last_index == 0 and self.hard_state == HardState()
+        """True if the member has to be bootstrapped again, because its first start did not finish writing.
+
+        Only the bootstrap entries have term 1.  Until the WAL marks them as committed, some of them may be missing.
+        """
+        term, vote, commit = self.hard_state
+        return term <= 1 and vote == commit == 0 and self.last_index == len(self.entries)
 
 
 _NAME: Final = re.compile(r"([0-9a-f]{16})-([0-9a-f]{16})\.wal")
@@ -118,87 +129,156 @@ def select_segments(directory: str, after: int) -> list[Segment]:
     return chosen
 
 
-def read_wal(directory: str, after: int = 0) -> WalContents:
-    """Return everything that the log says about entries behind ``after``.
+def read_wal(directory: str, after: int = 0, applied: int = 0) -> WalContents:
+    """Return the Raft log after entry ``after``, including uncommitted entries.
 
-    Raises TornTail (mend with segment_writer.repair(), then read again) or CorruptWal.  Entries may be uncommitted.
+    The state is assumed to be at entry ``after``.  To read further back than the state, pass its index as ``applied``.
+    If a received snapshot has replaced that part of the log, the result begins after ``applied``.
+    Raises CorruptWal, or TornTail (call segment_writer.repair(), then read again).
     """
     segments = select_segments(directory, after)
-    contents = WalContents(segments, last_index=max(0, segments[0].index - 1))
+    contents = WalContents(segments, last_index=max(0, segments[0].index - 1), base_index=after)
+    replay = LogReplay(contents, max(after, applied))
     crc: int | None = None
     for segment in segments:
         decoder = RecordDecoder(read_segment(segment.path), crc)
-        _read_segment(decoder, segment, segment is segments[-1], after, contents)
+        _read_segment(decoder, segment, segment is segments[-1], replay)
         crc = decoder.crc
+    replay.finish()
     contents.crc = crc or 0
     contents.tail_offset = decoder.offset
     return contents
 
 
-def _read_segment(decoder: RecordDecoder, segment: Segment, last: bool, after: int, contents: WalContents) -> None:
+def _read_segment(decoder: RecordDecoder, segment: Segment, last: bool, replay: LogReplay) -> None:
     offset = 0
     try:
         while record := decoder.next():
-            _take(record.type, record.data, after, contents)
+            replay.add_record(record.type, record.data)
             offset = record.end
     except BadRecord as error:
         if error.torn and last:
-            raise TornTail(segment.path, error.offset, error.reason, contents.last_index) from None
+            raise TornTail(segment.path, error.offset, error.reason, replay.contents.last_index) from None
         raise CorruptWal(f"{segment.path}: corrupt record at offset {error.offset}: {error.reason}") from None
     except ValueError as contradiction:
         raise CorruptWal(f"{segment.path}: corrupt record at offset {offset}: {contradiction}") from None
 
 
-def _take(kind: int, data: bytes, after: int, contents: WalContents) -> None:
-    """Add one more record to the contents; raises ValueError when it contradicts an earlier one."""
-    if kind == RecordType.ENTRY:
-        _take_entry(data, after, contents)
-    elif kind == RecordType.STATE:
-        state = decode_hard_state(data)
-        if state.term < contents.hard_state.term:
-            raise ValueError(f"term {state.term} follows term {contents.hard_state.term}")
-        contents.hard_state = state
-    elif kind == RecordType.METADATA:
-        if contents.metadata and contents.metadata != data:
-            raise ValueError("metadata differs from the segment before")
-        contents.metadata = data
-    elif kind == RecordType.SNAPSHOT:
-        snapshot = decode_snapshot_record(data)
+class LogReplay:
+    """Builds ``contents`` from WAL records, for a state at entry ``applied``."""
+
+    def __init__(self, contents: WalContents, applied: int) -> None:
+        self.contents = contents
+        self._applied = applied
+        self._terms: list[tuple[int, int]] = []  # first index and term of each run of entries with the same term
+        self._discarded_to = 0  # the highest index that a snapshot record has discarded
+
+    def add_record(self, kind: int, data: bytes) -> None:
+        """Add the next record.  Raises ValueError if the record contradicts an earlier record."""
+        contents = self.contents
+        if kind == RecordType.ENTRY:
+            self._add_entry(data)
+        elif kind == RecordType.STATE:
+            state = decode_hard_state(data)
+            if state.term < contents.hard_state.term:
+                raise ValueError(f"term {state.term} follows term {contents.hard_state.term}")
+            contents.hard_state = state
+        elif kind == RecordType.METADATA:
+            if contents.metadata and contents.metadata != data:
+                raise ValueError("metadata differs from the segment before")
+            contents.metadata = data
+        elif kind == RecordType.SNAPSHOT:
+            self._add_snapshot(decode_snapshot_record(data))
+        elif kind != RecordType.CRC:
+            raise ValueError(f"unknown record type {kind}")
+
+    def finish(self) -> None:
+        """Apply the rules that need all records.  Raises CorruptWal."""
+        contents = self.contents
+        for snapshot in contents.snapshots:
+            # Earlier versions of pyetcd imported discarded entries from etcd and wrote them after the snapshot record.
+            if snapshot.index == contents.base_index and contents.entries and contents.entries[0].term < snapshot.term:
+                self._restart_at(snapshot)
+        last = contents.base_index + len(contents.entries)
+        if contents.last_index > last:
+            raise CorruptWal(f"{contents.segments[-1].path}: entries {last + 1} to {contents.last_index} are missing")
+        contents.hard_state = contents.hard_state.at_least(contents.last_term)
+
+    def _add_entry(self, data: bytes) -> None:
+        """Add an entry.  Nearly every entry has the next index and the same term, which two comparisons decode."""
+        contents = self.contents
+        term, index = contents.last_term, contents.last_index + 1
+        head = b"\x10" + varint(term) + b"\x18" + varint(index) + b'"'
+        at = len(head)
+        if data.startswith(head):
+            size = varint(len(data) - at - (1 if len(data) - at < 129 else 2))
+            if data.startswith(size, at) and len(data) - at < 16000:
+                contents.last_index = index
+                if index > contents.base_index:
+                    self._append(Entry(term, index, 0, data[at + len(size) :]))
+                return
+        entry = decode_entry(data)
+        self._truncate(entry.index)
+        previous = self._term_at(entry.index - 1)
+        if entry.term < previous:
+            raise ValueError(f"entry {entry.index} of term {entry.term} follows one of term {previous}")
+        if entry.term != previous:
+            self._terms.append((entry.index, entry.term))
+        contents.last_index, contents.last_term = entry.index, entry.term
+        if entry.index > contents.base_index:
+            self._append(entry)
+
+    def _truncate(self, index: int) -> None:
+        """Discard the entries from ``index`` on.  The entry that overwrites them can have a higher or a lower term."""
+        contents = self.contents
+        del contents.entries[max(0, index - contents.base_index - 1) :]
+        if index > contents.last_index + 1:  # the terms of the skipped entries are unknown
+            self._terms.clear()
+        while self._terms and self._terms[-1][0] >= index:
+            self._terms.pop()
+
+    def _append(self, entry: Entry) -> None:
+        contents = self.contents
+        last = contents.base_index + len(contents.entries)
+        if entry.index == last + 1:
+            contents.entries.append(entry)
+        elif entry.index > self._discarded_to + 1:
+            raise ValueError(f"entry {entry.index} follows entry {last}")
+        else:
+            # The member crashed before it installed the snapshot and extended its earlier log.  The state has reached
+            # the snapshot since then, so a later record discards this entry.
+            self._discarded_to = max(self._discarded_to, entry.index)
+
+    def _term_at(self, index: int) -> int:
+        """Return the term of an entry, or 0 if the records read so far do not contain the entry."""
+        if index <= self.contents.last_index:
+            for first, term in reversed(self._terms):
+                if first <= index:
+                    return term
+        return 0
+
+    def _add_snapshot(self, snapshot: SnapshotRecord) -> None:
+        """Add the record of a local checkpoint, or of a snapshot that was received from a leader.
+
+        A checkpoint covers committed entries of this log and discards nothing.  A received snapshot replaces the entire
+        log, unless the member crashed before the state was replaced.
+        """
+        contents = self.contents
         contents.snapshots.append(snapshot)
-        contents.last_index = max(contents.last_index, snapshot.index)
-    elif kind != RecordType.CRC:
-        raise ValueError(f"unknown record type {kind}")
-
-
-def _take_entry(data: bytes, after: int, contents: WalContents) -> None:
-    """Add one more entry; nearly always it is the next index in the same term, which two comparisons decode."""
-    term, index = contents.last_term, contents.last_index + 1
-    head = b"\x10" + varint(term) + b"\x18" + varint(index) + b'"'
-    at = len(head)
-    if data.startswith(head):
-        size = varint(len(data) - at - (1 if len(data) - at < 129 else 2))
-        if data.startswith(size, at) and len(data) - at < 16000:
-            contents.last_index = index
-            if index > after:
-                _place(Entry(term, index, 0, data[at + len(size) :]), after, contents.entries)
+        if snapshot.index > self._applied:
             return
-    entry = decode_entry(data)
-    if entry.term < term:
-        raise ValueError(f"entry {entry.index} of term {entry.term} follows one of term {term}")
-    contents.last_index, contents.last_term = entry.index, entry.term
-    if entry.index > after:
-        _place(entry, after, contents.entries)
+        is_committed = snapshot.index <= contents.hard_state.commit
+        if snapshot.index > contents.last_index or not (is_committed or self._term_at(snapshot.index) == snapshot.term):
+            self._restart_at(snapshot)
 
-
-def _place(entry: Entry, after: int, entries: list[Entry]) -> None:
-    """Append ``entry``; a new leader may overwrite entries that were never committed."""
-    position = entry.index - after - 1
-    if position == len(entries):
-        entries.append(entry)
-    elif position < len(entries):
-        entries[position:] = [entry]
-    else:
-        raise ValueError(f"entry {entry.index} follows entry {after + len(entries)}")
+    def _restart_at(self, snapshot: SnapshotRecord) -> None:
+        contents = self.contents
+        self._discarded_to = max(self._discarded_to, contents.last_index)
+        contents.entries.clear()
+        if snapshot.index > contents.base_index:
+            contents.base_index = self._applied
+        contents.last_index, contents.last_term = snapshot.index, snapshot.term
+        self._terms = [(snapshot.index + 1, snapshot.term)]
 
 
 def decode_snapshot_record(data: bytes) -> SnapshotRecord:

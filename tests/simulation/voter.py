@@ -78,8 +78,6 @@ class Voter(Process):
         self.entries = {entry.index: entry for entry in contents.entries}
         term, vote, commit = self.hard_state
         rows = [entry.row() for entry in contents.entries]
-        if rows and rows[0][0] < self.state.term:
-            rows = []  # replaced by an entry that is in the state, as ClusterEngine has it
         start = self.state.index, self.state.term
         self.core = Core(self.id, (self.voters, []), (term, vote, max(commit, start[0])), start, rows, ELECTION_TICKS)
         self._counted = 0  # batches that are on disk, with all before them

@@ -25,6 +25,7 @@ class SteppedLog:
         *,
         segment_size: int = 64 << 10,
         now: Callable[[], float] = lambda: 0.0,
+        applied: int = 0,
     ) -> None:
         self.directory = str(directory)
         self.files = files or Files()
@@ -34,7 +35,7 @@ class SteppedLog:
         self.heard: list[BaseException | None] = []
         if not directory.exists():
             create_wal(self.directory, METADATA, self.files, segment_size)
-        self.contents = self.read()
+        self.contents = self.read(applied)
         self.wal = WriteAheadLog.open(
             self.contents,
             self.worker,

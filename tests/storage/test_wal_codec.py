@@ -22,7 +22,7 @@ from pyetcd.storage.wal_codec import (
     framed_records,
     length_field,
 )
-from pyetcd.storage.wal_reader import WalContents, _take
+from pyetcd.storage.wal_reader import LogReplay, WalContents
 
 TESTDATA = Path(__file__).parent / "testdata"
 RECORDED = ["etcd-3.7.1-fresh.wal", "etcd-3.7.1-snapshot.wal"]
@@ -100,9 +100,10 @@ def test_the_reader_finds_every_entry(after: int, shapes: list[tuple[bool, int]]
     for index, (next_term, size) in enumerate(shapes, start=1):
         term += next_term
         batch.append(Entry(term, index + 120, 0, bytes(size)))
-    contents = WalContents([])
+    contents = WalContents([], base_index=120 + after)
+    replay = LogReplay(contents, 120 + after)
     for entry in batch:
-        _take(RecordType.ENTRY, encode_entry(entry), 120 + after, contents)
+        replay.add_record(RecordType.ENTRY, encode_entry(entry))
     assert contents.entries == batch[after:]
     assert (contents.last_index, contents.last_term) == (batch[-1].index, batch[-1].term)
 

@@ -52,8 +52,6 @@ class ClusterEngine:
         election_ticks: int = 10,
         pre_vote: bool = True,
     ) -> None:
-        if entries and entries[0].term < applied_term:
-            entries = ()  # of a log that a snapshot was to replace
         self.node_id = node_id
         self._core = Core(
             node_id,

@@ -11,6 +11,7 @@ from dataclasses import replace
 
 from pyetcd.consensus.raft.conf_change import ConfChange, ConfChangeType, decode_conf_change, encode_conf_change
 from pyetcd.consensus.raft.records import Entry, EntryType
+from pyetcd.member.applier import TERM
 from pyetcd.pb import metadata_pb2 as metadata
 from pyetcd.server.datadir.offline_wal import OfflineWal
 from pyetcd.state.cluster.membership import MemberInfo
@@ -47,12 +48,13 @@ def force_new_cluster(wal: str, backend: Backend, applied: int, files: Files) ->
     rows = backend.scan(Bucket.MEMBERS, b"", None)
     members = members_after({m.id: m for m in (MemberInfo.from_json(value) for _, value in rows)}, contents.entries)
     me = metadata.Metadata.FromString(contents.metadata).NodeID
-    entries = standalone_changes(members, me, contents.hard_state.term, contents.last_index)
+    state = contents.hard_state.at_least(int.from_bytes(backend.get(Bucket.META, TERM) or b"", "big"))
+    entries = standalone_changes(members, me, state.term, contents.last_index)
     if entries:
         writer = OfflineWal(contents, files)
         try:
-            writer.append(entries, contents.hard_state)
-            writer.append((), contents.hard_state._replace(commit=entries[-1].index))  # never in one write: recovery.py
+            writer.append(entries, state)
+            writer.append((), state._replace(commit=entries[-1].index))  # never in one write: recovery.py
         finally:
             writer.close()
 

@@ -169,7 +169,7 @@ def _tail(found: Found, force_new_cluster: bool, log: Logger) -> tuple[list[Entr
     """Return the entries behind the state, and the hard state with them."""
     identity = metadata.Metadata.FromString(found.contents.metadata)
     old = found.contents.hard_state
-    state = HardState(old.term, old.vote, found.commit)
+    state = HardState(old.term, old.vote, found.commit).at_least(found.term)
     entries = [modern(entry) for entry in found.contents.entries]
     if not force_new_cluster:
         return entries, state

@@ -107,13 +107,15 @@ class OfficialDirectory:
             return 0
 
     def _received(self) -> str:
-        """Return the newest state of a leader that etcd had no time to put in the place of ``db``; empty when none."""
-        indexes = sorted(int(name[:16], 16) for name in os.listdir(self.snap) if _RECEIVED.fullmatch(name))
-        if not indexes or indexes[-1] <= self._applied(self.database):
-            return ""
-        contents, _ = read_tail(self.wal, indexes[-1])
-        is_recorded = any(snapshot.index == indexes[-1] for snapshot in contents.snapshots)
-        return self._snapshot_name(indexes[-1]) if is_recorded else ""
+        """Return the newest received snapshot that etcd recorded but did not rename to ``db``, or ""."""
+        applied = self._applied(self.database)
+        indexes = (int(name[:16], 16) for name in os.listdir(self.snap) if _RECEIVED.fullmatch(name))
+        for index in sorted((index for index in indexes if index > applied), reverse=True):
+            contents, _ = read_tail(self.wal, index)
+            # After a crash, etcd can ignore a recorded snapshot and append to the earlier log instead.
+            if contents.last_index >= index and any(snapshot.index == index for snapshot in contents.snapshots):
+                return self._snapshot_name(index)
+        return ""
 
     def _snapshot_name(self, index: int) -> str:
         return os.path.join(self.snap, f"{index:016x}.snap.db")
@@ -181,10 +183,10 @@ def number(reader: BboltReader, name: bytes) -> int:
     return int.from_bytes(dict(reader.rows(Bucket.META)).get(name, b""), "big")
 
 
-def read_tail(wal: str, applied: int) -> tuple[WalContents, TornTail | None]:
-    """Return the log behind ``applied``, without the end that a crash tore; nothing is mended where it lies."""
+def read_tail(wal: str, after: int, applied: int = 0) -> tuple[WalContents, TornTail | None]:
+    """Return what read_wal() returns and the torn tail, if there is one, without modifying the WAL."""
     try:
-        return read_wal(wal, applied), None
+        return read_wal(wal, after, applied), None
     except TornTail as torn:
         with tempfile.TemporaryDirectory() as folder:
             for segment in list_segments(wal):
@@ -194,7 +196,7 @@ def read_tail(wal: str, applied: int) -> tuple[WalContents, TornTail | None]:
             shutil.copyfile(torn.path, mended)
             os.truncate(mended, torn.offset)
             try:
-                contents = read_wal(folder, applied)
+                contents = read_wal(folder, after, applied)
             except TornTail:
                 raise CorruptWal(str(torn)) from None
         contents.segments = list_segments(wal)[-len(contents.segments) :]

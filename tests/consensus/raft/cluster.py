@@ -102,8 +102,7 @@ class Member:
         if ready.snapshot is not None:
             self.unapplied.clear()
             self.disk.state = state = received(ready.snapshot)
-            yield
-            self.disk.log = []
+            self.disk.log = []  # WAL recovery discards the log as soon as the state is replaced
             yield
         self.disk.append(ready.entries)
         yield

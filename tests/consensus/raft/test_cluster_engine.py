@@ -283,11 +283,6 @@ def test_the_hard_state_may_be_behind_the_state() -> None:
     assert ready is not None and ready.hard_state == (5, 3, 8)
 
 
-def test_a_log_that_a_snapshot_was_to_replace_is_not_read() -> None:
-    started = engine(Entry(2, 9), Entry(2, 10), hard_state=HardState(5, 0, 4), applied=8, applied_term=5)
-    assert started.last_index == 8
-
-
 def test_logs_that_do_not_fit_the_state_are_refused() -> None:
     with pytest.raises(ValueError):
         engine(Entry(2, 10), hard_state=HardState(2, 0, 8), applied=8, applied_term=2)

@@ -28,6 +28,7 @@ from pyetcd.state.mvcc.store import Store
 from pyetcd.storage.bbolt.reader import BrokenFile
 from pyetcd.storage.directory import DirectoryInUse, lock, lock_directory
 from pyetcd.storage.rocks import RocksBackend
+from pyetcd.storage.state_folder import current_state
 from pyetcd.storage.wal_reader import CorruptWal, WalContents
 
 
@@ -69,25 +70,35 @@ def _check(path: str, wal_dir: str, original: bool, progress: Progress) -> Repor
 
 def _check_ours(path: str, member: str, wal_dir: str, progress: Progress) -> Report:
     snap = os.path.join(member, "snap")
-    state = os.path.join(snap, "rocks")
+    state = current_state(snap)
     if not os.path.isdir(state):
         raise CannotCheck(f"{path} is no data directory: there is neither {state} nor {database_of(path)}")
     report = Report(path, "pyetcd")
     with _locked(path, member):
-        contents = check_wal(wal_dir or os.path.join(member, "wal"), report.part("log"), ours=True)
+        wal, wal_part = wal_dir or os.path.join(member, "wal"), report.part("log")
         check_snapshots(snap, report.part("snapshot files"))
         part = report.part("state")
         try:
             backend = RocksBackend(state, read_only=True)
         except DiskFailure as error:
             part.problem(str(error))
+            check_wal(wal, wal_part, ours=True)
             return report
         try:
+            contents = check_wal(wal, wal_part, _applied_index(backend), ours=True)
             part.detail = f"{human_bytes(backend.size_on_disk())} of tables"
             _check_state(backend, contents, report, part, progress)
         finally:
             backend.abandon()
     return report
+
+
+def _applied_index(backend: RocksBackend) -> int:
+    """Return the index of the state, or 0 if its table is corrupt, which the check of the state reports."""
+    try:
+        return _number(backend, CONSISTENT_INDEX)
+    except DiskFailure:
+        return 0
 
 
 @contextmanager

@@ -14,15 +14,18 @@ from pyetcd.storage.wal_reader import CorruptWal, TornTail, WalContents, list_se
 def check_wal(wal: str, part: Part, applied: int = 0, *, ours: bool = False) -> WalContents | None:
     """Check every record of every segment; return None when the log cannot be followed to its end.
 
-    applied  where the state is: a log whose entries have a gap before it is whole, when a snapshot was received there
-    ours     what a start of ours refuses is a problem, too
+    applied  index of the state, which decides whether a received snapshot has replaced the log
+    ours     also report what pyetcd refuses at startup
     """
     segments = list_segments(wal)
     if not segments:
         part.problem(f"{wal}: there is no log")
         return None
+    after = max(0, segments[0].index - 1)
+    if applied < after and any(segment.index <= applied + 1 for segment in segments):
+        after = applied  # entries were overwritten, so a later segment begins at a lower index than the first
     try:
-        contents, torn = _read(wal, max(0, segments[0].index - 1), applied, part)
+        contents, torn = _read(wal, after, applied, part)
         if ours:
             check_nothing_committed_after(contents.segments[-1].path, contents.tail_offset, contents.last_index)
     except CorruptWal as error:
@@ -39,15 +42,9 @@ def check_wal(wal: str, part: Part, applied: int = 0, *, ours: bool = False) -> 
 
 
 def _read(wal: str, after: int, applied: int, part: Part) -> tuple[WalContents, TornTail | None]:
-    try:
-        return read_tail(wal, after)
-    except CorruptWal as error:
-        if applied <= after or " follows entry " not in str(error):
-            raise
-        contents, torn = read_tail(wal, applied)
-        if not any(snapshot.index <= applied for snapshot in contents.snapshots if snapshot.index):
-            raise
-    part.notes.append(f"entries before {applied + 1} have a gap: a snapshot was received in their place")
+    contents, torn = read_tail(wal, after, applied)
+    if contents.base_index > after:
+        part.notes.append(f"entries before {applied + 1} have a gap: a snapshot was received in their place")
     return contents, torn
 
 
@@ -58,7 +55,9 @@ def check_position(contents: WalContents, applied: int, term: int, part: Part) -
         part.problem(f"the state is at entry {applied}, but the log ends at {contents.last_index}")
     elif applied + 1 < first:
         part.problem(f"the state is at entry {applied}, but the log begins at {first}")
-    if term > contents.hard_state.term:
+    # A crash right after a snapshot was installed leaves the hard state from before the snapshot.
+    just_installed = contents.hard_state.commit < applied == contents.last_index
+    if term > contents.hard_state.term and not just_installed:
         part.problem(f"the state is of term {term}, the log of term {contents.hard_state.term}")
     waiting = sum(1 for entry in contents.entries if entry.index > applied)
     part.detail = f"the state is at entry {applied}, {waiting} entries are left to apply"

@@ -1,0 +1,197 @@
+"""WAL recovery returns the log that Raft had, after any legal history of writes and crashes."""
+
+from __future__ import annotations
+
+from pathlib import Path
+from random import Random
+
+import pytest
+
+from pyetcd.consensus.raft import Entry, EntryType, HardState
+from pyetcd.server.datadir.check.report import Part
+from pyetcd.server.datadir.check.wal import check_position, check_wal
+from pyetcd.server.datadir.official import read_tail
+from pyetcd.storage.file_ops import Files
+from pyetcd.storage.wal import create_wal
+from pyetcd.storage.wal_reader import CorruptWal, SnapshotRecord, read_wal
+from tests.storage.stepped import METADATA, SteppedLog
+
+
+def open_log(directory: Path, segment_size: int = 4096) -> SteppedLog:
+    return SteppedLog(directory, Files(durable=False), segment_size=segment_size)
+
+
+def entries(term: int, first: int, last: int) -> list[Entry]:
+    return [Entry(term, index, 0, b"%d/%d" % (term, index)) for index in range(first, last + 1)]
+
+
+def record_snapshot(log: SteppedLog, index: int, term: int) -> None:
+    log.wal.save_snapshot(SnapshotRecord(index, term), None, log.heard.append)
+    log.settle()
+
+
+class Follower:
+    """A reference model of a Raft follower, which writes every change of its log to a real WAL as well."""
+
+    def __init__(self, directory: Path, random: Random) -> None:
+        self.directory, self.random = directory, random
+        self.segment_size = random.choice((150, 600, 100_000))
+        self.wal = open_log(directory, self.segment_size)
+        self.log: dict[int, Entry] = {}  # by index; a snapshot leaves only its last entry
+        self.term = 2
+        self.commit = 0
+        self.flushed = 0  # the lowest index at which a crash can leave the state
+        self.abandoned: list[Entry] = []  # the last entries of snapshots that were recorded but not installed
+
+    @property
+    def last(self) -> int:
+        return max(self.log, default=0)
+
+    def term_at(self, index: int) -> int:
+        return self.log[index].term if index else 2
+
+    def save(self, *new: Entry) -> None:
+        self.wal.save(*new, state=HardState(self.term, 0, self.commit))
+        self.wal.settle()
+
+    def append(self, first: int = 0, term: int = 0) -> None:
+        first = first or self.last + 1
+        term = term or self.random.randint(self.term_at(first - 1), self.term)
+        size = self.random.choice((0, 10, 200))
+        new = [Entry(term, first + n, 0, self.random.randbytes(size)) for n in range(self.random.randint(1, 6))]
+        self.log = {index: entry for index, entry in self.log.items() if index < first}
+        self.log |= {entry.index: entry for entry in new}
+        self.save(*new)
+
+    def overwrite(self) -> None:
+        """Follow a new leader whose log has a higher or a lower term at an uncommitted index."""
+        if self.last > self.commit:
+            self.term += 2
+            first = self.random.randint(self.commit + 1, self.last)
+            terms = range(self.term_at(first - 1), self.term + 1)
+            self.append(first, self.random.choice([term for term in terms if term != self.term_at(first)]))
+
+    def advance_commit(self) -> None:
+        commit = self.random.randint(self.commit, self.last)
+        # An abandoned snapshot was committed, so no other entry can be committed at its index.
+        if all(
+            self.term_at(entry.index) == entry.term for entry in self.abandoned if self.commit < entry.index <= commit
+        ):
+            self.commit = commit
+            self.save()
+
+    def checkpoint(self) -> None:
+        if self.commit > self.flushed:
+            self.flushed = self.random.randint(self.flushed + 1, self.commit)
+            record_snapshot(self.wal, self.flushed, self.term_at(self.flushed))
+            self.wal.wal.release(self.flushed)
+
+    def receive_snapshot(self) -> None:
+        """Receive a snapshot that does not match the log.  A crash can come before or after the state is replaced."""
+        index = self.random.randint(self.commit + 1, self.last + 3)
+        terms = range(self.term_at(self.commit), self.term + 3)
+        term = self.random.choice([term for term in terms if index > self.last or term != self.term_at(index)])
+        if any(entry.index == index for entry in self.abandoned):
+            return
+        record_snapshot(self.wal, index, term)
+        outcome = self.random.choice(("crash before", "crash after", "installed"))
+        if outcome == "crash before":
+            self.abandoned.append(Entry(term, index))
+            self.restart()
+            return
+        self.log, self.commit, self.flushed = {index: Entry(term, index)}, index, index
+        self.term = max(self.term, term)
+        if outcome == "crash after":
+            self.restart()
+        self.save()
+        self.wal.wal.release(index)
+
+    def restart(self) -> None:
+        """Compare recovery with the model for several possible states, then continue from one of them."""
+        self.wal.close()
+        for applied in {self.flushed, self.random.randint(self.flushed, self.commit), self.commit}:
+            expected = [entry for entry in self.log.values() if entry.index > applied]
+            part = Part("log")
+            checked = check_wal(self.wal.directory, part, applied, ours=True)
+            assert checked is not None, part.problems
+            check_position(checked, applied, self.term_at(applied) if applied else 0, part)
+            assert part.holds, part.problems
+            for contents in (self.wal.read(applied), read_tail(self.wal.directory, applied)[0], checked):
+                assert [entry for entry in contents.entries if entry.index > applied] == expected
+                assert contents.last_index == self.last
+                assert contents.hard_state.at_least(self.term_at(applied)).term == self.term
+        self.flushed = self.random.randint(self.flushed, self.commit)
+        self.wal = SteppedLog(self.directory, self.wal.files, segment_size=self.segment_size, applied=self.flushed)
+
+
+@pytest.mark.parametrize("seeds", [range(20), pytest.param(range(20, 150), marks=pytest.mark.all)], ids=str)
+def test_recovery_from_any_legal_history_matches_the_model(tmp_path: Path, seeds: range) -> None:
+    for seed in seeds:
+        print("seed", seed)
+        follower = Follower(tmp_path / str(seed), Random(seed))
+        follower.save()
+        steps = [follower.append, follower.overwrite, follower.advance_commit] * 2
+        steps += [follower.checkpoint, follower.receive_snapshot, follower.restart]
+        for step in (*follower.random.choices(steps, k=30), follower.restart):
+            step()
+        follower.wal.close()
+
+
+def test_an_entry_of_a_lower_term_overwrites_an_uncommitted_entry(tmp_path: Path) -> None:
+    log = open_log(tmp_path / "wal")
+    log.save(*entries(2, 1, 2), *entries(3, 3, 5), state=HardState(3, 0, 0))
+    log.save(*entries(2, 3, 3), *entries(4, 4, 4), state=HardState(4, 0, 0))
+    log.close()
+    assert log.read().entries == entries(2, 1, 3) + entries(4, 4, 4)
+
+
+@pytest.mark.parametrize("first", [3, 4])
+def test_a_term_that_decreases_within_the_log_is_corruption(tmp_path: Path, first: int) -> None:
+    log = open_log(tmp_path / "wal")
+    log.save(*entries(3, 1, 3), *entries(2, first, first))
+    log.close()
+    with pytest.raises(CorruptWal, match=f"entry {first} of term 2 follows one of term 3"):
+        log.read()
+
+
+def test_overwritten_entries_stay_discarded_when_the_state_contains_the_new_entry(tmp_path: Path) -> None:
+    log = open_log(tmp_path / "wal")
+    log.save(*entries(2, 1, 40), state=HardState(2, 0, 0))
+    log.save(*entries(3, 3, 4), state=HardState(3, 0, 2))
+    log.close()
+    assert (log.read(4).entries, log.read(4).last_index) == ([], 4)
+
+
+def test_discarded_entries_that_an_earlier_version_imported_stay_discarded(tmp_path: Path) -> None:
+    create_wal(str(tmp_path / "wal"), METADATA, segment_size=4096, index=9)
+    log = SteppedLog(tmp_path / "wal", applied=8)
+    record_snapshot(log, 8, 5)
+    log.save(*entries(2, 9, 10), state=HardState(5, 0, 8))
+    log.close()
+    assert (log.read(8).entries, log.read(8).last_index) == ([], 8)
+
+
+def test_a_state_from_before_an_installed_snapshot_is_refused(tmp_path: Path) -> None:
+    log = open_log(tmp_path / "wal")
+    log.save(*entries(2, 1, 9), state=HardState(2, 0, 0))
+    record_snapshot(log, 5, 3)
+    log.save(*entries(3, 6, 7), state=HardState(3, 0, 5))
+    log.close()
+    with pytest.raises(CorruptWal, match="continues from a snapshot at entry 5, but the state is at entry 2"):
+        log.read(2)
+
+
+@pytest.mark.parametrize("lost_sector", [1, 2, 3, 4])
+def test_a_torn_first_write_leaves_a_wal_that_is_bootstrapped_again(tmp_path: Path, lost_sector: int) -> None:
+    log = open_log(tmp_path / "wal")
+    log.save(*(Entry(1, index, EntryType.CONF_CHANGE, b"x" * 700) for index in (1, 2, 3)), state=HardState(1, 0, 3))
+    log.worker.step()
+    (segment,) = Path(log.directory).glob("*.wal")
+    torn = bytearray(segment.read_bytes())  # the power fails during the first write, before the second
+    log.close()
+    assert read_wal(log.directory).hard_state.commit == 3
+    torn[512 * lost_sector : 512 * (lost_sector + 1)] = bytes(512)
+    segment.write_bytes(torn)
+    assert log.read().is_blank
+    create_wal(log.directory, METADATA, segment_size=4096)
+    assert log.read().last_index == 0
