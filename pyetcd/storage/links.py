@@ -1,9 +1,15 @@
-"""A folder of links to the files of another one, for a reader that writes beside what it reads."""
+"""Directories of links to the files of a RocksDB: symbolic links for a reader, and hard links for a transfer."""
 
 from __future__ import annotations
 
 import os
+from contextlib import suppress
+from errno import EAGAIN
+from pathlib import Path
 from tempfile import TemporaryDirectory
+from typing import Final
+
+_ATTEMPTS: Final = 20
 
 
 class LinkedFolder:
@@ -22,3 +28,30 @@ class LinkedFolder:
     def close(self) -> None:
         """Remove the links."""
         self._folder.cleanup()
+
+
+def link_tables(source: str, target: str) -> None:
+    """Create ``target`` as a consistent copy of the open RocksDB in ``source``.  Raises OSError.
+
+    RocksDB removes a table only after it has recorded the removal in its manifest.  If the manifest is the same before
+    and after the tables are linked, the copy therefore has every table that the manifest lists.  The copy can also have
+    tables that the manifest does not list, such as the unfinished output of a compaction.
+    """
+    os.mkdir(target, 0o700)
+    for _ in range(_ATTEMPTS):
+        with suppress(FileNotFoundError):  # RocksDB has removed a table or a manifest in the meantime
+            manifest = _read_manifest(source)
+            for name in set(os.listdir(source)) - set(os.listdir(target)):
+                if name.endswith(".sst") or (name.startswith("OPTIONS-") and not name.endswith(".dbtmp")):
+                    os.link(os.path.join(source, name), os.path.join(target, name))
+            if _read_manifest(source) == manifest:
+                Path(target, manifest[0]).write_bytes(manifest[1])
+                Path(target, "CURRENT").write_text(manifest[0] + "\n")
+                return
+    raise OSError(EAGAIN, f"the tables changed during each of {_ATTEMPTS} attempts to link them", source)
+
+
+def _read_manifest(directory: str) -> tuple[str, bytes]:
+    """Return the name and the contents of the current manifest."""
+    name = Path(directory, "CURRENT").read_text().strip()
+    return name, Path(directory, name).read_bytes()

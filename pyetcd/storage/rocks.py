@@ -16,19 +16,20 @@ Measured, 350 B entries: a commit of one put 3.2 µs, in batches of 50 0.6 µs a
 from __future__ import annotations
 
 import os
+import weakref
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import suppress
 from time import perf_counter
-from typing import Final
+from typing import Any, Final
 
-from rocksdict import AccessType, Checkpoint, CompactOptions, Rdict, WriteBatch, WriteOptions
+from rocksdict import AccessType, CompactOptions, Rdict, WriteBatch, WriteOptions
 
 from pyetcd.errors import DamagedState, DiskFailure
 from pyetcd.histogram import Histogram
 from pyetcd.state.mvcc.backend import Bucket, Rows, scan_columns
 from pyetcd.storage.early_batch import RocksEarlyBatch
 from pyetcd.storage.held import readable
-from pyetcd.storage.links import LinkedFolder
+from pyetcd.storage.links import LinkedFolder, link_tables
 from pyetcd.storage.page_account import COUNTED, SHARES, SMALL, PageAccount, share, shares
 from pyetcd.storage.rocks_options import options
 from pyetcd.storage.rocks_reader import RocksReader, Row
@@ -71,6 +72,7 @@ class RocksBackend:
         setattr(self._unsynced, "disable_wal", True)  # noqa: B010 -- a property; its type stub says method
         self._may_change = may_change
         self._links: LinkedFolder | None = None
+        self._in_use: set[None] = set()  # shared with snapshots; any object that supports weak references would do
         opened = path
         try:
             if read_only:  # rocksdict writes its settings beside the tables even then
@@ -175,19 +177,28 @@ class RocksBackend:
     def snapshot(self) -> RocksSnapshot:
         """Return everything as it is now, to be read later, whatever is written meanwhile."""
         self.commit()
-        return RocksSnapshot(self._tables, self._end)
+        return RocksSnapshot(self._tables, self._end, self._in_use)
 
     def checkpoint(self, folder: str) -> None:
-        """Put the tables, with every commit so far, into a new folder of the same file system.  Blocks; any thread."""
-        self.flush()  # without the interpreter's lock, which a checkpoint holds
+        """Link the tables, with every commit so far, into a new directory on the same file system.
+
+        This blocks, and may run on any thread.  RocksDB's own checkpoint is not used, because rocksdict holds the GIL
+        while that checkpoint syncs its files.  The result is not synced and is only meant to be read.
+        """
+        path = self.path
+        self.flush()
         try:
-            Checkpoint(self._db).create_checkpoint(folder)
-        except Exception as error:
+            link_tables(path, folder)
+        except OSError as error:
             raise DiskFailure(readable(f"cannot copy the state: {error}")) from error
+
+    def table_names(self) -> set[str]:
+        """Return the file names of the tables that belong to the state."""
+        return {os.path.basename(table["name"]) for table in self._db.live_files()}
 
     def take_over(self, other: RocksBackend) -> RocksBackend:
         """Take all rows of ``other`` at once; the result has the earlier ones, and is to be closed."""
-        names = ("path", "_db", "_tables", "_account", "_pending", "_unfinished")
+        names = ("path", "_db", "_tables", "_account", "_pending", "_unfinished", "_in_use")
         for name in names:
             own, new = getattr(self, name), getattr(other, name)
             setattr(self, name, new)
@@ -277,6 +288,13 @@ class RocksBackend:
         self._pending = {}
         self._close_files()
 
+    def retire(self, unused: Callable[[], object]) -> None:
+        """Close a state that was replaced.  ``unused`` is called, on any thread, once no snapshot reads its files."""
+        self.abandon()
+        finalizer: Any = weakref.finalize(self._in_use, unused)
+        finalizer.atexit = False
+        self._in_use = set()
+
     def _close_files(self) -> None:
         """Close the files, also when RocksDB says afterwards that its last flush failed."""
         with suppress(Exception):
@@ -306,7 +324,8 @@ def _open(path: str, read_only: bool) -> Rdict:
 class RocksSnapshot:
     """All buckets at one moment; RocksDB cannot close until this and its rows are gone."""
 
-    def __init__(self, tables: RocksReader, end: Callable[[Bucket], bytes]) -> None:
+    def __init__(self, tables: RocksReader, end: Callable[[Bucket], bytes], in_use: object) -> None:
+        self._in_use = in_use
         self._walks = {bucket: tables.opened(_PREFIX[bucket], end(bucket), 1) for bucket in Bucket}
 
     def rows(self, bucket: str) -> Iterator[Row]:

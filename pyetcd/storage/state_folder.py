@@ -1,10 +1,10 @@
-"""The folder of the state, and how a state from another member takes its place.
+"""The directory of the state, and how a snapshot from another member replaces it.
 
-    rocks.partial   is being filled
-    rocks.received  is whole, and counts: the log says that the state is that far (its snapshot record)
-    rocks.replaced  was the state until then
+    rocks.partial   is the received state while it is being loaded
+    rocks.received  is the received state once it is complete and the WAL has its snapshot record
+    rocks.replaced  is the previous state, until nothing reads it any more
 
-A crash at any moment leaves one state that counts; settle() finds it at the next start.
+A crash at any point leaves exactly one valid state, which settle() finds at the next start.
 """
 
 from __future__ import annotations
@@ -38,17 +38,22 @@ def current_state(folder: str) -> str:
 
 
 def accept(folder: str, files: Files) -> None:
-    """Put the state that was being filled in the place of the old one, which may still be open."""
+    """Replace the state, which may still be open, with the loaded state.  This blocks."""
     files.sync_directory(os.path.join(folder, PARTIAL))
     files.rename(os.path.join(folder, PARTIAL), os.path.join(folder, RECEIVED))
     files.sync_directory(folder)
     _replace(folder, files)
 
 
+def remove_replaced(folder: str) -> None:
+    """Remove the previous state.  This blocks."""
+    shutil.rmtree(os.path.join(folder, REPLACED), ignore_errors=True)
+
+
 def _replace(folder: str, files: Files) -> None:
     state, replaced = os.path.join(folder, STATE), os.path.join(folder, REPLACED)
     if os.path.isdir(state):
-        shutil.rmtree(replaced, ignore_errors=True)
+        remove_replaced(folder)
         files.rename(state, replaced)
     files.rename(os.path.join(folder, RECEIVED), state)
     files.sync_directory(folder)

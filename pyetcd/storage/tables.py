@@ -89,8 +89,7 @@ class TableFolder:
 
     def open(self) -> None:
         self._files.may_change()
-        for folder in (self._passing, self.path):
-            shutil.rmtree(folder, ignore_errors=True)
+        shutil.rmtree(self._passing, ignore_errors=True)
         os.mkdir(self._passing, 0o700)
 
     def write(self, block: bytes) -> None:
@@ -108,6 +107,7 @@ class TableFolder:
         if self._head is not None or self._descriptor >= 0:
             raise _malformed("less than was listed")
         self._files.sync_directory(self._passing)
+        shutil.rmtree(self.path, ignore_errors=True)  # from an earlier transfer of the same snapshot
         self._files.rename(self._passing, self.path)
         self._files.sync_directory(os.path.dirname(self.path))
 

@@ -80,6 +80,7 @@ def test_a_member_far_behind_gets_the_state(kinds: str, slow: str, form: str, tm
         cluster.ask("a", "compact", "100")
         cluster.members[slow].start()
         assert eventually(cluster.in_step)
+        eventually(lambda: not list(cluster.members[slow].data_dir.glob("member/snap/rocks.*")))
         check_lines([cluster.members[slow]], RECEIVER_LINES)
         assert not form or re.fullmatch(form, received(cluster.members[slow]))
         check_lines([member for name, member in cluster.members.items() if name != slow], SENDER_LINES)

@@ -2,17 +2,24 @@
 
 from __future__ import annotations
 
+import os
+from collections.abc import Iterator
 from pathlib import Path
+from types import SimpleNamespace
+from typing import Any
 
 import pytest
 from twisted.internet.defer import Deferred, succeed
 
 from pyetcd.errors import DamagedState
+from pyetcd.line_log import NO_LOG
 from pyetcd.member.applier import CONF_STATE, CONSISTENT_INDEX, TERM
 from pyetcd.pb import raft_pb2
+from pyetcd.server.peers.received_files import ReceivedFiles
 from pyetcd.server.peers.received_state import read_state, read_tables
 from pyetcd.server.peers.sent_state import PIECE_BYTES, database
 from pyetcd.server.peers.sent_tables import copy_state
+from pyetcd.server.storage import DiskStorage
 from pyetcd.state.mvcc.backend import Bucket
 from pyetcd.state.mvcc.index import Index
 from pyetcd.state.mvcc.store import Store
@@ -20,7 +27,8 @@ from pyetcd.storage.bbolt.page import PAGE_SIZE
 from pyetcd.storage.bbolt.reader import BrokenFile
 from pyetcd.storage.file_ops import Files
 from pyetcd.storage.rocks import RocksBackend
-from pyetcd.storage.tables import TableFolder
+from pyetcd.storage.tables import FORMAT, SentTables, TableFolder
+from pyetcd.storage.worker import SteppedWorker
 
 KEYS = 3000
 VALUE = b"v" * 300
@@ -152,3 +160,104 @@ def test_a_row_in_tables_that_is_no_revision_of_a_key_is_noticed(tmp_path: Path)
     applied(sent, 9)
     with pytest.raises(BrokenFile, match="is no revision of a key"):
         read_tables(Index(copied(sent, tmp_path)[1]))
+
+
+def test_a_compaction_while_the_tables_are_linked_leaves_a_complete_copy(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    sent = written(tmp_path / "sent")
+    backend, link, linked = sent.backend, os.link, list[str]()
+    assert isinstance(backend, RocksBackend)
+    backend.flush()
+    applied(sent, 9)
+
+    def link_and_compact(source: str, target: str) -> None:
+        link(source, target)
+        if source.endswith(".sst"):
+            linked.append(os.path.basename(source))
+            if len(linked) == 1:
+                backend.compact_files()
+
+    monkeypatch.setattr(os, "link", link_and_compact)
+    copy = copied(sent, tmp_path)[1]
+    assert copy.table_names() == backend.table_names() and linked[0] not in backend.table_names()
+    for bucket in Bucket:
+        assert copy.scan(bucket, b"", None) == backend.scan(bucket, b"", None)
+    copy.abandon()
+    backend.abandon()
+
+
+def test_a_replaced_state_is_kept_until_its_last_reader_is_done(tmp_path: Path) -> None:
+    backend, unused = RocksBackend(str(tmp_path)), list[bool]()
+    applied(Store(backend), 9)
+    rows = backend.snapshot().rows
+    backend.retire(lambda: unused.append(True))
+    assert len(list(rows(Bucket.META))) == 3 and not unused
+    del rows
+    assert unused
+
+
+class Receiver:
+    """ReceivedFiles with a member that is only its applied index and commit index."""
+
+    def __init__(self, snap: Path, form: str, sent: Store) -> None:
+        snap.mkdir()
+        self.snap, self.form, self.sent = snap, form, sent
+        self.worker = SteppedWorker()
+        self.member = SimpleNamespace(applied_index=2, commit_index=2)
+        storage: Any = DiskStorage.__new__(DiskStorage)
+        storage.directory, storage.files, storage.background = SimpleNamespace(snap=str(snap)), Files(), self.worker
+        parts: Any = SimpleNamespace(state=SimpleNamespace(storage=storage), log=NO_LOG, member=self.member)
+        self.files = ReceivedFiles(parts)
+
+    def receive(self, index: int) -> BaseException | None:
+        message = raft_pb2.Message(type=raft_pb2.MsgSnap)
+        message.snapshot.metadata.index = index
+        if self.form == "tables":
+            assert isinstance(self.sent.backend, RocksBackend)
+            message.snapshot.data = FORMAT.encode()
+            self.sent.backend.checkpoint(copy := str(self.snap.parent / "copy"))
+            tables = SentTables(copy)
+            blocks = list(iter(lambda: tables.read(PIECE_BYTES), b""))
+            tables.close()
+        else:
+            blocks = pieces(self.sent)
+        incoming, results = self.files.begin(message.SerializeToString()), list[BaseException | None]()
+        for block in blocks:
+            incoming.write(block)
+        incoming.finish(results.append)
+        assert self.names_after_cleanup(), "a transfer in progress keeps its files"
+        return results[0]
+
+    def names_after_cleanup(self) -> list[str]:
+        self.files.remove_unused()
+        self.worker.close()
+        return os.listdir(self.snap)
+
+
+@pytest.fixture(params=["tables", "database"])
+def receiver(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[Receiver]:
+    """A receiver for a state at entry 9."""
+    backend = RocksBackend(str(tmp_path / "sent"))
+    applied(sent := Store(backend), 9)
+    yield Receiver(tmp_path / "snap", request.param, sent)
+    backend.abandon()
+
+
+@pytest.mark.parametrize("index", [8, 10])
+def test_a_state_at_another_index_than_its_message_is_refused(receiver: Receiver, index: int) -> None:
+    assert f"is at entry 9, but its snapshot message says {index}" in str(receiver.receive(index))
+    assert receiver.names_after_cleanup() == []
+
+
+def test_a_snapshot_that_raft_ignores_is_removed(receiver: Receiver) -> None:
+    assert receiver.receive(9) is None
+    assert receiver.names_after_cleanup() == []
+
+
+def test_a_snapshot_that_raft_accepts_is_kept_until_its_index_is_applied(receiver: Receiver) -> None:
+    assert receiver.receive(9) is None
+    receiver.member.commit_index = 9
+    assert receiver.names_after_cleanup()
+    receiver.member.applied_index = 9
+    assert receiver.names_after_cleanup() == []

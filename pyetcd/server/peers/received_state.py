@@ -1,141 +1,135 @@
-"""A state that the leader has sent, in the place of the member's own, while everything goes on.
+"""Installs a snapshot from the leader while the member keeps serving from its previous state.
 
-Its rows are written and its index is built beside the old state, on the background's thread.  When the log has noted
-how far the state is, all parts of the member take over what they find in it, in one turn.
+The order of the steps makes a crash at any point safe:
+
+1. The new state is loaded and verified beside the previous state, on the background thread.
+2. The WAL gets the snapshot record.
+3. The new state replaces the previous state on disk, on the background thread.
+4. All parts of the member switch to the new state in one event loop iteration.
+
+received_files.py does the file operations for the server.  The simulation runs the same steps on a state in memory.
 """
 
 from __future__ import annotations
 
-import os
 from collections.abc import Callable, Iterable, Iterator
+from dataclasses import dataclass
 from functools import partial
-from typing import NamedTuple
+from typing import NamedTuple, Protocol
 
 from pyetcd.consensus.raft.records import decode_conf_state
+from pyetcd.line_log import LineLog
+from pyetcd.member.applier import CONSISTENT_INDEX
 from pyetcd.member.compactor import Compactor
 from pyetcd.member.member import Member
 from pyetcd.member.parts import CompactionQueue
 from pyetcd.pb import raft_pb2
-from pyetcd.server.assembly import MemberParts
 from pyetcd.server.bootstrap import attachments
 from pyetcd.server.datadir.official import check_revisions, checked_rows
-from pyetcd.server.peers.state_lines import IncomingState
-from pyetcd.server.storage import DiskStorage
 from pyetcd.state.cluster.membership import keep_members
 from pyetcd.state.mvcc.backend import Backend, Bucket, Rows
 from pyetcd.state.mvcc.index import Index
 from pyetcd.state.mvcc.rebuild import BATCH, load
 from pyetcd.storage.bbolt.reader import BboltReader
-from pyetcd.storage.received_snapshot import database_name
-from pyetcd.storage.rocks import RocksBackend
-from pyetcd.storage.snap import write_snap
-from pyetcd.storage.state_folder import accept
-from pyetcd.storage.tables import incoming_tables, move_tables
+from pyetcd.storage.checkpoint import Checkpointer
+from pyetcd.storage.wal import WriteAheadLog
 from pyetcd.storage.wal_reader import SnapshotRecord
-
-Done = Callable[[BaseException | None], object]
+from pyetcd.storage.worker import Done, Worker
 
 
 class Loaded(NamedTuple):
-    """A received state, loaded beside the old one."""
+    """A received state that is loaded beside the previous state."""
 
-    backend: RocksBackend
     index: Index  # type: ignore[assignment]  # shadows tuple.index
-    unfinished: int | None  # revision of a compaction
+    unfinished: int | None  # revision of an unfinished compaction
     attached: list[tuple[bytes, int]]  # keys and their leases
 
 
-class ReceivedStates:
-    """Installs the states that the leader sends, one at a time, as raft hands them out."""
+class NewState(Protocol):
+    """The storage of one received state.  All methods except ``activate`` run on the background thread."""
 
-    def __init__(self, parts: MemberParts) -> None:
-        self._parts = parts
+    def read(self) -> tuple[Index, int | None]:
+        """Load the state, and return its index and the revision of an unfinished compaction."""
 
-    @property
-    def _storage(self) -> DiskStorage:
-        """The storage, which is on disk: a member in memory began alone, and others have their state from it."""
-        storage = self._parts.state.storage
-        assert isinstance(storage, DiskStorage), "a member in memory cannot take over a state"
-        return storage
+    def save(self) -> None:
+        """Return when the state is on disk."""
 
-    def begin(self, message: bytes) -> IncomingState:
-        """Return the place for the database or the tables that come with this raftpb.Message."""
-        storage = self._storage
-        return IncomingState(message, self._parts.log, storage.directory.snap, storage.files, storage.background)
+    def accept(self) -> None:
+        """Make this the state that a restart opens."""
+
+    def activate(self) -> None:
+        """Have the member's backend serve this state."""
+
+
+@dataclass(frozen=True, slots=True)
+class SnapshotInstaller:
+    """Installs the snapshots that Raft accepts, one at a time.  ``new_state`` finds the data of a snapshot."""
+
+    member: Member
+    compactor: Compactor
+    compactions: CompactionQueue
+    wal: WriteAheadLog
+    checkpoints: Checkpointer
+    background: Worker
+    log: LineLog
+    new_state: Callable[[SnapshotRecord], NewState]
 
     def install(self, snapshot: bytes, done: Done) -> None:
+        """Install a raftpb.Snapshot.  ``done`` receives None, or the error of the step that failed."""
         metadata = raft_pb2.Snapshot.FromString(snapshot).metadata
         members = decode_conf_state(metadata.conf_state.SerializeToString())
         record = SnapshotRecord(metadata.index, metadata.term, members)
-        self._tell("applying snapshot", record)
-        loaded: list[Loaded] = []
-        self._storage.background.submit(
-            lambda: loaded.append(self._load(record)), lambda error: self._loaded(record, loaded, error, done)
-        )
+        state, loaded = self.new_state(record), list[Loaded]()
 
-    def _load(self, record: SnapshotRecord) -> Loaded:
-        """Load a state beside the old one; on the background's thread."""
-        directory, files = self._storage.directory, self._storage.files
-        state = directory.new_state()
-        tables = incoming_tables(directory.snap, record.index)
-        is_ours = os.path.isdir(tables)
-        if is_ours:
-            move_tables(tables, state, files)
-        backend = RocksBackend(state, self._storage.damaged, may_change=directory.must_be_ours)
-        index = Index(backend)
-        database = os.path.join(directory.snap, database_name(record.index))
-        unfinished = read_tables(index) if is_ours else read_state(database, index)
-        if record.conf_state is not None:
-            keep_members(backend, {*record.conf_state.voters, *record.conf_state.learners})
-            backend.commit()
-        backend.flush()
-        write_snap(directory.snap, record, files)
-        files.remove(database)
-        attached = list(attachments(index)) if backend.scan(Bucket.LEASE, b"", None, 1) else []
-        return Loaded(backend, index, unfinished, attached)
+        def then(step: Callable[[], object]) -> Done:
+            return lambda error: step() if error is None else done(error)
 
-    def _loaded(
-        self,
-        record: SnapshotRecord,
-        loaded: list[Loaded],
-        error: BaseException | None,
-        done: Done,
-    ) -> None:
-        if error is not None:
-            done(error)
-        else:
-            self._storage.wal.save_snapshot(record, None, partial(self._recorded, record, loaded[0], done))
+        def write_record() -> None:
+            self.wal.save_snapshot(record, None, then(accept))
 
-    def _recorded(self, record: SnapshotRecord, loaded: Loaded, done: Done, error: BaseException | None) -> None:
-        """Have the state count, now that the log knows of it."""
-        if error is not None:
-            done(error)
-            return
-        log = self._parts.log
-        log.info("applied incoming Raft snapshot", {"snapshot-index": record.index})
-        accept(self._storage.directory.snap, self._storage.files)
-        log.info("applySnapshot: opened snapshot backend")
-        self._take_over(loaded)
-        log.info("restored mvcc store", {"consistent-index": record.index})
-        self._storage.checkpoints.restart(record.index)
+        def accept() -> None:
+            self.log.info("applied incoming Raft snapshot", {"snapshot-index": record.index})
+            self.background.submit(state.accept, then(partial(self._activate, record, state, loaded[0], done)))
+
+        self._log_position("applying snapshot", record)
+        self.background.submit(lambda: loaded.append(_load(record, state)), then(write_record))
+
+    def _activate(self, record: SnapshotRecord, state: NewState, loaded: Loaded, done: Done) -> None:
+        self.log.info("applySnapshot: opened snapshot backend")
+        state.activate()
+        replace_state(self.member, self.compactor, self.compactions, *loaded)
+        self.log.info("restored mvcc store", {"consistent-index": record.index})
+        self.checkpoints.restart(record.index)
         done(None)
-        self._tell("applied snapshot", record)
+        self._log_position("applied snapshot", record)
 
-    def _tell(self, text: str, record: SnapshotRecord) -> None:
-        """Log where this member is, and where the state of the leader."""
+    def _log_position(self, text: str, record: SnapshotRecord) -> None:
         fields = {
-            "current-snapshot-index": self._storage.checkpoints.last_index,
-            "current-applied-index": self._parts.member.applied_index,
+            "current-snapshot-index": self.checkpoints.last_index,
+            "current-applied-index": self.member.applied_index,
             "incoming-leader-snapshot-index": record.index,
             "incoming-leader-snapshot-term": record.term,
         }
-        self._parts.log.info(text, fields)
+        self.log.info(text, fields)
 
-    def _take_over(self, loaded: Loaded) -> None:
-        parts = self._parts
-        old = self._storage.backend.take_over(loaded.backend)
-        self._storage.background.submit(old.abandon, lambda _: None)
-        replace_state(parts.member, parts.compactor, parts.compactions, *loaded[1:])
+
+def _load(record: SnapshotRecord, state: NewState) -> Loaded:
+    index, unfinished = state.read()
+    backend = index.backend
+    check_index(int.from_bytes(backend.get(Bucket.META, CONSISTENT_INDEX) or b""), record.index)
+    if record.conf_state is not None:
+        keep_members(backend, {*record.conf_state.voters, *record.conf_state.learners})
+        backend.commit()
+    state.save()
+    return Loaded(index, unfinished, list(attachments(index)) if backend.scan(Bucket.LEASE, b"", None, 1) else [])
+
+
+def check_index(consistent_index: int, snapshot_index: int) -> None:
+    """Raise ValueError if a received state is not at the index of its snapshot, because entries would apply twice."""
+    if consistent_index != snapshot_index:
+        raise ValueError(
+            f"the received state is at entry {consistent_index}, but its snapshot message says {snapshot_index}"
+        )
 
 
 def read_state(database: str, index: Index) -> int | None:
@@ -188,9 +182,10 @@ def replace_state(
     unfinished: int | None,
     attached: Iterable[tuple[bytes, int]],
 ) -> None:
-    """Have every part of the member know what its backend has now, which is another state of the same history.
+    """Reload every part of the member from its backend, which now has a later state of the same history.
 
-    The last three as in Loaded: they were found beforehand, because one look at each of a million keys takes a second.
+    The last three arguments are those of Loaded.  They are computed beforehand, because a pass over a million keys
+    takes a second.
     """
     store = member.store
     known = store.revision

@@ -1,8 +1,9 @@
-"""The whole state for a member of ours: the tables as they are on disk, and the message that says how far they are."""
+"""Prepares a snapshot for another pyetcd member: the RocksDB tables, and the message that gives their index."""
 
 from __future__ import annotations
 
 import json
+import os
 import shutil
 from collections.abc import AsyncIterator
 from typing import NamedTuple
@@ -27,10 +28,10 @@ class Copied(NamedTuple):
 
 
 def copy_state(backend: RocksBackend, folder: str, message: bytes) -> Copied:
-    """Copy the state into a new folder.  Blocks; runs on any thread.
+    """Copy the state into a new directory.  This blocks, and may run on any thread.
 
-    Entries are applied meanwhile, so the copy is ahead of ``message``, which learns how far.  Raises LookupError when
-    members have changed by then, and DiskFailure.
+    Entries are applied in the meantime, so the returned message can have a higher index than ``message``.  Raises
+    DiskFailure, or LookupError if the membership has changed.
     """
     shutil.rmtree(folder, ignore_errors=True)
     try:
@@ -42,12 +43,16 @@ def copy_state(backend: RocksBackend, folder: str, message: bytes) -> Copied:
 
 
 def _with_position(message: bytes, folder: str) -> bytes:
-    """Return the message with index and term of the state in ``folder``."""
+    """Return the message with the index and term of the copy in ``folder``, and remove the copy's unused tables."""
     state = RocksBackend(folder, read_only=True)
     try:
         index, term, members = (state.get(Bucket.META, key) or b"" for key in (CONSISTENT_INDEX, TERM, CONF_STATE))
+        used = state.table_names()
     finally:
         state.abandon()
+    for name in os.listdir(folder):
+        if name.endswith(".sst") and name not in used:
+            os.unlink(os.path.join(folder, name))
     decoded = raft_pb2.Message.FromString(message)
     metadata = decoded.snapshot.metadata
     found = json.loads(members or b"{}")

@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import time
+from collections.abc import Callable
+from functools import partial
 
 from pyetcd.golang.flag_values import format_duration
 from pyetcd.golang.sizes import human_bytes
@@ -45,14 +47,30 @@ class SentStates:
 
 
 class IncomingState(ReceivedSnapshot):
-    """The database or the tables that come with a raftpb.Message, and its lines."""
+    """Receives the database or the tables that follow a raftpb.Message, and logs the transfer.
 
-    def __init__(self, message: bytes, log: LineLog, directory: str, files: Files, worker: Worker) -> None:
+    verify  runs on the worker with the path of the stored snapshot, and raises an error to refuse the snapshot
+    ended   is called when the transfer has succeeded or failed, and can be called twice
+    """
+
+    def __init__(
+        self,
+        message: bytes,
+        log: LineLog,
+        directory: str,
+        files: Files,
+        worker: Worker,
+        *,
+        verify: Callable[[str], object],
+        ended: Callable[[], object],
+    ) -> None:
         decoded = raft_pb2.Message.FromString(message)
         index = decoded.snapshot.metadata.index
         is_ours = decoded.snapshot.data == FORMAT.encode()
         super().__init__(directory, index, files, worker, TableFolder(directory, index, files) if is_ours else None)
         self._log = log
+        self._verify = verify
+        self._ended = ended
         self._began = time.monotonic()
         self._fields = {
             "local-member-id": f"{decoded.to:x}",
@@ -64,12 +82,22 @@ class IncomingState(ReceivedSnapshot):
         log.info("receiving database snapshot", self._fields | _incoming(sizes))
 
     def finish(self, done: Done) -> None:
+        super().finish(partial(self._stored, done))
 
-        def kept(error: BaseException | None) -> None:
-            self._tell(error)
-            done(error)
+    def abort(self) -> None:
+        super().abort()
+        self._ended()
 
-        super().finish(kept)
+    def _stored(self, done: Done, error: BaseException | None) -> None:
+        if error is None:
+            self._worker.submit(partial(self._verify, self.path), partial(self._verified, done))
+        else:
+            self._verified(done, error)
+
+    def _verified(self, done: Done, error: BaseException | None) -> None:
+        self._tell(error)
+        done(error)
+        self._ended()
 
     def _tell(self, error: BaseException | None) -> None:
         if error is not None:
