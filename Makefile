@@ -46,6 +46,7 @@
 #+  make simulate            Run the deterministic simulation with fault injection.
 #+                             Example: SIMULATE="--seeds 5000 --worlds members"
 #+  make simulate-compiled   Run the simulation with the mypyc build.
+#+  make simulate-mutations  plant 20 bugs, and print how many seeds the simulation needs to find each
 #+  make cluster-faults      Inject faults into a three-node cluster.
 #+                             Example: FAULTS="--seconds 1800 --seed 2 --members opp"
 #+  make migrate-faults      Inject faults into migrations and rollbacks.
@@ -171,6 +172,10 @@ micro: $(VENV)/.installed-test
 
 simulate: $(VENV)/.installed-test
 	$(BIN)/python -m tests.simulation $(SIMULATE)
+
+.PHONY: simulate-mutations
+simulate-mutations: $(VENV)/.installed-test
+	$(BIN)/python -m tests.simulation.mutation_report $(SIMULATE)
 
 # The tests lie beside no pyetcd there, so that the compiled one is imported.
 .PHONY: simulate-compiled

@@ -1,6 +1,6 @@
 """Simulated worlds by the thousand; the first that fails is printed as a short script that shows it again.
 
-usage: python -m tests.simulation [--seeds 500] [--first 1] [--worlds alone voters members]
+usage: python -m tests.simulation [--seeds 500] [--first 1] [--worlds alone voters members guarded failover]
        python -m tests.simulation --script "put a 1; crash; start"
 """
 
@@ -10,11 +10,18 @@ import argparse
 import sys
 from importlib.util import find_spec
 
+from tests.simulation.failover_seeds import failover_script
 from tests.simulation.member_seeds import guarded_script, members_script
 from tests.simulation.seeds import explain, first_failure, script, violation
 from tests.simulation.voter_seeds import voters_script
 
-WORLDS = {"alone": script, "voters": voters_script, "members": members_script, "guarded": guarded_script}
+WORLDS = {
+    "alone": script,
+    "voters": voters_script,
+    "members": members_script,
+    "guarded": guarded_script,
+    "failover": failover_script,
+}
 
 
 def main() -> str | int:

@@ -4,9 +4,12 @@ from __future__ import annotations
 
 from pyetcd.pb import auth_pb2 as authpb
 from pyetcd.pb import rpc_pb2 as rpc
+from pyetcd.state.apply.in_slices import AT_ONCE
 from tests.datadriven import Command
 from tests.model import Compare, DeleteRange, Put, Range, Txn
 from tests.simulation.client import Client
+
+TXN_OPERATIONS = 128
 
 
 def number(step: Command, name: str) -> int:
@@ -40,6 +43,13 @@ def _swap(client: Client, step: Command) -> None:
 def _both(client: Client, step: Command) -> None:
     one, other, value = _words(step)
     client.ask(Txn((), (Put(one, value), Put(other, value))))
+
+
+def _bulk_put(client: Client, step: Command) -> None:
+    """Create so many keys that deleting them takes several event loop iterations."""
+    (prefix,) = _words(step)
+    for first in range(0, AT_ONCE + 1, TXN_OPERATIONS):
+        client.ask(Txn((), tuple(Put(prefix + b"%d" % n, b"") for n in range(first, first + TXN_OPERATIONS))))
 
 
 def _watch(client: Client, step: Command) -> None:
@@ -86,6 +96,7 @@ CALLS = {
     "delete": _delete,
     "swap": _swap,
     "both": _both,
+    "bulk-put": _bulk_put,
     "watch": _watch,
     "compact": lambda client, step: client.compact(int(step.words[0])),
     "grant": lambda client, step: client.grant(int(step.words[0]), int(step.words[1])),

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from typing import Any
 
 from pyetcd.api.rpc.errors import status
@@ -34,6 +35,7 @@ RPCS = {
     "lease_grant": (b"Lease/LeaseGrant", rpc.LeaseGrantResponse),
     "lease_revoke": (b"Lease/LeaseRevoke", rpc.LeaseRevokeResponse),
     "keep_alive": (b"Lease/LeaseKeepAlive", rpc.LeaseKeepAliveResponse),
+    "time_to_live": (b"Lease/LeaseTimeToLive", rpc.LeaseTimeToLiveResponse),
     "watch": (b"Watch/Watch", rpc.WatchResponse),
     "alarm": (b"Maintenance/Alarm", rpc.AlarmResponse),
     "auth_enable": (b"Auth/AuthEnable", rpc.AuthEnableResponse),
@@ -118,8 +120,6 @@ class Request(Call):
         history = self.client.history
         history.seen = max(history.seen, response.header.revision)
         self._judge(response.header.revision if self.op is None else answer(self.op, response))
-        if self.field == "lease_grant":
-            self.client.history.promise_lease(self.message.ID, self.began + response.TTL)
 
     def ended(self, text: str) -> None:
         client = self.client
@@ -137,13 +137,41 @@ class Request(Call):
             self.client.history.wrote((self.field, self.body), outcome)
 
 
+class Grant(Request):
+    """A lease grant.  ``then`` is called as soon as it has succeeded."""
+
+    def __init__(self, client: Client, lease: int, ttl: int, then: Callable[[], object]) -> None:
+        self.then = then
+        super().__init__(client, "lease_grant", rpc.LeaseGrantRequest(ID=lease, TTL=ttl))
+
+    def heard(self, response: Any) -> None:
+        super().heard(response)
+        self.client.history.leases.granted(response.ID, response.TTL, self.began, self.client.node.clock.time)
+        self.then()
+
+
 class Renewal(Call):
-    """A lease that is kept alive once."""
+    """A keep-alive stream with one request.  ``then`` receives the TTL of the response."""
+
+    def __init__(self, client: Client, lease: int, then: Callable[[int], object]) -> None:
+        self.then = then
+        super().__init__(client, "keep_alive", rpc.LeaseKeepAliveRequest(ID=lease))
 
     def heard(self, response: Any) -> None:
         if response.TTL:
-            self.client.history.promise_lease(response.ID, self.began + response.TTL)
+            self.client.history.leases.renewed(response.ID, response.TTL, self.began)
+        else:
+            self.client.history.leases.reported_missing(response.ID, self.began)
         self.client.node.loop.soon(self.hang_up)
+        self.then(response.TTL)
+
+
+class TimeToLive(Call):
+    """A request for the remaining time of a lease."""
+
+    def heard(self, response: Any) -> None:
+        if not response.grantedTTL:
+            self.client.history.leases.reported_missing(response.ID, self.began)
 
 
 class WatchCall(Call):
@@ -231,15 +259,18 @@ class Client:
     def compact(self, revision: int) -> None:
         Request(self, "compaction", rpc.CompactionRequest(revision=revision))
 
-    def grant(self, lease: int, ttl: int) -> None:
-        Request(self, "lease_grant", rpc.LeaseGrantRequest(ID=lease, TTL=ttl))
+    def grant(self, lease: int, ttl: int, then: Callable[[], object] = lambda: None) -> None:
+        Grant(self, lease, ttl, then)
+
+    def time_to_live(self, lease: int) -> None:
+        TimeToLive(self, "time_to_live", rpc.LeaseTimeToLiveRequest(ID=lease))
 
     def revoke(self, lease: int) -> None:
-        self.history.release_lease(lease)
+        self.history.leases.release(lease)
         Request(self, "lease_revoke", rpc.LeaseRevokeRequest(ID=lease))
 
-    def keep(self, lease: int) -> None:
-        Renewal(self, "keep_alive", rpc.LeaseKeepAliveRequest(ID=lease))
+    def keep(self, lease: int, then: Callable[[int], object] = lambda ttl: None) -> None:
+        Renewal(self, lease, then)
 
     def watch(self, interval: DeleteRange, start: int) -> None:
         self.watchers.append(Watcher(self, interval, start))

@@ -62,6 +62,7 @@ class Loop(Thread):
         self._died = died
         self._turns: deque[Action] = deque()
         self._awake = False
+        self._paused = False
 
     def soon(self, action: Callable[..., object], *arguments: object) -> None:
         """Run an action in the next turn, in order."""
@@ -69,6 +70,14 @@ class Loop(Thread):
         if not self._awake:
             self._awake = True
             self.clock.at(self.now(), self._turn)
+
+    def pause(self) -> None:
+        """Stop running actions, as after SIGSTOP.  Messages, requests and timers queue up."""
+        self._paused = True
+
+    def resume(self) -> None:
+        self._paused = False
+        self.soon(lambda: None)
 
     def later(self, seconds: float, action: Action) -> Action:
         cell = [action]
@@ -103,6 +112,8 @@ class Loop(Thread):
             self.clock.at(self.now(), self._turn)
             return
         self._awake = False
+        if self._paused:
+            return
         for _ in range(len(self._turns)):
             self.run_on(self, self._turns.popleft())
         if self._turns and not self._awake:

@@ -103,6 +103,7 @@ class Disk(Files):
         super().__init__()
         self.folder = folder
         self.latency: Callable[[], float] = lambda: USUAL_LATENCY
+        self.stalled_until = 0.0
         self.is_full = False
         self.operations = 0
         self._planned: dict[int, BaseException] = {}
@@ -129,6 +130,7 @@ class Disk(Files):
 
     def heal(self) -> None:
         self._planned.clear()
+        self.stalled_until = 0.0
         self.is_full = False
         self.latency = lambda: USUAL_LATENCY
 
@@ -234,7 +236,8 @@ class Disk(Files):
         if not self.loop.alive:
             raise Killed
         self.operations += 1
-        self.loop.running.spend(self.latency() if seconds is None else seconds)
+        thread = self.loop.running
+        thread.spend(max(self.latency(), self.stalled_until - thread.now()) if seconds is None else seconds)
         if (error := self._planned.pop(self.operations, None)) is not None:
             self.loop.alive = not isinstance(error, Killed)
             raise error
@@ -256,10 +259,11 @@ class Disk(Files):
     def _look(self) -> dict[str, File]:
         """Return the names as they are now."""
         found = {}
-        for path in self.folder.rglob("*"):
-            if path.is_file():
-                number = path.stat().st_ino
+        for directory, _, names in os.walk(self.folder):
+            for name in names:
+                path = f"{directory}/{name}"
+                number = os.stat(path).st_ino
                 if number not in self._files:
-                    self._files[number] = self._open(str(path))
-                found[str(path.relative_to(self.folder))] = self._files[number]
+                    self._files[number] = self._open(path)
+                found[path[len(str(self.folder)) + 1 :]] = self._files[number]
         return found

@@ -10,12 +10,16 @@ from bisect import bisect_left
 from collections import Counter
 from collections.abc import Callable
 from dataclasses import replace
+from functools import partial
 from operator import itemgetter
 from typing import TYPE_CHECKING, Any
 
 from pyetcd.consensus.raft import Entry
 from pyetcd.state.apply import payload
+from pyetcd.storage.wal_reader import WalContents, read_wal
 from tests.model import KV, Answer, DeleteRange, Event, Model, Op, Put, Range, Refused, Txn, inside
+from tests.simulation.durability import Durability
+from tests.simulation.lease_rules import LeaseRules
 from tests.simulation.raft_rules import RaftRules
 from tests.simulation.refusals import OLD_REVISION, Refusals, Users
 from tests.state.apply import translate
@@ -37,8 +41,8 @@ class History:
         self.asked: Counter[Request] = Counter()
         self.denied: Counter[Request] = Counter()  # clients were told that these were not carried out
         self.outcomes: dict[Request, list[Outcome]] = {}
-        self._promised: dict[int, float] = {}  # until when leases live at least
-        self._released: set[int] = set()
+        self.leases = LeaseRules(complain)
+        self._disks: dict[str, Durability] = {}  # by node
         self.model = Model()
         self.states: dict[int, dict[bytes, KV]] = {1: {}}
         self.events: dict[int, list[Event]] = {}
@@ -50,18 +54,36 @@ class History:
         self._moments = [(1, -1, self.refusals.users)]  # revision, compacted revision and users by index
         self.rules = RaftRules(complain)
 
-    # -- Witness ----------------------------------------------------------------------------------------------------
+    # -- what nodes do ----------------------------------------------------------------------------------------------
 
-    def recovered(self, node: Node, applied: int, entries: list[Entry]) -> None:
+    def recovered(self, node: Node, applied: int, contents: WalContents) -> None:
+        """Check the log after the applied index, as a start has found it."""
         self._reached[node.name] = applied
-        self._logs[node.name] = {entry.index: entry for entry in entries}
-        self.rules.wrote(entries)
+        self._logs[node.name] = {entry.index: entry for entry in contents.entries}
+        self.rules.wrote(contents.entries)
+        disk = self._disks.setdefault(node.name, Durability(node.name, partial(self._lost_data, node)))
+        disk.recovered(applied, contents.entries, contents.hard_state)
+
+    def _lost_data(self, node: Node, text: str) -> None:
+        if not node.is_damaged:  # a corrupt last record cannot be told from a torn write
+            self.complain(text)
 
     def logged(self, node: Node, entries: list[Entry]) -> None:
+        """Record entries that are about to be written."""
         self._logs[node.name].update({entry.index: entry for entry in entries})
+        self._disks[node.name].writing(entries)
 
-    def saved(self, entries: list[Entry]) -> None:
+    def saved(self, node: Node, entries: list[Entry]) -> None:
+        """Record entries that are on disk."""
         self.rules.wrote(entries)
+        self._disks[node.name].synced(entries)
+
+    def installed(self, node: Node, index: int) -> None:
+        """Record that a snapshot has replaced the state on the node's disk."""
+        self._disks[node.name].installed(index)
+
+    def sent(self, node: Node, message: bytes) -> None:
+        self._disks[node.name].sent(message)
 
     def applied(self, node: Node, index: int) -> None:
         log = self._logs[node.name]
@@ -75,9 +97,16 @@ class History:
     def restored(self, node: Node, index: int) -> None:
         """Check the state of a node, which is the one after this entry, wherever it comes from."""
         self._reached[node.name] = index
+        self._try_recovery(node, index)
         revision = self._moments[index][0]
         if node.store.revision != revision:
             self.complain(f"{node.name} is at revision {node.store.revision} after entry {index}, not {revision}")
+
+    def _try_recovery(self, node: Node, applied: int) -> None:
+        """Check what a restart would recover now.  A crash rarely comes in the short time after an overwrite."""
+        disk = self._disks[node.name]
+        if node.accepted is None and disk.has_recent_overwrite(applied):
+            disk.check_log(applied, read_wal(node.wal.directory, applied).entries)
 
     def leads(self, node: Node) -> None:
         self.rules.leads(node.name, node.member.engine.term)
@@ -107,9 +136,10 @@ class History:
             if message.ID in model.leases:
                 raise Refused(LEASE_EXISTS)
             model.grant(message.ID)
+            self.leases.grant_applied(message.ID)
         elif field == "lease_revoke":
-            self._check_end(message.ID, node)
             model.revoke(message.ID)
+            self.leases.revocation_applied(message.ID, node.loop.now())
         self.refusals.carry_out(field, message)
         op = self.requests.get(request)
         if isinstance(op, Txn):
@@ -120,25 +150,12 @@ class History:
             return model.delete_range(op)
         return model.revision
 
-    def _check_end(self, lease: int, node: Node) -> None:
-        early = self._promised.get(lease, 0.0) - node.loop.now()
-        if early > 0 and lease not in self._released:
-            self.complain(f"lease {lease} ended {early:.3f} s too early")
-
     # -- judging clients --------------------------------------------------------------------------------------------
 
     def ask(self, request: Request, op: Op) -> None:
         """Note a request that a client is about to send."""
         self.asked[request] += 1
         self.requests[request] = op
-
-    def promise_lease(self, lease: int, end: float) -> None:
-        """Note that a client was told until when the lease lives."""
-        self._promised[lease] = max(end, self._promised.get(lease, 0.0))
-
-    def release_lease(self, lease: int) -> None:
-        """Note that a client wants the end of a lease."""
-        self._released.add(lease)
 
     def read(self, op: Range, got: Outcome, since: int, user: str) -> None:
         """Check a read: it shows a moment of the call, with all writes that were answered before it began."""

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable, Collection
+from dataclasses import replace
 from functools import partial
 from pathlib import Path
 
@@ -9,6 +11,8 @@ from pyetcd.state.auth.store import ROOT
 from pyetcd.state.cluster.membership import Membership
 from pyetcd.state.mvcc.backend import Bucket
 from tests.datadriven import Command
+from tests.model import Put
+from tests.simulation import traffic
 from tests.simulation.calls import CALLS
 from tests.simulation.changes import CHANGES
 from tests.simulation.client import Client
@@ -17,7 +21,9 @@ from tests.simulation.network import STEPS, Network
 from tests.simulation.node import Node
 from tests.simulation.world import World
 
+CHECKPOINT_SECONDS = 0.7
 ELECTED_SECONDS = 4.0
+SETTLE_SECONDS = 40.0
 REPLICATED = (Bucket.ALARM, Bucket.AUTH, Bucket.AUTH_USERS, Bucket.AUTH_ROLES, Bucket.LEASE)
 QUIET_SECONDS = 12.0  # until every call has its end, and what is behind has caught up
 REMOVED_SECONDS = 1.0  # until a removed member knows it and ends
@@ -26,12 +32,15 @@ REMOVED_SECONDS = 1.0  # until a removed member knows it and ends
 class Members(World):
     """Members with a client each; alone, or ``size`` of them as a cluster.
 
-    ``checkpoint_interval`` are the seconds between two checkpoints of a lease, None for none.
+    ``options`` are the words of the ``members`` step (script.py).
     """
 
-    def __init__(self, folder: Path, seed: int = 0, size: int = 0, checkpoint_interval: float | None = None) -> None:
+    def __init__(self, folder: Path, seed: int = 0, size: int = 0, options: Collection[str] = ()) -> None:
         super().__init__(folder, seed)
-        self._checkpoint_interval = checkpoint_interval
+        self._options = options
+        self._traffic = traffic.Traffic(self.clock, self.random)
+        self._targets: list[str] = []
+        self._is_settled = False
         self.history = History(self.complain)
         self.members: dict[str, Node] = {}
         self.clients: dict[str, Client] = {}
@@ -58,14 +67,20 @@ class Members(World):
     def _add_to_cluster(self, id: int, founders: list[int]) -> None:
         from tests.simulation.cluster_node import ClusterNode  # needs the compiled engine
 
+        if id in self._cluster:
+            return
         name, nodes = str(id), self._cluster
         own = name, id, self.clock, self.folder / name, self.history
         nodes[id] = node = ClusterNode(nodes, self.network, founders, self._follow, *own)
+        node.has_old_reads = "old-reads" in self._options
+        if "long-log" in self._options:
+            node.kept_entries = 10_000
         self.network.ids.add(id)
         self._add(node)
 
     def _add(self, node: Node) -> None:
-        node.checkpoint_interval = self._checkpoint_interval
+        node.checkpoint_interval = CHECKPOINT_SECONDS if "checkpoints" in self._options else None
+        node.config = node.config._replace(pre_vote="no-pre-vote" not in self._options)
         self.members[node.name] = node
         self.clients[node.name] = client = Client(node, self.history)
         node.serving = client.connect
@@ -89,6 +104,8 @@ class Members(World):
         """Take a step that adds a member, changes the network or the membership, or is a call."""
         if step.name == "member":
             self.add(step.words[0])
+        elif step.name in self._cluster_steps:
+            self._cluster_steps[step.name](step)
         elif step.name in STEPS:
             STEPS[step.name](self.network, step)
         elif step.name in CHANGES:
@@ -97,11 +114,128 @@ class Members(World):
                 node.loop.soon(CHANGES[step.name], node, step)
         elif client := self.clients.get(step.options.get("on", next(iter(self.clients)))):
             client.user = step.options.get("as", ROOT)
-            CALLS[step.name](client, step)
+            if step.name in traffic.STEPS:
+                self._traffic.take(client, step)
+            else:
+                CALLS[step.name](client, step)
+
+    def check(self) -> None:
+        for node in self.nodes.values():
+            if node.is_up and node.methods:
+                member = node.member
+                if member.is_leader and member.applier.term == member.engine.term and not member.lessor.primary:
+                    self.complain(f"{node.name} has applied an entry of its own term and does not act as the leader")
+        super().check()
+
+    # -- roles ------------------------------------------------------------------------------------------------------
+
+    def leader(self) -> Node | None:
+        """Return the running member that leads in the highest term."""
+        leaders = [node for node in self.nodes.values() if node.is_up and node.member.is_leader]
+        return max(leaders, key=lambda node: node.member.engine.term, default=None)
+
+    def resolve(self, step: Command) -> Command:
+        """Replace ``target`` and ``on=leader`` with the name of a member."""
+        words = tuple(self._targets[-1] if word == "target" else word for word in step.words)
+        on = step.options.get("on")
+        if on not in ("target", "leader"):
+            return replace(step, words=words)
+        name = self._targets[-1] if on == "target" else self._choose("leader")
+        return replace(step, words=words, options={**step.options, "on": name})
+
+    def _choose(self, role: str) -> str:
+        """Return a member with this role, or any member if no member has the role."""
+        leader = self.leader()
+        candidates = {
+            "leader": [leader.name] if leader else [],
+            "follower": [name for name, node in self.nodes.items() if node is not leader],
+            "earlier": self._targets[-2:],
+        }
+        return self.random.choice(candidates[role] or list(self.nodes))
+
+    # -- steps for the entire cluster -------------------------------------------------------------------------------
+
+    @property
+    def _cluster_steps(self) -> dict[str, Callable[[Command], object]]:
+        return {
+            "target": lambda step: self._targets.append(self._choose(step.words[0])),
+            "await-leader": lambda step: self._await_leader(),
+            "refuse": lambda step: self._refuse(int(step.words[0])),
+            "slow-apply": self._slow_apply,
+            "resume-all": lambda step: self._resume_all(),
+            "start-all": lambda step: self._start_all(),
+            "heal-all": lambda step: self._heal_all(),
+            "settle": lambda step: self._settle(),
+        }
+
+    def _await_leader(self) -> None:
+        before = self.leader()
+        self._run_until(lambda: self.leader() not in (None, before), ELECTED_SECONDS, 0.02)
+
+    def _run_until(self, condition: Callable[[], object], seconds: float, interval: float) -> bool:
+        end = self.clock.time + seconds
+        while not condition():
+            if self.clock.time >= end:
+                return False
+            self.run(interval)
+        return True
+
+    def _refuse(self, id: int) -> None:
+        """Refuse connections to a running member, so that the other members conclude that its process has exited."""
+        self.network.refusing.add(id)
+        for node in self.nodes.values():
+            if node.is_up and node.id != id:
+                node.loop.soon(node.member.process_ended, id)
+
+    def _slow_apply(self, step: Command) -> None:
+        node = self.nodes.get(step.options["on"])
+        if node is not None and node.is_up:
+            node.slow_applies.seconds = float(step.words[0])
+            self.history.leases.leader_may_lag = True
+
+    def _resume_all(self) -> None:
+        for node in self.nodes.values():
+            node.loop.resume()
+
+    def _start_all(self) -> None:
+        for node in self.nodes.values():
+            if not node.is_up:
+                self.start(node)
+
+    def _heal_all(self) -> None:
+        for node in self.nodes.values():
+            node.disk.heal()
+            self.set_latency(node)
+            if node.is_up:
+                node.slow_applies.seconds = 0.0
+
+    def _end_faults(self) -> None:
+        self._traffic.stop()
+        self.network.mend()
+        self._resume_all()
+
+    def _settle(self) -> None:
+        """Check liveness: once all faults have ended, writes succeed and leases expire without any restart."""
+        self._end_faults()
+        self._heal_all()
+        self._start_all()
+        model, revision = self.history.model, self.history.seen
+
+        def is_settled() -> bool:
+            if self.history.seen == revision:
+                self.clients[self._choose("leader")].ask(Put(b"settled", b"%d" % self.clock.time))
+            return self.history.seen > revision and not model.leases
+
+        if not self._run_until(is_settled, SETTLE_SECONDS, 1.0):
+            problem = f"leases {sorted(model.leases)} did not expire" if model.leases else "no write succeeded"
+            self.complain(f"{problem} within {SETTLE_SECONDS} s after the last fault")
+        self._is_settled = True
+
+    # -- the end ----------------------------------------------------------------------------------------------------
 
     def finish(self) -> None:
-        self.network.mend()
-        self.run(QUIET_SECONDS)
+        self._end_faults()
+        self.run(0.0 if self._is_settled else QUIET_SECONDS)
         self.begin_anew()
         self.run(QUIET_SECONDS)
         nodes = self.nodes.values()

@@ -3,17 +3,17 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping
-from contextlib import suppress
 from functools import partial
 from math import inf
 from typing import TYPE_CHECKING
 
-from pyetcd.api.rpc import renewal
-from pyetcd.errors import EtcdError, NotPrimaryLessor, Timeout
+from pyetcd.api.http.peer_port import PeerHandlers
+from pyetcd.api.http.response_writer import Request, Response
+from pyetcd.errors import EtcdError, Timeout
 from pyetcd.member.applier import CONSISTENT_INDEX
 from pyetcd.member.peers import Answered, Reply
 from pyetcd.pb import raft_pb2 as raftpb
-from pyetcd.pb import rpc_pb2 as rpc
+from pyetcd.server.peers.calls import FINAL
 from pyetcd.state.mvcc.backend import Bucket
 from pyetcd.state.mvcc.memory import MemoryBackend
 from tests.simulation.network import Network
@@ -23,8 +23,6 @@ if TYPE_CHECKING:
     from tests.simulation.node import Node
 
 HEARTBEAT = 0.1
-SNAPSHOT = 7  # type of a raftpb.Message
-KEPT_ENTRIES = 5  # in memory behind the applied index, for members that are a little behind
 ANSWER_SECONDS = 0.5
 
 
@@ -42,7 +40,7 @@ class Neighbours:
     def start(self) -> None:
         """Let time pass for raft, too."""
         self.member.tick()
-        self.member.engine.compact(self.member.applied_index - KEPT_ENTRIES)
+        self.member.engine.compact(self.member.applied_index - self.node.kept_entries)
         self.node.loop.later(HEARTBEAT, self.start)
 
     def follow_members(self) -> None:
@@ -53,14 +51,17 @@ class Neighbours:
         then()
 
     def active_for(self, member: int) -> float:
-        """Return 0: no simulation asks for it."""
+        """Return infinity, so that every member counts as connected."""
         return inf
 
     # -- raft ---------------------------------------------------------------------------------------------------------
 
     def send(self, messages: list[tuple[int, bytes]]) -> None:
+        if self.node.raw_contexts is not None:
+            self.node.raw_contexts.outgoing(messages)
         for to, message in messages:
-            if message[1] == SNAPSHOT:
+            self.node.witness.sent(self.node, message)
+            if message[1] == raftpb.MsgSnap:
                 arrived = self._send(to, message, self._state_of(message))
                 self.node.loop.later(ANSWER_SECONDS, partial(self.member.engine.report_snapshot, to, arrived))
             else:
@@ -77,7 +78,15 @@ class Neighbours:
         """Send a message, unless sender or receiver is no member any more."""
         if to in self.member.membership.removed or to not in self.nodes:
             return False
-        return self.network.send(self.node.id, to, self.node.loop.now(), partial(self._arrive, to, message, state))
+        if to in self.network.refusing:
+            self.node.loop.soon(self.member.undelivered, message)
+            return False
+        if self.network.lose_appends and message[1] == raftpb.MsgApp and raftpb.Message.FromString(message).entries:
+            return False
+        # etcd 3.6 relies on the transport never to duplicate a ReadIndex request, which holds for TCP.
+        once = self.node.has_old_reads and message[1] == raftpb.MsgReadIndex
+        arrive = partial(self._arrive, to, message, state)
+        return self.network.send(self.node.id, to, self.node.loop.now(), arrive, once=once)
 
     def _arrive(self, to: int, message: bytes, state: MemoryBackend | None) -> None:
         node = self.nodes[to]
@@ -104,49 +113,42 @@ class Neighbours:
 
     def ask_leader(self, path: str, body: bytes, answered: Answered, headers: Mapping[str, str] | None = None) -> None:
         """Ask again and again until there is an answer, as server/peers/calls.py does."""
-        assert path == "/leases"
-        Renewal(self, body, answered).ask()
+        LeaseRequest(self, Request("POST", path, body=body), answered).ask()
 
 
-class Renewal:
-    """One question to the leader about a lease."""
+class LeaseRequest:
+    """A request to the peer port of the leader, which the server's own handlers answer."""
 
-    def __init__(self, neighbours: Neighbours, body: bytes, answered: Answered) -> None:
+    def __init__(self, neighbours: Neighbours, request: Request, answered: Answered) -> None:
         self._own = neighbours.node
         self._nodes = neighbours.nodes
         self._network = neighbours.network
-        self._body = body
+        self._request = request
         self._heard: Answered | None = answered
-        self._until = self._own.loop.now() + self._own.member.limits.request_timeout
+        self._loop = self._own.loop  # a restart replaces the loop, and ends the request
+        self._until = self._loop.now() + self._own.member.limits.request_timeout
 
     def ask(self) -> None:
         """Ask until there is an answer or no time left."""
         if self._heard is None:
             return
-        if self._own.loop.now() >= self._until:
+        if self._loop.now() >= self._until:
             self._answer(Timeout())
             return
-        if leader := self._own.member.leader:
-            self._carry(self._own.id, leader, self._arrive)
-        self._own.loop.later(ANSWER_SECONDS, self.ask)
+        leader = self._nodes.get(self._own.member.leader)
+        if leader is not None and leader.id not in self._network.refusing:
+            self._network.send(self._own.id, leader.id, self._loop.now(), lambda: leader.loop.soon(self._serve, leader))
+        self._loop.later(ANSWER_SECONDS, self.ask)
 
-    def _carry(self, sender: int, to: int, arrive: Callable[[Node], object]) -> None:
-        node, loop = self._nodes[to], self._nodes[sender].loop
-        self._network.send(sender, to, loop.now(), lambda: node.loop.soon(arrive, node))
+    def _serve(self, leader: Node) -> None:
+        handlers = PeerHandlers(leader.member, "", strict=False)
+        handler = {"/leases": handlers.renew, "/leases/internal": handlers.time_to_live}[self._request.path]
+        handler(self._request, partial(self._respond, leader))
 
-    def _arrive(self, leader: Node) -> None:
-        """Answer as api/http/peer_port.py does; a member that does not lead gives no answer that counts."""
-        self._renew(leader, rpc.LeaseKeepAliveRequest.FromString(self._body).ID)
-
-    def _renew(self, leader: Node, id: int) -> None:
-        def renewed(ttl: int | EtcdError) -> None:
-            if not isinstance(ttl, EtcdError) and ttl != renewal.LATER:
-                reply = Reply(200 if ttl else 404, rpc.LeaseKeepAliveResponse(ID=id, TTL=ttl).SerializeToString())
-                self._carry(leader.id, self._own.id, lambda own: self._answer(reply))
-
-        with suppress(NotPrimaryLessor):
-            member = leader.member
-            renewed(renewal.renew_at_once(member, id) or renewal.Renewal(member, id, renewed, None).start())
+    def _respond(self, leader: Node, response: Response) -> None:
+        if response.code in FINAL:
+            arrive = partial(self._loop.soon, self._answer, Reply(response.code, response.body))
+            self._network.send(leader.id, self._own.id, leader.loop.now(), arrive)
 
     def _answer(self, answer: Reply | EtcdError) -> None:
         answered, self._heard = self._heard, None

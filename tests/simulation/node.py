@@ -2,12 +2,11 @@
 
 from __future__ import annotations
 
-import json
 import os
-from collections.abc import Callable, Sequence
+from collections.abc import Callable
 from pathlib import Path
 from random import Random
-from typing import Any, Protocol
+from typing import Any
 
 from pyetcd.api.rpc.auth import AuthService
 from pyetcd.api.rpc.authorization import Guard
@@ -16,7 +15,7 @@ from pyetcd.api.rpc.lease import LeaseService
 from pyetcd.api.rpc.maintenance import MaintenanceService
 from pyetcd.api.rpc.password_worker import PasswordWorker
 from pyetcd.api.rpc.watch import WatchService
-from pyetcd.consensus.raft import Engine, Entry, Ready, SoloEngine, bootstrap_entries
+from pyetcd.consensus.raft import Engine, Entry, HardState, Ready
 from pyetcd.errors import DiskFailure, EtcdError
 from pyetcd.member.applier import CONSISTENT_INDEX
 from pyetcd.member.compactor import Compactor
@@ -24,9 +23,13 @@ from pyetcd.member.member import Member
 from pyetcd.member.parts import Events, Limits, State
 from pyetcd.member.proposal import Result
 from pyetcd.member.request_id import request_ids
+from pyetcd.operations.config.config import build_config
+from pyetcd.operations.config.settings import Settings
 from pyetcd.pb import membership_pb2 as membership
 from pyetcd.pb import metadata_pb2 as metadata
 from pyetcd.server.bootstrap import initialise
+from pyetcd.server.peers.engines import first_engine, next_engine
+from pyetcd.state.cluster.membership import MemberInfo
 from pyetcd.state.mvcc.backend import Bucket
 from pyetcd.state.mvcc.memory import MemoryBackend
 from pyetcd.state.watch.hub import WatchHub
@@ -36,35 +39,15 @@ from pyetcd.storage.wal import WriteAheadLog, create_wal
 from pyetcd.storage.wal_reader import WalContents, read_wal
 from pyetcd.transport.http2.method import Method
 from tests.simulation.clock import Clock, Killed, Worker
+from tests.simulation.history import History
 from tests.simulation.machine import CLUSTER_ID, load_machine
 from tests.simulation.process import Process
+from tests.simulation.slow_applies import SlowApplies
 
 SEGMENT_SIZE = 5000  # a few entries, so that segments end all the time
 CHECKPOINT_ENTRIES = 10
 RETRY_SECONDS = 0.05
 NO_SPACE: Any = None  # of a disk, which only snapshots and sizes ask for
-
-
-class Witness(Protocol):
-    """An observer of everything that a node does."""
-
-    def recovered(self, node: Node, applied: int, entries: list[Entry]) -> None:
-        """Hear of the log behind the applied index, as a start has found it."""
-
-    def logged(self, node: Node, entries: list[Entry]) -> None:
-        """Hear of entries on their way to the disk."""
-
-    def saved(self, entries: list[Entry]) -> None:
-        """Hear of entries that are on disk."""
-
-    def applied(self, node: Node, index: int) -> None:
-        """Hear that everything up to ``index`` is in the state of the node."""
-
-    def restored(self, node: Node, index: int) -> None:
-        """Hear that the state of another node is in the place of this one's, up to ``index``."""
-
-    def leads(self, node: Node) -> None:
-        """Hear that the node has become the leader."""
 
 
 class WitnessedLog:
@@ -79,7 +62,7 @@ class WitnessedLog:
 
         def saved(error: BaseException | None) -> None:
             if error is None:
-                self.node.witness.saved(ready.entries)
+                self.node.witness.saved(self.node, ready.entries)
             done(error)
 
         done_now = self.wal.save(ready, saved)
@@ -93,18 +76,26 @@ class Node(Process):
     """A member, its disk and its clients' way in."""
 
     checkpoint_interval: float | None = None  # of leases
+    config = build_config(Settings())
 
-    def __init__(self, name: str, id: int, clock: Clock, folder: Path, witness: Witness) -> None:
+    def __init__(self, name: str, id: int, clock: Clock, folder: Path, witness: History) -> None:
         super().__init__(name, clock, folder)
         self.id = id
+        self.founders = [id]  # the members of a new cluster; empty if this member joins a running cluster
         self.witness = witness
         self.backend = MemoryBackend(crashable=True)
+        self.accepted: MemoryBackend | None = None  # the state that a restart opens instead of the current state
         self.methods: dict[bytes, Method] = {}  # none until it serves
         self.serving: Callable[[], object] = lambda: None
 
     def lose_unsynced(self, random: Random | None) -> None:
         self.methods = {}
         self.backend.crash(random.randint(0, self.backend.unflushed) if random else 0)
+
+    def stop(self) -> None:
+        """End the process after flushing the state, as a clean shutdown does."""
+        self.backend.flush()
+        self.crash()
 
     def open(self) -> None:
         """Open the member as server/bootstrap.py and server/assembly.py do."""
@@ -113,7 +104,6 @@ class Node(Process):
         if applied == 0:
             initialise(backend)
         contents, engine = self._read_log(applied)
-        self.witness.recovered(self, applied, contents.entries)
         self.wal = WriteAheadLog.open(
             contents,
             Worker(loop),
@@ -123,6 +113,7 @@ class Node(Process):
             segment_size=SEGMENT_SIZE,
             now=lambda: loop.running.now(),
         )
+        self.witness.recovered(self, applied, contents)
         machine = load_machine(backend, self.checkpoint_interval)
         machine.membership.alone = engine.is_alone
         self.store = store = machine.store
@@ -136,6 +127,7 @@ class Node(Process):
             Limits(),
             Events(crash=self._ends, committed=self._applied, disk_failed=lambda error: None),
         )
+        self.slow_applies = SlowApplies(self.member, loop.spend)
         if store.compaction is not None:
             compactor.add(store.compaction)
         self._open_checkpoints(applied)
@@ -152,22 +144,23 @@ class Node(Process):
         if os.path.exists(directory):
             contents = recover(directory, applied, self.disk)
             if not contents.is_blank:
-                return contents, self.next_engine(contents, applied)
+                return contents, self._next_engine(contents.hard_state, contents.entries, applied)
         create_wal(
             directory,
             metadata.Metadata(NodeID=self.id, ClusterID=CLUSTER_ID).SerializeToString(),
             self.disk,
             SEGMENT_SIZE,
         )
-        return read_wal(directory), self.first_engine()
+        if not self.founders:
+            return read_wal(directory), self._next_engine(HardState(), [], 0)
+        founders = [MemberInfo(id, (f"http://{id}",)) for id in self.founders]
+        return read_wal(directory), first_engine(self.config, self.id, founders, self.chance)
 
-    def first_engine(self) -> Engine:
-        """Return the engine of a member that never ran."""
-        return SoloEngine.bootstrap(self.id, first_entries([self.id]))
+    def _next_engine(self, state: HardState, entries: list[Entry], applied: int) -> Engine:
+        return next_engine(self.config, self.id, state, entries, applied, self.backend, chance=self.chance)
 
-    def next_engine(self, contents: WalContents, applied: int) -> Engine:
-        """Return the engine of a member that ran before."""
-        return SoloEngine(self.id, contents.hard_state, contents.entries, applied)
+    def chance(self, below: int) -> int:
+        raise NotImplementedError("a single node needs no random numbers")
 
     def _open_checkpoints(self, applied: int) -> None:
         self.snap = snap = self.disk.folder / "snap"
@@ -222,8 +215,3 @@ class Node(Process):
 
         request = membership.ClusterMemberAttrSetRequest(member_ID=self.id)
         self.member.propose("cluster_member_attr_set", request.SerializeToString(), request, done)
-
-
-def first_entries(ids: Sequence[int]) -> list[Entry]:
-    """Return the entries with which the log of a cluster of these members begins."""
-    return bootstrap_entries([(id, json.dumps({"id": id, "peerURLs": [f"http://{id}"]}).encode()) for id in ids])

@@ -1,36 +1,67 @@
-"""The language of simulated worlds: one step a line, or between semicolons.
+"""The script language of the simulation.  Steps are separated by newlines or semicolons.
 
-    seed 7                      first: how long everything takes
-    member m                    a node; without this line there is one, m
-    put a 1 [size=3000] [lease=5] [prev]      get a [z] [revision=3] [limit=2]      delete a [z]
-    swap a 1 2                  a transaction: put a 2 if a is 1, else get a
-    both a b 1                  a transaction: put both
-    compact 3                   grant 5 10, keep 5, revoke 5: a lease of 10 seconds
-    alarm NOSPACE, disarm NOSPACE    or CORRUPT
-    user u, allow u a c, forbid u a c, auth-on, auth-off    with on, calls may say as=u; others are root's
-    watch a [z] [from=2]        a watcher that goes on after crashes
-    wait 6.8                    time passes; with 0 everything that is due now happens
-    stall 20                    the process stands still
-    slow-disk 6.9               each synced write takes that long from now on; 0: as usual
-    break-disk 2                the second next operation of the disk fails
-    fill-disk, free-disk        no new segments of the log
-    crash [at=3] [seed=4]       kill -9, now or in the middle of the third next disk operation
-    cut-power [at=3] [seed=4]   what is not synced is lost; with a seed any part of it is there
-    damage-log [seed=4]         the same, and a bit of the log has changed when the process begins anew
-    start                       the process begins anew
+A script begins with these optional steps.  Without them, the world has a single node named ``m``.
 
-    members 3 [checkpoints]     first: a cluster of 1, 2 and 3; leases of more than a second have checkpoints
-    voters 3                    first: the same with nothing but raft in each
-    propose on=2 [count=5] [size=700]       to one of the voters
-    cut 1 2 3, isolate 1 2      nothing gets from 1 to 2 and 3; between 1, 2 and all others
-    loss 0.2, repeats 0.1       of the messages
-    delay 0.3                   a message takes up to that long
-    mend                        the network is good again
-    add 4 [learner] on=1        member 1 proposes it, and 4 starts once it is a member
-    promote 4 on=1, remove 2 on=1, lead 3 on=1      the same with other changes; the last is for the leader
+    seed 7                      Seed all random delays.
+    member m                    Add a single node.
+    members 3 [OPTION...]       Create a cluster of members 1, 2 and 3.  ``checkpoints`` enables lease checkpoints,
+                                ``no-pre-vote`` disables pre-vote, and with ``old-reads`` leaders treat read contexts
+                                as etcd 3.6 does.  With ``long-log``, members catch up without snapshots.
+    voters 3                    Create a cluster of bare Raft cores.
 
-Steps that speak of a node mean the first, unless they say ``on=NAME``; of one that is not there they do nothing.
-A call comes in a turn of its own; with the word ``together`` in the turn of the call before it.
+Requests:
+
+    put a 1 [size=3000] [lease=5] [prev]      get a [z] [revision=3] [limit=2]      delete a [z]      compact 3
+    swap a 1 2                  Run a transaction that puts a=2 if a is 1, and otherwise gets a.
+    both a b 1                  Run a transaction that puts both keys.
+    bulk-put k                  Put more than 1000 keys with this prefix.
+    grant 5 10, keep 5, revoke 5              Grant lease 5 with a TTL of 10 seconds, renew it, or revoke it.
+    alarm NOSPACE, disarm NOSPACE             The other alarm is CORRUPT.
+    user u, allow u a c, forbid u a c, auth-on, auth-off        Requests are root's unless they say as=u.
+    watch a [z] [from=2]        Start a watcher that reconnects after crashes.
+    writer 0.3, reader 0.1      Put or get a key at this interval until the end of the script.
+    holder 0.4 [ttl=2] [renewals=20]          Grant leases, and renew each up to that many times at this interval.
+    add 4 [learner], promote 4, remove 2      Change the membership.  Member 4 starts once it has been added.
+    lead 3                      Transfer leadership.  This has an effect only on the leader.
+    propose [count=5] [size=700]              Propose entries to one of the ``voters``.
+
+Faults of a node:
+
+    stall 20                    Block the event loop for 20 seconds.
+    pause                       Pause the process until ``resume-all``.
+    slow-disk 6.9               Make each synced write take that long.  0 restores the usual latency.
+    stall-disk 5                Complete no synced write for 5 seconds.
+    slow-apply 0.5              Wait that long between two entries of a batch, or two slices of a large entry.
+    break-disk 2                Fail the second disk operation from now.
+    fill-disk, free-disk        Refuse or allow new WAL segments.
+    crash [at=3] [seed=4]       Kill the process, now or during its third disk operation from now.
+    cut-power [at=3] [seed=4]   Also lose everything that is not synced, or with a seed a random part of it.
+    damage-log [seed=4]         Cut the power, flip a bit in the WAL, and restart.
+    stop, start                 Flush the state and exit, or start the process.
+    start-all, heal-all         Start all stopped members, or end all faults of disks and applies.
+
+Faults of the network:
+
+    cut 1 2 3                   Drop all messages from 1 to 2 and 3.
+    isolate 1 2                 Drop all messages between these members and the other members.
+    refuse 1                    Refuse connections to member 1 while its process keeps running.
+    loss 0.2, repeats 0.1       Lose or duplicate that fraction of the messages.
+    hold 0.3 1, release         Hold back that fraction of the messages to and from 1, or deliver the held messages.
+    isolate-next-leader         Isolate the winner of the next election before its first entry leaves.
+    lose-appends                Drop messages with entries, but no heartbeats or votes.
+    delay 0.3                   Delay each message by up to that many seconds.
+    mend                        End all faults of the network.
+
+Control:
+
+    wait 6.8                    Advance the clock.  With 0, run everything that is due now.
+    await-leader                Advance the clock until another member leads, for at most 4 seconds.
+    target leader               Choose the member that ``target`` names: ``leader``, ``follower`` or an ``earlier`` one.
+    settle                      End all faults, and check that writes succeed and leases expire.
+
+A step applies to the first node unless it says ``on=NAME``, ``on=target`` or ``on=leader``.  A step for a node that
+does not exist is ignored.  Each request arrives in its own event loop iteration.  With the word ``together``, it
+arrives in the same iteration as the previous request.
 """
 
 from __future__ import annotations
@@ -40,10 +71,9 @@ from random import Random
 
 from tests.datadriven import Command, parse
 from tests.simulation.members import Members
+from tests.simulation.node import Node
 from tests.simulation.process import Process
 from tests.simulation.world import World
-
-CHECKPOINT_SECONDS = 0.7
 
 
 def play(script: str, folder: Path) -> World:
@@ -63,8 +93,8 @@ def _world(steps: list[Command], folder: Path, seed: int) -> World:
 
         return Voters(folder, int(steps.pop(0).words[0]), seed)
     if steps and steps[0].name == "members":
-        size, *checkpoints = steps.pop(0).words
-        return Members(folder, seed, int(size), CHECKPOINT_SECONDS if checkpoints else None)
+        size, *options = steps.pop(0).words
+        return Members(folder, seed, int(size), options)
     world = Members(folder, seed)
     if not any(step.name == "member" for step in steps):
         world.add("m")
@@ -75,6 +105,7 @@ def take(world: World, step: Command) -> None:
     """Take one step, after all that was due before it."""
     if "together" not in step.words:
         world.run()
+    step = world.resolve(step)
     if step.name == "wait":
         world.run(float(step.words[0]))
     elif step.name in FAULTS:
@@ -110,12 +141,24 @@ def _start(world: World, node: Process, step: Command) -> None:
         world.start(node)
 
 
+def _stop(world: World, node: Node, step: Command) -> None:
+    if node.is_up:
+        node.stop()
+
+
+def _stall_disk(world: World, node: Process, step: Command) -> None:
+    node.disk.stalled_until = world.clock.time + float(step.words[0])
+
+
 def _fill_disk(world: World, node: Process, step: Command) -> None:
     node.disk.is_full = step.name == "fill-disk"
 
 
 FAULTS = {
     "stall": lambda world, node, step: node.loop.spend(float(step.words[0])),
+    "pause": lambda world, node, step: node.loop.pause(),
+    "stall-disk": _stall_disk,
+    "stop": _stop,
     "slow-disk": lambda world, node, step: world.set_latency(node, float(step.words[0])),
     "break-disk": lambda world, node, step: node.disk.fail(int(step.words[0])),
     "fill-disk": _fill_disk,

@@ -8,6 +8,7 @@ import pytest
 
 import tests.consensus.raft.compiled  # noqa: F401  skips this file where the engine is not there
 from tests.model import Put
+from tests.simulation.failover_seeds import failover_script
 from tests.simulation.member_seeds import damaged_script, guarded_script, members_script
 from tests.simulation.members import Members
 from tests.simulation.seeds import first_failure
@@ -21,6 +22,11 @@ def test_worlds_of_members(seeds: range) -> None:
 @pytest.mark.parametrize("seeds", [range(1, 11), pytest.param(range(11, 31), marks=pytest.mark.all)], ids=str)
 def test_worlds_with_alarms_users_and_checkpoints(seeds: range) -> None:
     assert not first_failure(guarded_script, seeds)
+
+
+@pytest.mark.parametrize("seeds", [range(1, 8), pytest.param(range(8, 71), marks=pytest.mark.all)], ids=str)
+def test_clusters_under_load_keep_all_guarantees_during_failovers(seeds: range) -> None:
+    assert not first_failure(failover_script, seeds)
 
 
 def test_a_member_that_has_lost_a_part_of_its_log_stays_down() -> None:

@@ -44,7 +44,7 @@ def test_a_forgotten_vote_is_found(monkeypatch: pytest.MonkeyPatch) -> None:
         return save(log, ready, done)
 
     monkeypatch.setattr(WriteAheadLog, "save", without_vote)
-    assert is_found("lead in term")
+    assert is_found("lost its vote")
 
 
 def test_a_state_without_its_last_entry_is_found(monkeypatch: pytest.MonkeyPatch) -> None:

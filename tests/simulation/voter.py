@@ -44,6 +44,8 @@ class Observer(Protocol):
 
     def acted(self, voter: Voter) -> None: ...
 
+    def recovered(self, voter: Voter) -> None: ...
+
 
 class Voter(Process):
     """Member ``id`` of ``count``; ``send(to, message)`` hands bytes to the network."""
@@ -75,6 +77,7 @@ class Voter(Process):
             create_wal(directory, b"", self.disk, SEGMENT_SIZE)
         self.wal, contents = self._open_wal(self.state)
         self.hard_state = contents.hard_state
+        self.observer.recovered(self)
         self.entries = {entry.index: entry for entry in contents.entries}
         term, vote, commit = self.hard_state
         rows = [entry.row() for entry in contents.entries]

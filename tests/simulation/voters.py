@@ -9,6 +9,7 @@ from pathlib import Path
 from pyetcd.consensus.raft import Entry
 from pyetcd.pb import raft_pb2 as raftpb
 from tests.datadriven import Command
+from tests.simulation.durability import Votes
 from tests.simulation.network import STEPS, Network
 from tests.simulation.raft_rules import RaftRules
 from tests.simulation.voter import Voter
@@ -26,6 +27,7 @@ class Voters(World):
         self.network = Network(self.clock, self.random, range(1, size + 1))
         self.rules = RaftRules(self.complain)
         self.committed: dict[int, tuple[Entry, int]] = {}  # with the checksum behind it, by index
+        self.votes: dict[str, Votes] = {}
         self.numbers = count(1)
         self.voters: dict[str, Voter] = {}
         for id in range(1, size + 1):
@@ -48,6 +50,9 @@ class Voters(World):
         if self.committed.setdefault(entry.index, (entry, checksum)) != (entry, checksum):
             self.complain(f"{voter.name} applied another entry {entry.index} than others")
 
+    def recovered(self, voter: Voter) -> None:
+        self.votes.setdefault(voter.name, Votes(voter.name, self.complain)).recovered(voter.hard_state)
+
     def acted(self, voter: Voter) -> None:
         role, term, *_ = voter.core.status()
         if role == LEADER:
@@ -57,6 +62,7 @@ class Voters(World):
 
     def _send(self, voter: Voter, to: int, message: bytes) -> None:
         """Send a message; a snapshot takes the sender's state with it, and its sender hears whether it has arrived."""
+        self.votes[voter.name].sent(message)
         decoded = raftpb.Message.FromString(message)
         is_snapshot = decoded.type == raftpb.MsgSnap
         if is_snapshot:

@@ -64,6 +64,10 @@ class World:
                 node.crash(power_cut=True)
             self.start(node)
 
+    def resolve(self, step: Command) -> Command:
+        """Return the step with the names of nodes in place of roles."""
+        return step
+
     def take(self, step: Command) -> None:
         """Take one step of a script that not every world knows."""
         raise NotImplementedError

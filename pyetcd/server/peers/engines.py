@@ -22,23 +22,38 @@ if TYPE_CHECKING:
     from pyetcd.consensus.raft.cluster_engine import ClusterEngine
 
 
-def first_engine(config: Config, own_id: int, members: Sequence[MemberInfo]) -> Engine:
+Chance = Callable[[int], int]
+"""Returns a random number below its argument.  The simulation passes a seeded function."""
+
+
+def first_engine(
+    config: Config, own_id: int, members: Sequence[MemberInfo], chance: Chance = random.randrange
+) -> Engine:
     """Make the engine of a member that never ran; its first entries add ``members``.  Raises ConfigError."""
     entries = bootstrap_entries([(member.id, member.to_json()) for member in members])
     if len(members) == 1:
         return SoloEngine.bootstrap(own_id, entries)
     kind = _cluster_engine()
-    return kind.bootstrap(own_id, entries, **_settings(config))
+    return kind.bootstrap(own_id, entries, **_settings(config, chance))
 
 
-def engine_for_others(config: Config, membership: Membership) -> Callable[[Engine], Engine]:
+def engine_for_others(
+    config: Config, membership: Membership, chance: Chance = random.randrange
+) -> Callable[[Engine], Engine]:
     """Makes the next engine out of that of a member alone, which is to have others.  Raises ConfigError."""
     kind = _cluster_engine()
-    return lambda alone: kind.succeed(alone, membership.conf_state(), **_settings(config))
+    return lambda alone: kind.succeed(alone, membership.conf_state(), **_settings(config, chance))
 
 
 def next_engine(
-    config: Config, own_id: int, hard_state: HardState, entries: Sequence[Entry], applied: int, backend: Backend
+    config: Config,
+    own_id: int,
+    hard_state: HardState,
+    entries: Sequence[Entry],
+    applied: int,
+    backend: Backend,
+    *,
+    chance: Chance = random.randrange,
 ) -> Engine:
     """Make the engine of a member that goes on; ``entries`` follow what is applied in ``backend``.  Raises ConfigError.
 
@@ -62,20 +77,20 @@ def next_engine(
         applied,
         applied_term=int.from_bytes(backend.get(Bucket.META, TERM) or b"", "big"),
         members=members,
-        **_settings(config),
+        **_settings(config, chance),
     )
 
 
 class _Settings(TypedDict):
     """The arguments that every ClusterEngine is given."""
 
-    chance: Callable[[int], int]
+    chance: Chance
     election_ticks: int
     pre_vote: bool
 
 
-def _settings(config: Config) -> _Settings:
-    return {"chance": random.randrange, "election_ticks": config.election_ticks, "pre_vote": config.pre_vote}
+def _settings(config: Config, chance: Chance) -> _Settings:
+    return {"chance": chance, "election_ticks": config.election_ticks, "pre_vote": config.pre_vote}
 
 
 def has_others(own_id: int, known: Sequence[int], entries: Sequence[Entry]) -> bool:

@@ -1,0 +1,71 @@
+"""The guarantees for leases, checked in simulated time against what clients were told."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+
+STALE_SECONDS = 1.0
+"""How long a replaced leader may still renew a lease that a client has revoked at the next leader."""
+
+
+class LeaseRules:
+    """Checks three guarantees, and calls ``complain`` for each violation.
+
+    1. A lease does not expire earlier than its TTL after a grant or renewal that was acknowledged.  The TTL counts from
+       the time at which the client sent the request.
+    2. A lease is not reported as missing between the response to its grant and its revocation.
+    3. A lease that a client revoked is not renewed any more.
+    """
+
+    def __init__(self, complain: Callable[[str], object]) -> None:
+        self.complain = complain
+        self.leader_may_lag = False
+        """Suspends the third guarantee.  As in etcd, a leader renews a lease until it has applied the revocation."""
+        self._promised: dict[int, float] = {}  # the earliest time at which each lease may expire
+        self._acknowledged: dict[int, float] = {}  # when the response to each grant arrived
+        self._ended: dict[int, float] = {}  # when the first member applied each revocation
+        self._ever_ended: set[int] = set()  # a duplicated message can grant a lease again
+        self._released: set[int] = set()
+
+    # -- the log ----------------------------------------------------------------------------------------------------
+
+    def grant_applied(self, lease: int) -> None:
+        self._ended.pop(lease, None)
+
+    def revocation_applied(self, lease: int, now: float) -> None:
+        self._ended.setdefault(lease, now)
+        self._ever_ended.add(lease)
+        self._check_expiry(lease)
+
+    # -- clients ----------------------------------------------------------------------------------------------------
+
+    def release(self, lease: int) -> None:
+        """Record that a client asks to revoke a lease, which may therefore end at any time."""
+        self._released.add(lease)
+
+    def granted(self, lease: int, ttl: int, began: float, now: float) -> None:
+        """Check the response to a grant that was sent at ``began``."""
+        self._acknowledged.setdefault(lease, now)
+        self._promise(lease, began + ttl)
+
+    def renewed(self, lease: int, ttl: int, began: float) -> None:
+        """Check a successful renewal that was sent at ``began``."""
+        self._promise(lease, began + ttl)
+        late = began - self._ended.get(lease, began)
+        if late > STALE_SECONDS and not self.leader_may_lag:
+            self.complain(f"lease {lease} was renewed {late:.3f} s after it was revoked")
+
+    def reported_missing(self, lease: int, began: float) -> None:
+        """Check a "lease not found" response to a request that was sent at ``began``."""
+        if lease in self._acknowledged and self._acknowledged[lease] <= began and lease not in self._ever_ended:
+            self.complain(f"lease {lease} was reported as missing while it existed")
+
+    def _promise(self, lease: int, until: float) -> None:
+        self._promised[lease] = max(until, self._promised.get(lease, 0.0))
+        self._check_expiry(lease)
+
+    def _check_expiry(self, lease: int) -> None:
+        if lease in self._ended and lease not in self._released:
+            early = self._promised.get(lease, 0.0) - self._ended[lease]
+            if early > 0:
+                self.complain(f"lease {lease} expired {early:.3f} s too early")

@@ -1,0 +1,37 @@
+"""Slow applies: a member keeps running Raft and serving requests while its state falls behind its commit index."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from functools import partial
+
+from pyetcd.member.applier import TURN
+from pyetcd.member.member import Member
+
+
+class SlowApplies:
+    """The owner of a member's applier (applier.Owner).
+
+    While ``seconds`` is not 0, each entry or slice uses up the applier's time for one event loop iteration, and the
+    applier continues only after that many seconds.
+    """
+
+    def __init__(self, member: Member, spend: Callable[[float], object]) -> None:
+        self.seconds = 0.0
+        self.committed = member.committed
+        self.members_changed = member.members_changed
+        self.raise_no_space = member.raise_no_space
+        self._member = member
+        self._spend = spend
+        member.applier._member, member.applier._now = self, self.now
+
+    def now(self) -> float:
+        if self.seconds:
+            self._spend(TURN * 1.01)
+        return self._member.now()
+
+    def next_turn(self, work: Callable[[], object]) -> None:
+        if self.seconds:
+            self._member.later(self.seconds, partial(self._member.next_turn, work))
+        else:
+            self._member.next_turn(work)

@@ -1,0 +1,89 @@
+"""Clients that keep sending requests to one member while a script injects faults."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from functools import partial
+from itertools import count
+from random import Random
+
+from tests.datadriven import Command
+from tests.model import Put, Range
+from tests.simulation.client import Client
+from tests.simulation.clock import Clock
+
+FIRST_LEASE = 1000  # above the IDs that scripts use
+
+
+class Traffic:
+    """The background clients of a world.  They do not wait for a response before they send the next request."""
+
+    def __init__(self, clock: Clock, random: Random) -> None:
+        self._clock = clock
+        self._random = random
+        self._numbers = count(FIRST_LEASE)
+        self._stopped = False
+
+    def take(self, client: Client, step: Command) -> None:
+        """Start the client that a ``writer``, ``reader`` or ``holder`` step describes."""
+        actions = {
+            "writer": lambda: client.ask(Put(b"w", b"%d" % next(self._numbers))),
+            "reader": lambda: client.ask(Range(b"w")),
+            "holder": Holder(client, step, self._random, self._numbers.__next__).act,
+        }
+        self._repeat(float(step.words[0]), actions[step.name])
+
+    def stop(self) -> None:
+        self._stopped = True
+
+    def _repeat(self, interval: float, action: Callable[[], object]) -> None:
+        if not self._stopped:
+            action()
+            due = self._clock.time + interval * self._random.uniform(0.5, 1.5)
+            self._clock.at(due, lambda: self._repeat(interval, action))
+
+
+class Holder:
+    """Grants a lease, renews it several times, and then revokes it or lets it expire, over and over.
+
+    While its member does not respond, the holder keeps trying to renew the same lease.
+    """
+
+    def __init__(self, client: Client, step: Command, random: Random, next_id: Callable[[], int]) -> None:
+        self._client = client
+        self._ttl = int(step.options.get("ttl", 2))
+        self._max_renewals = int(step.options.get("renewals", 20))
+        self._random = random
+        self._next_id = next_id
+        self._lease = 0
+        self._renewals_left = 0
+        self._patience = 0  # intervals until a grant without a response is given up
+
+    def act(self) -> None:
+        client, random = self._client, self._random
+        if self._renewals_left > 0:
+            self._renew()
+            if random.random() < 0.1:
+                client.time_to_live(self._lease)
+        elif self._patience:
+            self._patience -= 1
+        else:
+            if self._lease and random.random() < 0.3:
+                client.revoke(self._lease)
+            self._lease, self._patience = self._next_id(), 4
+            client.grant(self._lease, self._ttl, then=partial(self._granted, self._lease))
+
+    def _granted(self, lease: int) -> None:
+        if lease == self._lease:
+            self._renewals_left, self._patience = self._random.randint(1, self._max_renewals), 0
+            self._renew()
+
+    def _renew(self) -> None:
+        self._client.keep(self._lease, then=partial(self._renewed, self._lease))
+
+    def _renewed(self, lease: int, ttl: int) -> None:
+        if lease == self._lease:
+            self._renewals_left = self._renewals_left - 1 if ttl else 0
+
+
+STEPS = ("writer", "reader", "holder")
