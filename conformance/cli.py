@@ -17,6 +17,15 @@ from pyetcd.passwords import add_login_flags
 
 SAME, DIFFERENT, CANNOT_JUDGE = 0, 1, 2
 STARTED = "start COMMAND with etcd's flags, or with its {port}, {peer} and {data} filled in"
+HUNT_DESCRIPTION = """\
+Start an etcd-compatible cluster, inject faults while clients use it, and check
+linearizability, durability, watches, leases and locks. The exit status is 0 if
+all guarantees held, 1 after a violation, and 2 if the test could not run."""
+HUNT_EXAMPLES = """\
+examples:
+  pyetcd conformance hunt --server etcd --members 3 --seconds 3600
+  pyetcd conformance hunt --server pyetcd --server etcd --members 3
+  pyetcd conformance hunt --server pyetcd --members 3 --only stall_leader_disk"""
 ALLOW_DIRTY_HELP = "delete all keys and leases before the run; users and roles are kept"
 
 
@@ -60,7 +69,7 @@ def _parser() -> argparse.ArgumentParser:
     _add_record(commands.add_parser("record", help="record cases from official etcd 3.7.1"))
     _add_duel(commands.add_parser("duel", help="random calls to two servers in lock-step"))
     _add_stress(commands.add_parser("stress", help="concurrent traffic, and a judgement of its history"))
-    _add_hunt(commands.add_parser("hunt", help="the same, while members are killed, paused and cut off"))
+    _add_hunt(commands.add_parser("hunt", help="inject faults and check consistency guarantees"))
     return parser
 
 
@@ -120,37 +129,62 @@ def _add_stress(parser: argparse.ArgumentParser) -> None:
 
 def _add_hunt(parser: argparse.ArgumentParser) -> None:
     parser.set_defaults(handler=lambda arguments: _command("hunt")(arguments))
+    parser.description, parser.epilog = HUNT_DESCRIPTION, HUNT_EXAMPLES
+    parser.formatter_class = argparse.RawDescriptionHelpFormatter
     add = parser.add_argument
-    add("--server", metavar="COMMAND", required=True, action="append", help=f"{STARTED}; several make a mixed cluster")
-    add("--members", type=int, metavar="N", help="1, or 3 to 7 (default: one for each --server)")
-    add("--seconds", type=float, default=300.0, metavar="N", help="how long (default 300)")
-    add("--seed", type=int, default=1, metavar="N", help="what the faults are drawn by (default 1)")
-    add("--only", metavar="FAULT", action="append", default=[], help="only this one; may be repeated")
-    add("--known", metavar="FILE", default="", help="what is accepted: a guarantee on each line, or one and a fault")
-    add("--again", type=int, default=5, metavar="N", help="tries to see a find again (default 5); 0: no shrinking")
-    add("--keep", metavar="DIR", default="", help="save the members' logs and data there at each find")
-    add("--outages", action="store_true", help="print for each fault the longest time without a write")
+    add(
+        "--server",
+        metavar="COMMAND",
+        required=True,
+        action="append",
+        help="Start members with COMMAND. It gets etcd's flags, unless it has the placeholders {port} and {data}. "
+        "Repeat the option for a mixed cluster.",
+    )
+    add("--members", type=int, metavar="N", help="Run N members: 1, or 3 to 7 (default: one for each --server).")
+    add("--seconds", type=float, default=300.0, metavar="N", help="Start no new round after N seconds (default: 300).")
+    add("--seed", type=int, default=1, metavar="N", help="Seed the choice and the order of faults (default: 1).")
+    add("--only", metavar="FAULT", action="append", default=[], help="Inject only this fault. May be repeated.")
+    add("--known", metavar="FILE", default="", help="Accept the violations in FILE, one 'GUARANTEE [FAULT]' per line.")
+    add(
+        "--again",
+        type=int,
+        default=5,
+        metavar="N",
+        help="Try N times to reproduce each violation (default: 5). 0 also disables minimization.",
+    )
+    add("--keep", metavar="DIR", default="", help="Save the members' logs and data in DIR after each violation.")
+    add("--outages", action="store_true", help="Print the longest time without a successful write for each fault.")
     _add_hunt_traffic(parser)
     _add_reports(parser)
+    add(
+        "--json-summary",
+        metavar="FILE",
+        help="Write a JSON object with the violations and the faults that were injected, skipped or not tried.",
+    )
 
 
 def _add_hunt_traffic(parser: argparse.ArgumentParser) -> None:
     _add_callers(parser)
-    loads = ("sometimes", "always", "never")
-    parser.add_argument("--load", choices=loads, default=loads[0], help="full load beside them (default: sometimes)")
-    parser.add_argument("--kubernetes", action="store_true", help="they make only the calls of an API server")
+    add, loads = parser.add_argument, ("sometimes", "always", "never")
+    add("--load", choices=loads, default=loads[0], help="Add unchecked background writes (default: sometimes).")
+    add("--kubernetes", action="store_true", help="Send only the key-value requests of a Kubernetes API server.")
+    add(
+        "--strict-leases",
+        action="store_true",
+        help="Also check renewals that a member acknowledges right after a pause. etcd 3.7.1 can fail this check.",
+    )
 
 
 def _add_callers(parser: argparse.ArgumentParser) -> None:
-    parser.add_argument("--clients", type=int, default=8, metavar="N", help="callers at once (default 8)")
-    parser.add_argument("--keys", type=int, default=5, metavar="N", help="keys they share (default 5)")
+    parser.add_argument("--clients", type=int, default=8, metavar="N", help="Run N key-value clients (default: 8).")
+    parser.add_argument("--keys", type=int, default=5, metavar="N", help="Share N keys among the clients (default: 5).")
 
 
 def _add_reports(parser: argparse.ArgumentParser) -> None:
-    parser.add_argument("--json", metavar="FILE", help="write the result as JSON; - is standard output")
-    parser.add_argument("--junit", metavar="FILE", help="write JUnit XML")
-    parser.add_argument("--html", metavar="FILE", help="write a self-contained HTML report")
-    parser.add_argument("--title", default="", help="name of the judged server in reports")
+    parser.add_argument("--json", metavar="FILE", help="Write the result as JSON. Use - for standard output.")
+    parser.add_argument("--junit", metavar="FILE", help="Write the result as JUnit XML.")
+    parser.add_argument("--html", metavar="FILE", help="Write a self-contained HTML report.")
+    parser.add_argument("--title", default="", help="Use this name for the server in reports.")
 
 
 def _add_selection(parser: argparse.ArgumentParser) -> None:

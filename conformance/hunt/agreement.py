@@ -19,11 +19,13 @@ _numbers = count()
 def check_revisions(cluster: Cluster) -> int:
     """Write a new key, and return the revision that it has on every member.  Raises Violated, NotReady."""
     key, revision = cluster.insist(partial(_put_new_key, cluster.nodes[0]), "no write was acknowledged")
-    answers = [cluster.insist(partial(node.get, key), f"member {node.name} answered no read") for node in cluster.nodes]
+    answers = [
+        cluster.insist(partial(node.get, key), f"member {node.name} did not serve a read") for node in cluster.nodes
+    ]
     found = [answer.kvs[0].mod_revision if answer.kvs else "none" for answer in answers]
     if set(found) != {revision}:
         listed = ", ".join(f"{each} on {node.name}" for node, each in zip(cluster.nodes, found, strict=True))
-        raise Violated(CONSISTENT, f"the put acknowledged at revision {revision} has the revisions {listed}")
+        raise Violated(CONSISTENT, f"the put acknowledged at revision {revision} has different revisions: {listed}")
     return revision
 
 
@@ -41,4 +43,4 @@ def check_hashes(cluster: Cluster, revision: int) -> None:
             found = node.call("Maintenance/HashKV", rpc_pb2.HashKVRequest(revision=revision), rpc_pb2.HashKVResponse)
             name, expected = first.setdefault((node.status().version, found.compact_revision), (node.name, found.hash))
             if found.hash != expected:
-                raise Violated(CONSISTENT, f"{name} and {node.name} have different hashes at revision {revision}")
+                raise Violated(CONSISTENT, f"members {name} and {node.name} differ in HashKV at revision {revision}")

@@ -1,4 +1,4 @@
-"""Carry out the command ``hunt``."""
+"""Implement ``pyetcd conformance hunt``."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from .faults.table import FAULTS
 from .hunter import Hunter
 from .known import Known
 from .plan import Plan
-from .reports import as_html, as_json, as_junit
+from .reports import as_html, as_json, as_json_summary, as_junit
 from .site.namespaces import enter
 from .site.places import NAMES, Site
 from .stage import Stage
@@ -24,11 +24,11 @@ from .verdict import Verdict
 
 
 def hunt(arguments: argparse.Namespace) -> int:
-    """0: every guarantee was kept, 1: not, 2: could not judge."""
+    """Return 0 if all guarantees held and 1 otherwise.  Raises CannotJudge."""
     plan = _plan(arguments)
     enter("pyetcd.conformance.cli", arguments.words, network=plan.members > 1)
     known, verdict = Known(arguments.known), Verdict(arguments.title or ", ".join(plan.servers))
-    must_be_writable(arguments)
+    must_be_writable(arguments, "json_summary")
     if arguments.keep:
         Path(arguments.keep).mkdir(parents=True, exist_ok=True)
     with closing(Site(plan.members)) as site, closing(Stage(site)) as stage:
@@ -41,22 +41,26 @@ def _plan(given: argparse.Namespace) -> Plan:
     """Raises CannotJudge."""
     members, faults = given.members or len(given.server), tuple(dict.fromkeys(given.only))
     if unknown := set(faults) - set(FAULTS):
-        raise CannotJudge(f"no fault is called {min(unknown)}; there are {', '.join(FAULTS)}")
+        raise CannotJudge(f"unknown fault {min(unknown)}; choose from {', '.join(FAULTS)}")
     if given.clients < 1 or given.keys < 1 or given.again < 0:
-        raise CannotJudge("--clients and --keys have to be 1 or more, --again 0 or more")
+        raise CannotJudge(
+            "--clients and --keys must be at least 1 and --again at least 0, "
+            f"got {given.clients}, {given.keys} and {given.again}"
+        )
     _check_servers(given.server, members)
-    return Plan(
-        tuple(given.server), members, faults, given.load, given.clients, given.keys, given.seed, given.kubernetes
-    )
+    workload = (given.load, given.clients, given.keys, given.seed, given.kubernetes)
+    return Plan(tuple(given.server), members, faults, *workload, strict_leases=given.strict_leases)
 
 
 def _check_servers(commands: list[str], members: int) -> None:
     if members == 2 or not len(commands) <= members <= len(NAMES):
-        raise CannotJudge(f"--members has to be 1, or 3 to {len(NAMES)}, and at least the number of --server")
+        raise CannotJudge(
+            f"--members must be 1, or 3 to {len(NAMES)}, and at least the number of --server options; got {members}"
+        )
     for command in commands:
         _check_words(command)
         if has_own_flags(command) and members > 1 and not ("{host}" in command and "{cluster}" in command):
-            raise CannotJudge(f"`{command}`: one of several members listens on {{host}} and finds the {{cluster}}")
+            raise CannotJudge(f"--server `{command}`: add {{host}} and {{cluster}} to run several members")
 
 
 def _check_words(command: str) -> None:
@@ -65,7 +69,7 @@ def _check_words(command: str) -> None:
     except ValueError as error:
         raise CannotJudge(f"--server `{command}`: {error}") from None
     if not words or "://" in words[0]:
-        raise CannotJudge("--server needs a command: a hunt hurts only servers that it has started")
+        raise CannotJudge(f"--server must be a command, got `{command}`: the hunt tests only servers that it starts")
 
 
 def _fitted(plan: Plan, stage: Stage, verdict: Verdict) -> Plan:
@@ -78,7 +82,7 @@ def _fitted(plan: Plan, stage: Stage, verdict: Verdict) -> Plan:
 
 
 def _hunt(hunter: Hunter, plan: Plan, verdict: Verdict, arguments: argparse.Namespace) -> None:
-    """Hunt, and report the rounds that were judged, whatever has ended the hunt."""
+    """Run the hunt and report its completed rounds, also after Ctrl-C or an error."""
     try:
         hunter.hunt(plan, arguments.seconds)
     except KeyboardInterrupt:
@@ -86,6 +90,6 @@ def _hunt(hunter: Hunter, plan: Plan, verdict: Verdict, arguments: argparse.Name
             raise
     finally:
         if verdict.rounds:
-            write_reports(arguments, verdict, json=as_json, junit=as_junit, html=as_html)
+            write_reports(arguments, verdict, json=as_json, json_summary=as_json_summary, junit=as_junit, html=as_html)
             outages = hunter.outages.lines() if arguments.outages else ()
             terminal().print("\n".join([*outages, verdict.effort(), verdict.summary()]))

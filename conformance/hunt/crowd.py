@@ -1,4 +1,4 @@
-"""Clients and watchers of one round.  The store's history is read in pieces, each before a compaction takes it away."""
+"""The clients and watchers of one round.  The store's history is read in parts, each before it is compacted."""
 
 from __future__ import annotations
 
@@ -15,6 +15,7 @@ from ..stress.traffic import READ_SECONDS, Client, Load, Members, Watcher, read_
 from ..stress.watching import Log
 from .full_load import FullLoad
 from .guarantees import RELIABLE, Violated
+from .leases.workload import LeaseWorkload
 from .site.cluster import Cluster
 from .site.node import Node
 
@@ -23,10 +24,12 @@ FAILED_SECONDS = 0.05  # until the next call, behind one that failed
 
 
 class Crowd:
-    """Everybody who uses the cluster during one round.
+    """The workload of one round.
 
-    hand       does the calls that belong to a fault
-    compacted  the revision of the newest compaction
+    Attributes:
+        hand: The key-value client through which faults send their own requests.
+        leases: The lease and lock clients.
+        compacted: The revision of the latest compaction.
     """
 
     def __init__(self, cluster: Cluster, load: Load) -> None:
@@ -41,6 +44,7 @@ class Crowd:
         self._calling: list[threading.Thread] = []
         self._watching: dict[Watcher, threading.Thread] = {}
         self._full_load: FullLoad | None = None
+        self.leases = LeaseWorkload(cluster, load.seed, load.prefix)
 
     def _members(self, first: int = 0) -> Members:
         return Members([node.endpoint for node in self._cluster.nodes], first=first)
@@ -92,10 +96,11 @@ class Crowd:
 
     @contextmanager
     def silent(self) -> Iterator[None]:
-        """Have all callers and the full load stand still; watchers go on."""
+        """Suspend all clients and the background load.  Watchers keep running."""
         with ExitStack() as stack:
             self._quiet.set()
             stack.callback(self._quiet.clear)
+            stack.enter_context(self.leases.silent())
             if self._full_load is not None:
                 stack.enter_context(self._full_load.paused())
             for turn in self._turns.values():
@@ -114,7 +119,7 @@ class Crowd:
         log, reached = read_changes(self._members(), self.load, self._read_to + 1, last)
         if reached < last:
             self._cluster.settle()
-            raise Violated(RELIABLE, f"no watch was told of revision {last} within {READ_SECONDS:.0f} s")
+            raise Violated(RELIABLE, f"no watch delivered revision {last} within {READ_SECONDS:.0f} s")
         self._log.update(log)
         self._read_to = last
         return last
@@ -123,6 +128,7 @@ class Crowd:
         self._stop.set()
         if self._full_load is not None:
             self._full_load.close()
+        self.leases.stop()
         for thread in self._calling:
             thread.join()
 

@@ -1,37 +1,47 @@
-"""The guarantees that a hunt looks at."""
+"""The guarantees that a hunt checks."""
 
 from __future__ import annotations
 
 from typing import NamedTuple
 
 DURABLE, CONSISTENT, LINEARIZABLE, RELIABLE, STARTS = "durable", "consistent", "linearizable", "reliable", "starts"
+LEASE_TTL, LEASE_REVOKED, LEASE_FOUND, LEASE_EXPIRES = "lease_ttl", "lease_revoked", "lease_found", "lease_expires"
+MUTUAL_EXCLUSION = "mutual_exclusion"
+LEASE_MEANINGS = {
+    LEASE_TTL: "a lease lasts for its TTL after the last acknowledged renewal was sent",
+    LEASE_REVOKED: "a revoked or expired lease is not renewed",
+    LEASE_FOUND: "a live lease is not reported as missing",
+    LEASE_EXPIRES: "a lease that is not renewed expires",
+    MUTUAL_EXCLUSION: "two clients never hold the same lock at the same time",
+}
 MEANINGS = {
-    DURABLE: "what was acknowledged is there after a crash",
-    CONSISTENT: "all members have the same revisions and contents",
-    LINEARIZABLE: "each call takes effect once, between its start and its answer",
-    "log": "each change follows from the one before",
-    STARTS: "a member keeps running, and serves again when a fault is over",
-    "ordered": "a watch never goes back in time",
-    "unique": "a watch tells no event twice",
-    "atomic": "a watch tells a revision whole",
-    RELIABLE: "a watch leaves no event out, and invents none",
-    "resumable": "a watch that is taken up again leaves no event out",
-    "bookmarkable": "progress is announced, and only after the events up to it",
-    "filtered": "a watch tells only what was asked for",
-    "prev_kv": "an event carries the pair that it replaced",
+    DURABLE: "acknowledged writes survive a crash",
+    CONSISTENT: "all members have the same revisions and data",
+    LINEARIZABLE: "each request takes effect once, between its start and its response",
+    "log": "each revision follows from the previous revision",
+    STARTS: "a member keeps running, and serves requests again after a fault",
+    "ordered": "a watch delivers events in revision order",
+    "unique": "a watch delivers no event twice",
+    "atomic": "a watch delivers all events of a revision in one response",
+    RELIABLE: "a watch delivers exactly the events that occurred",
+    "resumable": "a resumed watch misses no event",
+    "bookmarkable": "a watch reports progress, and only after the events up to that revision",
+    "filtered": "a watch delivers only the requested events",
+    "prev_kv": "an event carries the key-value pair that it replaced",
     "is_create": "an event shows whether it created its key",
+    **LEASE_MEANINGS,
 }
 
 
 class Broken(NamedTuple):
-    """A guarantee that was not kept, and how that showed."""
+    """A violated guarantee, and a description of what was observed."""
 
     guarantee: str
     sentence: str
 
 
 class Violated(Exception):
-    """A guarantee is found broken before the round is over."""
+    """Ends a round early because a guarantee was violated."""
 
     def __init__(self, guarantee: str, sentence: str) -> None:
         super().__init__(sentence)

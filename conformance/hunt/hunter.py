@@ -1,4 +1,4 @@
-"""Play rounds until time is up, and follow up each guarantee that breaks."""
+"""Run rounds until the time limit, and minimize and reproduce each violation."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ from .verdict import Find, Verdict
 
 
 class Hunter:
-    """``again``: rounds that count how often a find comes again.  ``keep``: the folder for its logs and data."""
+    """``again`` is the number of attempts to reproduce a violation.  ``keep`` is the directory for logs and data."""
 
     def __init__(self, stage: Stage, verdict: Verdict, known: Known, again: int, keep: str = "") -> None:
         self._stage, self._verdict, self._known, self._again, self._keep = stage, verdict, known, again, keep
@@ -28,6 +28,7 @@ class Hunter:
         self.outages = Outages()
 
     def hunt(self, plan: Plan, seconds: float) -> None:
+        self._verdict.planned, self._verdict.leases = plan.faults, plan.leases
         for each in plan.rounds():
             played = self._play(each)
             self.outages.note(played.blows, played.history)
@@ -39,14 +40,14 @@ class Hunter:
     def _play(self, plan: Plan) -> Round:
         played, verdict = self._stage.play(plan), self._verdict
         verdict.rounds += 1
-        verdict.calls += len(played.history)
+        verdict.calls += played.requests
         verdict.faults.update(blow.fault for blow in played.blows)
         verdict.seconds = round(time.monotonic() - self._began, 1)
         self._say(f"{verdict.seconds:5.0f} s  {played.describe()}")
         return played
 
     def _note(self, broken: Broken, played: Round) -> Find | None:
-        """Return a new find; None when it is accepted, or of a kind that has been said."""
+        """Return a new violation, or None if it is a known one or its guarantee has been reported already."""
         if any(self._known.has(broken.guarantee, fault) for fault in played.faults):
             self._verdict.known[broken.guarantee] += 1
         elif (first := self._verdict.finds.get(broken.guarantee)) is None:
@@ -57,7 +58,7 @@ class Hunter:
 
     def _announce(self, find: Find) -> Find:
         self._verdict.finds[find.guarantee] = find
-        self._say(f"BROKEN: {find.headline()}")
+        self._say(f"VIOLATED: {find.headline()}")
         return find
 
     def _follow_up(self, finds: list[Find], plan: Plan) -> None:
@@ -65,7 +66,7 @@ class Hunter:
             self._say(f"  logs and data: {self._stage.save(self._keep, finds[0].guarantee)}")
         for find in finds:
             if self._again:
-                self._say(f"  looking for the shortest way to break {find.guarantee}")
+                self._say(f"  minimizing the faults and the workload that violate {find.guarantee}")
                 self._repeat(find, shortest(plan, partial(self._shows, find)))
             self._say(f"  {find.guarantee}: {find.certainty()}\n  {find.command}")
 
@@ -76,7 +77,7 @@ class Hunter:
             find.rounds += 1
 
     def _shows(self, find: Find, plan: Plan) -> bool:
-        """Play a round on servers of its own, and return whether it breaks the same guarantee."""
+        """Run a round on new servers, and return whether it violates the same guarantee."""
         self._stage.close()
         with closing(self._stage):
             return any(broken.guarantee == find.guarantee for broken in self._play(plan).broken)

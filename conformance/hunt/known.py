@@ -1,4 +1,4 @@
-"""Read the file of finds that are accepted."""
+"""Parse the ``--known`` file of accepted violations."""
 
 from __future__ import annotations
 
@@ -11,9 +11,9 @@ from .guarantees import MEANINGS
 
 
 class Known:
-    """A guarantee on each line, or a guarantee and the fault behind which it breaks.
+    """Each line names a guarantee, and optionally the fault after which it may be violated.
 
-    Raises CannotJudge for a name that there is not, OSError.
+    Raises CannotJudge for an unknown name, and OSError.
     """
 
     def __init__(self, file: str) -> None:
@@ -36,7 +36,7 @@ def _text(file: str) -> str:
 
 def _problem(guarantee: str, *faults: str) -> str:
     if guarantee not in MEANINGS:
-        return f"a guarantee is needed ({', '.join(MEANINGS)})"
+        return f"unknown guarantee; choose from {', '.join(MEANINGS)}"
     if len(faults) > 1 or not set(faults) <= set(FAULTS):
-        return f"at most one fault may follow the guarantee ({', '.join(FAULTS)})"
+        return f"expected at most one fault after the guarantee; choose from {', '.join(FAULTS)}"
     return ""

@@ -36,7 +36,7 @@ class Outages:
 
     def lines(self) -> Iterator[str]:
         for fault, gaps in sorted(self._gaps.items()):
-            yield f"{fault:40} {len(gaps):4} times, median {median(gaps):5.2f} s, at most {max(gaps):5.2f} s"
+            yield f"{fault:40} {len(gaps):4} times, median {median(gaps):5.2f} s, maximum {max(gaps):5.2f} s"
 
 
 def _longest_gap(blow: Blow, writes: list[float]) -> float:

@@ -1,4 +1,4 @@
-"""What a hunt plays, the rounds that are drawn from it, and the command that says the same."""
+"""The settings of a hunt, the sequence of its rounds, and the equivalent command line."""
 
 from __future__ import annotations
 
@@ -18,9 +18,12 @@ MIXED = 3  # faults of a round that has several
 class Plan:
     """A hunt or one of its rounds.
 
-    servers     commands, which the members take in turn
-    load        whether there is full load beside the clients: always, never or sometimes
-    kubernetes  clients make only the calls of an API server
+    Attributes:
+        servers: The commands, which are assigned to the members in turn.
+        load: When to add background load: always, never or sometimes.
+        kubernetes: Clients send only the requests of a Kubernetes API server.
+        leases: Run the lease and lock workload.
+        strict_leases: Also check the renewals that a member acknowledges right after a pause.
     """
 
     servers: tuple[str, ...]
@@ -31,6 +34,8 @@ class Plan:
     keys: int = 5
     seed: int = 1
     kubernetes: bool = False
+    leases: bool = True
+    strict_leases: bool = False
 
     @property
     def commands(self) -> list[str]:
@@ -46,15 +51,15 @@ class Plan:
         for name in ("members", "load", "clients", "keys", "seed"):
             if getattr(self, name) != getattr(Plan, name):
                 words += [f"--{name}", str(getattr(self, name))]
-        words += ["--kubernetes"] * self.kubernetes
+        words += ["--kubernetes"] * self.kubernetes + ["--strict-leases"] * self.strict_leases
         return shlex.join([*words, *(word for each in self.faults for word in ("--only", each))])
 
     def rounds(self) -> Iterator[Plan]:
-        """Yield rounds without end: each fault alone, then in groups, and all again with the full load swapped."""
+        """Yield rounds indefinitely: each fault alone, then in groups, then again with the background load toggled."""
         random = Random(self.seed)
         for turn in count(self.seed):
             order = random.sample(self.faults, len(self.faults))
-            if turn == self.seed:  # a short hunt on a cluster is to see what only a cluster can show
+            if turn == self.seed:  # a short hunt on a cluster should begin with the faults that need a cluster
                 order.sort(key=lambda name: Need.MEMBERS not in FAULTS[name].needs)
             groups = [order[at : at + MIXED] for at in range(0, len(order) - 1, MIXED)]
             for faults in [*([fault] for fault in order), *groups]:

@@ -1,4 +1,4 @@
-"""One round: traffic under faults, then a judgement."""
+"""Run one round: inject faults while the workload runs, then check the guarantees."""
 
 from __future__ import annotations
 
@@ -19,21 +19,25 @@ from .crowd import Crowd
 from .faults.table import FAULTS
 from .faults.victim import Victim
 from .guarantees import STARTS, Broken, Violated
+from .leases.checker import violations
 from .outages import Blow
 from .plan import Plan
 from .site.cluster import Cluster
 from .site.node import Node
+from .verdict import counted
 
-ROUND_SECONDS = 6.0  # no fault begins later, once each has had its turns
+ROUND_SECONDS = 6.0  # no fault begins later, once each fault has been injected often enough
 PADDING, PAUSE, PATIENCE = 300, 0.002, 3.0
-WHEN_ALL_ARE_WELL = 0.7  # the share of faults that wait until the harm of the last is over
+AFTER_RECOVERY = 0.7  # the fraction of faults that wait until the cluster has recovered from the previous fault
 
 
 class Round:
-    """A round and what came of it.
+    """A round and its outcome.
 
-    blows   the faults that happened, in order
-    sound   the cluster is fit for another round: at most watches were wrong
+    Attributes:
+        blows: The injected faults, in order.
+        requests: Number of recorded key-value, lease and lock requests.
+        sound: The cluster can be used for another round, because at most watch guarantees were violated.
     """
 
     def __init__(self, plan: Plan, cluster: Cluster, number: int) -> None:
@@ -42,6 +46,7 @@ class Round:
         self._load = Load(plan.clients, plan.keys, seed, PAUSE, prefix, PATIENCE, PADDING, plan.kubernetes)
         self.blows: list[Blow] = []
         self.history: list[Operation] = []
+        self.requests = 0
         self.broken: list[Broken] = []
         self.sound = False
 
@@ -50,9 +55,10 @@ class Round:
         return tuple(dict.fromkeys(blow.fault for blow in self.blows)) or self.plan.faults
 
     def describe(self) -> str:
-        load = " under full load" if self.plan.load == "always" else ""
-        broken = "".join(f"; breaks {each.guarantee}" for each in self.broken)
-        return f"{len(self.history):5} calls, {len(self.blows):2} faults{load}: {', '.join(self.faults)}{broken}"
+        load = " with background load" if self.plan.load == "always" else ""
+        broken = f"; violates {', '.join(each.guarantee for each in self.broken)}" if self.broken else ""
+        faults = counted(len(self.blows), "fault")
+        return f"{self.requests:5} requests, {faults}{load}: {', '.join(self.faults)}{broken}"
 
     def play(self) -> None:
         try:
@@ -66,25 +72,34 @@ class Round:
         crowd = Crowd(self._cluster, self._load)
         try:
             crowd.begin(self._random.choice(self._cluster.nodes) if self.plan.load == "always" else None)
-            self._hurt(crowd)
-            self._judge_watches(crowd, self._judge_store(crowd))
+            if self.plan.leases:
+                crowd.leases.start()
+            self._inject_faults(crowd)
+            run = self._check_store(crowd)
+            of_leases = self._check_leases(crowd) if self.plan.leases else []
+            self.broken = [*self._check_watches(crowd, run), *of_leases]
+            with suppress(grpc.RpcError):  # without compaction, a long hunt would exceed the quota
+                self._cluster.nodes[0].compact(run.last, physical=True)
+            self._cluster.look_after()
+            self.sound = not of_leases
         finally:
             crowd.close()
             self.history = crowd.history
+            self.requests = len(self.history) + len(crowd.leases.calls)
 
-    def _hurt(self, crowd: Crowd) -> None:
+    def _inject_faults(self, crowd: Crowd) -> None:
         end, faults = time.monotonic() + ROUND_SECONDS, cycle(self.plan.faults)
         while time.monotonic() < end or len(self.blows) < self.plan.least_blows:
             crowd.renew_load()
-            node, blow = self._aim(next(faults))
+            node, blow = self._choose_target(next(faults))
             self.blows.append(blow)
-            with suppress(grpc.RpcError):  # the call of a fault was lost; the harm so far is judged all the same
+            with suppress(grpc.RpcError):  # a request of the fault failed; its effects so far are still checked
                 FAULTS[blow.fault].hurt(Victim(node, self._cluster, crowd, self._random))
             blow.ended = time.monotonic()
 
-    def _aim(self, fault: str) -> tuple[Node, Blow]:
-        """Wait for the moment of the next fault and choose its member: more often the leader than another."""
-        if alone := self._random.random() < WHEN_ALL_ARE_WELL:
+    def _choose_target(self, fault: str) -> tuple[Node, Blow]:
+        """Wait until the next fault is due and choose its member.  The leader is twice as likely as any follower."""
+        if alone := self._random.random() < AFTER_RECOVERY:
             self._cluster.settle()
         time.sleep(self._random.uniform(0.2, 1.0))
         self._cluster.look_after()
@@ -92,8 +107,8 @@ class Round:
         node = self._random.choice([leader, *self._cluster.nodes])
         return node, Blow(fault, node is leader, alone, time.monotonic())
 
-    def _judge_store(self, crowd: Crowd) -> Run:
-        """Raise Violated when the store itself is wrong; what watchers saw of it then is no further find."""
+    def _check_store(self, crowd: Crowd) -> Run:
+        """Raise Violated if the store is wrong.  Watch and lease violations would then only be consequences."""
         crowd.stop_calling()
         self._cluster.settle()
         if self.plan.members > 1:
@@ -103,10 +118,10 @@ class Round:
             raise Violated(guarantee, sentences[0])
         return run
 
-    def _judge_watches(self, crowd: Crowd, run: Run) -> None:
+    def _check_leases(self, crowd: Crowd) -> list[Broken]:
+        history = crowd.leases.finish()
+        return violations(replace(history, pauses=[]) if self.plan.strict_leases else history)
+
+    def _check_watches(self, crowd: Crowd, run: Run) -> list[Broken]:
         verdicts = watch_verdicts(replace(run, watched=crowd.watches()))
-        self.broken = [Broken(guarantee, sentences[0]) for guarantee, sentences in verdicts.items()]
-        with suppress(grpc.RpcError):  # or a long hunt would run into the quota
-            self._cluster.nodes[0].compact(run.last, physical=True)
-        self._cluster.look_after()
-        self.sound = True
+        return [Broken(guarantee, sentences[0]) for guarantee, sentences in verdicts.items()]

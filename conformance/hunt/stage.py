@@ -1,4 +1,4 @@
-"""Play rounds at a site, on one cluster for as long as it is sound."""
+"""Run rounds on one cluster, and replace the cluster after a round that left it unhealthy."""
 
 from __future__ import annotations
 
@@ -26,13 +26,15 @@ class Stage:
         self._sound = False
 
     def fit(self, plan: Plan) -> tuple[Plan, dict[str, str]]:
-        """Return the plan as far as machine and servers allow it, and the reason for each fault that is left out."""
+        """Restrict the plan to what the machine and the servers support.  Also return why each fault is skipped."""
         lacks = {**self._site.lacks, **_lacks(plan, self._ready(plan).nodes)}
         wanted = plan.faults or [name for name in FAULTS if name != NONE]
         left_out = {name: lacks[need] for name in wanted for need in reversed(FAULTS[name].needs) if need in lacks}
         if not (faults := tuple(name for name in wanted if name not in left_out)):
-            raise CannotJudge(f"{wanted[0]} is not possible, because {left_out[wanted[0]]}")
-        return replace(plan, faults=faults, kubernetes=Need.ALL_CALLS in lacks), left_out
+            raise CannotJudge(f"cannot inject {wanted[0]} because {left_out[wanted[0]]}")
+        return replace(
+            plan, faults=faults, kubernetes=Need.ALL_CALLS in lacks, leases=Need.LEASES not in lacks
+        ), left_out
 
     def play(self, plan: Plan) -> Round:
         self._rounds += 1
@@ -42,7 +44,7 @@ class Stage:
         return played
 
     def _ready(self, plan: Plan) -> Cluster:
-        """Return the last cluster, or a new one.  Raises CannotJudge when servers do not start on empty folders."""
+        """Return the current cluster or a new one.  Raises CannotJudge if the servers fail their first start."""
         if self._cluster is None or not self._sound:
             self.close()
             self._cluster, self._sound = Cluster(plan.commands, self._site.places), True
@@ -53,7 +55,7 @@ class Stage:
         return self._cluster
 
     def save(self, folder: str, name: str) -> Path:
-        """End the cluster, and return a new folder in ``folder`` with its logs and data."""
+        """Stop the cluster, and return a new directory in ``folder`` with its logs and data."""
         assert self._cluster is not None
         saved = Path(tempfile.mkdtemp(prefix=f"{name}-", dir=folder))
         self._cluster.save(saved)
@@ -61,7 +63,7 @@ class Stage:
         return saved
 
     def close(self) -> None:
-        """End the cluster; a further round gets a new one."""
+        """Stop the cluster.  The next round starts a new cluster."""
         with uninterrupted():
             if self._cluster is not None:
                 self._cluster.close()
@@ -71,12 +73,21 @@ class Stage:
 def _lacks(plan: Plan, nodes: list[Node]) -> dict[Need, str]:
     kubernetes = plan.kubernetes or any(serves_only_kubernetes(node.channel) for node in nodes)
     questions = {
-        Need.MEMBERS: (len(nodes) == 1, "there is one member (see --members)"),
-        Need.ETCD_FLAGS: (any(node.own_flags for node in nodes), "the server has flags of its own"),
-        Need.DEFRAGMENT: (any(map(_cannot_defragment, nodes)), "the server has no Defragment"),
-        Need.ALL_CALLS: (kubernetes, "only Kubernetes' calls are made"),
+        Need.MEMBERS: (len(nodes) == 1, "the cluster has only one member (see --members)"),
+        Need.ETCD_FLAGS: (any(node.own_flags for node in nodes), "the server does not take etcd's flags"),
+        Need.DEFRAGMENT: (any(map(_cannot_defragment, nodes)), "the server does not implement Defragment"),
+        Need.ALL_CALLS: (kubernetes, "the workload is limited to the requests of Kubernetes"),
+        Need.LEASES: (kubernetes or any(map(_cannot_renew, nodes)), "the workload does not use leases"),
     }
     return {need: reason for need, (lacking, reason) in questions.items() if lacking}
+
+
+def _cannot_renew(node: Node) -> bool:
+    try:
+        node.keep_alive(1)
+    except grpc.RpcError as error:
+        return is_missing(error)
+    return False
 
 
 def _cannot_defragment(node: Node) -> bool:

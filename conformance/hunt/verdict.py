@@ -1,4 +1,4 @@
-"""What a hunt has found, in words for people."""
+"""The result of a hunt: its violations, and which faults it did and did not inject."""
 
 from __future__ import annotations
 
@@ -6,18 +6,21 @@ from collections import Counter, defaultdict
 from dataclasses import dataclass, field
 
 from .faults.table import NONE
-from .guarantees import MEANINGS
+from .guarantees import LEASE_MEANINGS, MEANINGS
 
 
 @dataclass
 class Find:
-    """A broken guarantee, and how to see it again.
+    """A violation of a guarantee.  The fields are those of the JSON report.
 
-    faults   what had happened to the server; fewer, where those have shown it again
-    command  plays them once more
-    again    in so many rounds
-    rounds   of so many that were played as the command says, each on new servers
-    also     a sentence for the other faults after which the same guarantee broke later
+    Attributes:
+        sentence: What was observed.
+        seconds: Time from the start of the hunt to the violation.
+        faults: The injected faults, after minimization.
+        command: The command that injects these faults again.
+        again: Number of attempts that reproduced the violation.
+        rounds: Number of attempts to reproduce the violation, each on new servers.
+        also: What was observed when other faults violated the same guarantee later, by fault.
     """
 
     guarantee: str
@@ -34,23 +37,29 @@ class Find:
         return f"{self.guarantee} ({MEANINGS[self.guarantee]}) {when}: {self.sentence}"
 
     def certainty(self) -> str:
+        """Scripts read the text before the colon from the JSON report."""
         if not self.rounds:
             return "seen once, and not tried again"
         word = "certain" if self.again == self.rounds else "a matter of chance" if self.again else "rare"
-        return f"{word}: it came again {self.again} of {self.rounds} times"
+        return f"{word}: reproduced in {self.again} of {counted(self.rounds, 'attempt')}"
 
 
 @dataclass
 class Verdict:
     """The result of a hunt.
 
-    left_out  the reason for each fault that was not possible
-    faults    how often each happened
-    known     how often each guarantee broke in a way that is accepted
+    Attributes:
+        planned: The faults that were selected and that the machine and the servers support.
+        left_out: The reason for each fault that is not supported.
+        leases: Whether the lease workload ran.
+        faults: How often each fault was injected.
+        known: How often each guarantee was violated in a way that ``--known`` accepts.
     """
 
     name: str
+    planned: tuple[str, ...] = ()
     left_out: dict[str, str] = field(default_factory=dict)
+    leases: bool = True
     finds: dict[str, Find] = field(default_factory=dict)
     faults: Counter[str] = field(default_factory=Counter)
     known: Counter[str] = field(default_factory=Counter)
@@ -58,18 +67,35 @@ class Verdict:
     calls: int = 0
     seconds: float = 0.0
 
+    @property
+    def not_tried(self) -> list[str]:
+        """The planned faults that the hunt had no time to inject."""
+        return [fault for fault in self.planned if not self.faults[fault]]
+
+    def state(self, guarantee: str) -> str:
+        if guarantee in self.finds:
+            return "violated"
+        if guarantee in self.known:
+            return "known violation"
+        return "not checked" if guarantee in LEASE_MEANINGS and not self.leases else "held"
+
     def summary(self) -> str:
-        found = f"{len(self.finds)} broken ({', '.join(self.finds)})" if self.finds else "nothing wrong"
-        known = f", besides what is known ({', '.join(self.known)})" if self.known else ""
-        return f"{found} in {self.rounds} rounds{known}"
+        violated = f"{counted(len(self.finds), 'guarantee')} violated ({', '.join(self.finds)})"
+        known = f", apart from known violations ({', '.join(self.known)})" if self.known else ""
+        missed = f"; no time to try {counted(len(self.not_tried), 'fault')}: {', '.join(self.not_tried)}"
+        found = violated if self.finds else "no violations"
+        return f"{found} in {counted(self.rounds, 'round')}{known}{missed if self.not_tried else ''}"
 
     def effort(self) -> str:
-        return (
-            f"{self.calls} calls and {self.faults.total()} faults of {len(self.faults)} kinds in {self.seconds:.0f} s"
-        )
+        faults = f"{counted(self.faults.total(), 'fault')} of {counted(len(self.faults), 'kind')}"
+        return f"{counted(self.calls, 'request')} and {faults} in {self.seconds:.0f} s"
 
     def omissions(self) -> list[str]:
         by_reason = defaultdict(list)
         for fault, reason in self.left_out.items():
             by_reason[reason].append(fault)
-        return [f"left out, because {reason}: {', '.join(faults)}" for reason, faults in by_reason.items()]
+        return [f"skipped because {reason}: {', '.join(faults)}" for reason, faults in by_reason.items()]
+
+
+def counted(number: int, noun: str) -> str:
+    return f"{number} {noun}{'' if number == 1 else 's'}"

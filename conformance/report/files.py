@@ -11,9 +11,9 @@ from typing import TypeVar
 Result = TypeVar("Result")
 
 
-def must_be_writable(arguments: argparse.Namespace) -> None:
-    """Check before the run that the reports can be written.  Raises OSError."""
-    for name in (arguments.json, arguments.junit, arguments.html):
+def must_be_writable(arguments: argparse.Namespace, *more: str) -> None:
+    """Check before the run that the reports can be written.  ``more`` names further flags.  Raises OSError."""
+    for name in (getattr(arguments, flag) for flag in ("json", "junit", "html", *more)):
         if name and name != "-":
             open(name, "a").close()
 

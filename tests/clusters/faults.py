@@ -1,4 +1,4 @@
-"""``pyetcd conformance hunt`` on a cluster of our members and official ones, with the outage that each fault causes.
+"""``pyetcd conformance hunt`` on pyetcd and etcd members, with the outage that each fault causes.
 
 usage: python -m tests.clusters.faults [--members ppp] [--only kill pause] [--folder DIR] [FLAGS OF THE HUNT]
 """
@@ -11,18 +11,20 @@ import sys
 
 from pyetcd.conformance import cli
 
-from tests.servers import OFFICIAL, our_command
+from tests.clusters.cluster import RELEASES
+from tests.servers import our_command
 
 OTHER_NAMES = {"freeze": "pause"}
 
 
 def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("--members", default="ppp", metavar="KINDS", help="p: pyetcd, o: official etcd")
-    parser.add_argument("--folder", default="", help="keep logs and data there if something is wrong")
+    kinds = "Run one member for each letter: p is pyetcd, o is etcd 3.7.1, 6 is 3.6 and 5 is 3.5 (default: ppp)."
+    parser.add_argument("--members", default="ppp", metavar="KINDS", help=kinds)
+    parser.add_argument("--folder", default="", help="Save logs and data in this directory after a violation.")
     parser.add_argument("--only", nargs="+", metavar="FAULT", default=[])
     options, rest = parser.parse_known_args()
-    servers = [f"--server={shlex.join(OFFICIAL if kind == 'o' else our_command())}" for kind in options.members]
+    servers = [f"--server={shlex.join(RELEASES.get(kind) or our_command())}" for kind in options.members]
     only = [f"--only={OTHER_NAMES.get(name, name)}" for name in options.only]
     usual = ["--seconds=60", "--load=never", "--again=0", "--outages", f"--keep={options.folder}"]
     return cli.main(["hunt", *servers, *only, *usual, *rest])

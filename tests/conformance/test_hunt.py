@@ -55,7 +55,7 @@ def test_a_server_that_syncs_keeps_its_promises_and_nothing_is_left_of_the_hunt(
     power_cuts: None, tmp_path: Path
 ) -> None:
     done = hunt("--only=power_cut", folder=tmp_path)
-    assert (done.returncode, done.stderr.splitlines()[-1]) == (0, "nothing wrong in 1 rounds"), done.stderr
+    assert (done.returncode, done.stderr.splitlines()[-1]) == (0, "no violations in 1 round"), done.stderr
     assert list(tmp_path.glob("hunt-*")) == []
 
 
@@ -73,7 +73,7 @@ def test_a_script_with_flags_of_its_own_is_killed_with_its_child() -> None:
     script = shlex.join(["sh", "-c", f"{with_own_flags()}; true"])
     done = hunt("--only=kill", "--only=mute", "--kubernetes", server=script)
     assert done.returncode == 0, done.stderr
-    assert "left out, because there is one member (see --members): mute" in done.stderr
+    assert "skipped because the cluster has only one member (see --members): mute" in done.stderr
 
 
 @pytest.mark.all
@@ -82,19 +82,19 @@ def test_a_hunt_that_is_told_to_end_reports_and_leaves_nothing(tmp_path: Path) -
     with subprocess.Popen(command, env={**os.environ, "TMPDIR": str(tmp_path)}, stderr=subprocess.PIPE) as hunting:
         assert hunting.stderr is not None and any(b": none" in line for line in hunting.stderr)
         hunting.terminate()
-        assert b"nothing wrong" in hunting.communicate(timeout=300)[1]
+        assert b"no violations" in hunting.communicate(timeout=300)[1]
     assert (hunting.returncode, list(tmp_path.glob("hunt-*"))) == (0, [])
 
 
 @pytest.mark.parametrize(
     ("words", "said"),
     [
-        (["x", "--only=earthquake"], "no fault is called earthquake; there are kill, power_cut"),
-        (["x", "--members=2"], "--members has to be 1, or 3 to 7"),
-        (["x", "--keys=0"], "--keys have to be 1 or more"),
+        (["x", "--only=earthquake"], "unknown fault earthquake; choose from kill, power_cut"),
+        (["x", "--members=2"], "--members must be 1, or 3 to 7"),
+        (["x", "--keys=0"], "--keys must be at least 1"),
         (["x --port {port}"], "{data} is missing"),
-        (["x {port} {data}", "--members=3"], "listens on {host}"),
-        (["http://127.0.0.1:1"], "only servers that it has started"),
+        (["x {port} {data}", "--members=3"], "add {host} and {cluster}"),
+        (["http://127.0.0.1:1"], "only servers that it starts"),
         (["x 'y"], "No closing quotation"),
     ],
 )

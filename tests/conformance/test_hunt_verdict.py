@@ -13,11 +13,12 @@ from xml.etree import ElementTree
 
 import pytest
 from pyetcd.conformance.hunt.faults.table import FAULTS
-from pyetcd.conformance.hunt.guarantees import Broken
+from pyetcd.conformance.hunt.guarantees import MEANINGS, Broken
 from pyetcd.conformance.hunt.hunter import Hunter
 from pyetcd.conformance.hunt.known import Known
+from pyetcd.conformance.hunt.outages import Blow
 from pyetcd.conformance.hunt.plan import Plan
-from pyetcd.conformance.hunt.reports import as_html, as_json, as_junit
+from pyetcd.conformance.hunt.reports import as_html, as_json, as_json_summary, as_junit
 from pyetcd.conformance.hunt.round import Round
 from pyetcd.conformance.hunt.shortest import shortest
 from pyetcd.conformance.hunt.site import cluster
@@ -45,6 +46,7 @@ class Scripted(Stage):
         if self._rounds > 30:
             raise KeyboardInterrupt
         played = Round(plan, Cluster([], []), self._rounds)
+        played.blows = [Blow(fault, False, False, 0.0) for fault in plan.faults]
         played.broken = [Broken("durable", "revision 7 is <gone>\0")] * self._breaks(plan)
         return played
 
@@ -80,13 +82,13 @@ def test_the_shortest_command_keeps_what_the_find_needs(shows: Callable[[Plan], 
 def test_chance_is_counted_without_the_round_that_found_it() -> None:
     outcomes = iter([True] * 4)
     verdict = hunted(SMALL, lambda plan: "kill" in plan.faults and next(outcomes, False))
-    assert verdict.finds["durable"].certainty() == "a matter of chance: it came again 3 of 10 times"
+    assert verdict.finds["durable"].certainty() == "a matter of chance: reproduced in 3 of 10 attempts"
 
 
 def test_a_kind_is_said_once_and_its_other_faults_are_listed(capsys: pytest.CaptureFixture[str]) -> None:
     find = hunted(PLAN, lambda plan: bool({"kill", "pause"} & set(plan.faults))).finds["durable"]
     assert sorted([*find.faults, *find.also]) == ["kill", "pause"]
-    assert capsys.readouterr().err.count("BROKEN") == 1
+    assert capsys.readouterr().err.count("VIOLATED") == 1
 
 
 def test_all_reports_have_the_find_and_its_command() -> None:
@@ -100,8 +102,30 @@ def test_all_reports_have_the_find_and_its_command() -> None:
 def test_a_known_find_is_no_failure_and_is_not_hidden(tmp_path: Path) -> None:
     (tmp_path / "known").write_text("durable kill")
     verdict = hunted(SMALL, lambda plan: True, str(tmp_path / "known"))
-    assert verdict.summary() == "nothing wrong in 30 rounds, besides what is known (durable)"
+    assert verdict.summary() == "no violations in 30 rounds, apart from known violations (durable)"
     assert ElementTree.fromstring(as_junit(verdict)).get("skipped") == "1"
+
+
+def test_summary_and_reports_name_the_faults_that_were_not_tried() -> None:
+    verdict = Verdict("etcd", left_out={"power_cut": "root is required"})
+    Hunter(Scripted(lambda plan: False), verdict, Known(""), again=0).hunt(PLAN, seconds=0)
+    assert verdict.summary() == "no violations in 1 round; no time to try 2 faults: kill, pause"
+    summary = json.loads(as_json_summary(verdict))
+    assert (summary["faults_injected"], summary["faults_not_tried"]) == ({"mute": 1}, ["kill", "pause"])
+    assert summary["faults_skipped"] == {"power_cut": "root is required"}
+    assert "<td>pause</td><td>no time to try</td>" in as_html(verdict)
+    assert verdict.summary() in ElementTree.fromstring(as_junit(verdict)).findtext("system-out", "")
+    assert json.loads(as_json(verdict)) == []
+
+
+def test_lease_guarantees_are_reported_as_not_checked_without_the_lease_workload() -> None:
+    verdict = hunted(replace(SMALL, leases=False), lambda plan: False)
+    states = json.loads(as_json_summary(verdict))["guarantees"]
+    assert (states["durable"], states["lease_ttl"], states["mutual_exclusion"]) == ("held", *["not checked"] * 2)
+
+
+def test_reproduction_command_keeps_strict_leases() -> None:
+    assert "--strict-leases" in replace(SMALL, strict_leases=True).command()
 
 
 @pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16", "cp1252"])
@@ -112,16 +136,18 @@ def test_known_finds_are_accepted_behind_any_fault_or_behind_one(tmp_path: Path,
     assert not known.has("reliable", "kill") and not known.has("durable", "compact")
 
 
-@pytest.mark.parametrize(("line", "said"), [("durabel", "a guarantee is needed"), ("durable kil", "at most one fault")])
+@pytest.mark.parametrize(
+    ("line", "said"), [("durabel", "unknown guarantee"), ("durable kil", "expected at most one fault")]
+)
 def test_a_mistyped_known_find_is_named(tmp_path: Path, line: str, said: str) -> None:
     (tmp_path / "known").write_text(f"# accepted\n{line}\n")
     with pytest.raises(CannotJudge, match=f"known:2: {line}: {said}"):
         Known(str(tmp_path / "known"))
 
 
-def test_the_manual_names_every_fault() -> None:
+def test_the_manual_names_every_fault_and_guarantee() -> None:
     manual = (ROOT / "docs/guides/conformance/fault-injection.md").read_text("utf-8")
-    assert [name for name in FAULTS if f"`{name}`" not in manual] == []
+    assert [name for name in [*FAULTS, *MEANINGS] if f"`{name}`" not in manual] == []
 
 
 @pytest.mark.parametrize(

@@ -28,6 +28,7 @@ def kill_in_compaction(victim: Victim) -> None:
 def compact_at_a_delete(victim: Victim) -> None:
     """Have the history begin at a delete, and a watch begin there."""
     with victim.crowd.silent():
+        victim.crowd.leases.revoke_all(victim.node)
         if edge := _put_and_delete(victim):
             victim.compact(edge, physical=True)
             _watch_from(victim, edge)
@@ -36,6 +37,7 @@ def compact_at_a_delete(victim: Victim) -> None:
 def kill_behind_a_compacted_delete(victim: Victim) -> None:
     """Kill a member that has compacted up to a delete, and has not noted yet that it is done; then watch from there."""
     with victim.crowd.silent():
+        victim.crowd.leases.revoke_all(victim.node)
         _fill_a_batch(victim, but=2)
         if edge := _put_and_delete(victim):
             victim.compact(edge)

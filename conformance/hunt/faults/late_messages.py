@@ -24,6 +24,7 @@ def pause_with_late_messages(victim: Victim) -> None:
     with victim.crowd.silent(), ExitStack() as links:
         victim.cluster.settle()
         leader = victim.cluster.leader()
+        victim.crowd.leases.revoke_all(leader)
         follower, *rest = victim.random.sample(victim.cluster.others(leader), len(victim.others))
         _hold_a_repeated_read(leader, follower, links)
         with paused(leader):

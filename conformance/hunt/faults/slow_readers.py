@@ -42,7 +42,7 @@ def slow_readers(victim: Victim) -> None:
         told = _read_slowly(answers, victim.node, written)
     for revisions in told.values():
         if missed := [each for each in written if each < max(revisions) and each not in revisions]:
-            raise Violated(RELIABLE, f"a slow watcher was told of revision {max(revisions)}, and never of {missed[0]}")
+            raise Violated(RELIABLE, f"a slow watcher received revision {max(revisions)} but missed {missed[0]}")
 
 
 @contextmanager

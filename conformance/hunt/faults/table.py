@@ -6,11 +6,12 @@ from collections.abc import Callable
 from typing import NamedTuple
 
 from ..site.places import Need
-from . import administration, compactions, late_messages, links, processes, slow_readers, snapshots
+from . import administration, compactions, late_messages, leaders, links, processes, slow_readers, snapshots, stalls
 from .victim import Victim
 
 NONE = "none"
 LINKS = (Need.MEMBERS, Need.NETWORK)
+LEASES = (Need.MEMBERS, Need.LEASES)
 
 
 class Fault(NamedTuple):
@@ -29,6 +30,7 @@ FAULTS = {
         Fault(processes.restart),
         Fault(processes.pause),
         Fault(processes.fill_disk, (Need.DISK,)),
+        Fault(stalls.stall_disk, (Need.STALLS,), times=2),
         Fault(processes.defragment, (Need.DEFRAGMENT,)),
         Fault(processes.kill_in_defragmentation, (Need.DEFRAGMENT,), times=4),
         Fault(compactions.compact),
@@ -50,6 +52,11 @@ FAULTS = {
         Fault(snapshots.cut_off_until_snapshot, LINKS),
         Fault(snapshots.defragment_at_a_snapshot, (*LINKS, Need.DEFRAGMENT, Need.ALL_CALLS)),
         Fault(snapshots.two_snapshots_while_busy, (*LINKS, Need.DEFRAGMENT, Need.ALL_CALLS)),
+        Fault(stalls.stall_leader_disk, (*LEASES, Need.STALLS)),
+        Fault(leaders.refuse_leader_connections, (*LEASES, Need.NETWORK, Need.REFUSALS), times=5),
+        Fault(leaders.slow_first_commit, (*LEASES, Need.NETWORK, Need.THIN_LINE)),
+        Fault(leaders.pause_leader, LEASES),
+        Fault(leaders.busy_leader, LEASES, times=4),
         Fault(processes.none),
     )
 }

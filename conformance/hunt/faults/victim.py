@@ -41,7 +41,7 @@ class Victim:
             node.launch()
         for node in nodes:
             if (found := self.cluster.wait_for(node)) < told:
-                raise Violated(DURABLE, f"member {node.name} came back at revision {found}, and a client knew {told}")
+                raise Violated(DURABLE, f"member {node.name} restarted at revision {found}; a client saw {told}")
 
     def crash(self) -> None:
         """Kill the member and start it again."""
@@ -58,11 +58,13 @@ class Victim:
 
 @contextmanager
 def paused(node: Node) -> Iterator[None]:
+    start = time.monotonic()
     node.signal(signal.SIGSTOP)
     try:
         yield
     finally:
         node.signal(signal.SIGCONT)
+        node.pauses.append((start, time.monotonic()))
 
 
 def begin(call: Callable[[], object]) -> threading.Thread:

@@ -75,7 +75,7 @@ class Cluster:
 
     def wait_for(self, node: Node) -> int:
         """Wait until the member answers a read that needs the others, and return its revision."""
-        header = self.insist(node.get, f"member {node.name} answered no read").header
+        header = self.insist(node.get, f"member {node.name} did not serve a read").header
         node.id = header.member_id
         return header.revision
 
@@ -84,7 +84,7 @@ class Cluster:
         nodes = [node for node in self.nodes if node is not besides]
         if len(nodes) == 1 or not any(node.id for node in nodes):
             return nodes[0]
-        return self.insist(lambda: next(filter(_leads, nodes), None), "there was no leader")
+        return self.insist(lambda: next(filter(_leads, nodes), None), "the cluster had no leader")
 
 
 def _overload() -> float:

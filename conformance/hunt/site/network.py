@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import os
 import time
+from collections.abc import Iterator
+from contextlib import contextmanager
 
 from .namespaces import has_own
 from .system import SystemRefuses, run
@@ -16,7 +18,7 @@ NOBODY = "02:00:00:00:00:ff"
 def make_machines(count: int) -> list[Machine]:
     """Make a switch, and machines that reach each other and the clients here.  Raises SystemRefuses."""
     if not has_own("network"):
-        raise SystemRefuses("a network needs Linux, iproute2 and the right to make namespaces")
+        raise SystemRefuses("separate networks require Linux, iproute2 and permission to create namespaces")
     _make_switch()
     machines = [Machine(number) for number in range(1, count + 1)]
     for machine in machines:
@@ -68,9 +70,23 @@ class Machine:
         """End ``lose`` or ``hold``; what was kept back arrives at once."""
         self._run(f"ip neigh replace {to.address} lladdr {to._hardware} dev eth0 nud permanent")
 
-    def slow_down(self, rate: str) -> None:
-        """Pass all that it sends, answers to clients too, at this rate, such as 1mbit."""
-        self._run(f"tc qdisc replace dev eth0 root tbf rate {rate} burst 16k latency 1s")
+    @contextmanager
+    def refused_by(self, other: Machine) -> Iterator[None]:
+        """Reset this machine's connections with ``other`` and refuse new ones, as a firewall's REJECT rule does.
+
+        The other address becomes a local address, on which no process listens.  Packets from the real owner of the
+        address must still be accepted, because the replies to them trigger the resets.
+        """
+        run(*self.prefix, "sh", "-c", "echo 1 > /proc/sys/net/ipv4/conf/eth0/accept_local")
+        self._run(f"ip route add local {other.address} dev lo")
+        try:
+            yield
+        finally:
+            self._run(f"ip route del local {other.address} dev lo")
+
+    def slow_down(self, rate: str, queue: str = "1s") -> None:
+        """Limit all outgoing traffic to a rate such as 1mbit.  Packets wait for at most ``queue``."""
+        self._run(f"tc qdisc replace dev eth0 root tbf rate {rate} burst 16k latency {queue}")
 
     def speed_up(self) -> None:
         self._run("tc qdisc del dev eth0 root")

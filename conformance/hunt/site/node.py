@@ -43,6 +43,7 @@ class Node(Launched):
         self.data_dir = (place.disk.path if place.disk else place.folder) / "data"
         self.advertised = Advertised(self.url, self.peer_url)
         self.channel = connect(self.endpoint)
+        self.pauses: list[tuple[float, float]] = []  # start and end of each SIGSTOP
         self._founders = ""
 
     @property
@@ -84,6 +85,15 @@ class Node(Launched):
     def status(self, seconds: float = 2) -> rpc_pb2.StatusResponse:
         return self.call("Maintenance/Status", rpc_pb2.StatusRequest(), rpc_pb2.StatusResponse, seconds)
 
+    def keep_alive(self, lease: int, seconds: float = 10) -> rpc_pb2.LeaseKeepAliveResponse | None:
+        """Renew a lease once.  Return None if the server ends the stream without a response."""
+        request = rpc_pb2.LeaseKeepAliveRequest(ID=lease).SerializeToString()
+        call = self.channel.stream_stream("/etcdserverpb.Lease/LeaseKeepAlive")(iter([request]), timeout=seconds)
+        try:
+            return next(map(rpc_pb2.LeaseKeepAliveResponse.FromString, call), None)
+        finally:
+            call.cancel()
+
     def compact(self, revision: int, *, physical: bool = False) -> None:
         request = rpc_pb2.CompactionRequest(revision=revision, physical=physical)
         self.call("KV/Compact", request, rpc_pb2.CompactionResponse)
@@ -104,7 +114,7 @@ class Node(Launched):
             return
         log = self.log_text(self.log_start)
         if not FULL_DISK.search(log):
-            raise NotReady(f"member {self.name} exited with {status}", last_words(log))
+            raise NotReady(f"member {self.name} exited with status {status}", last_words(log))
         self.launch()
 
     def signal(self, number: signal.Signals) -> None:

@@ -1,4 +1,4 @@
-"""Give each member the best disk and network that this machine allows, and say what it does not."""
+"""Give each member a disk and a network namespace, and record which features this machine lacks."""
 
 from __future__ import annotations
 
@@ -14,6 +14,7 @@ from ...target import uninterrupted
 from .disk import Disk, PoweredDisk
 from .namespaces import has_own
 from .network import Machine, make_machines
+from .stall import check_stalls
 from .system import SystemRefuses
 
 NAMES = "abcdefg"
@@ -27,13 +28,16 @@ class Need(Enum):
     POWER = auto()
     NETWORK = auto()
     THIN_LINE = auto()
+    REFUSALS = auto()
+    STALLS = auto()
     ETCD_FLAGS = auto()
     DEFRAGMENT = auto()
     ALL_CALLS = auto()
+    LEASES = auto()
 
 
 class Place(NamedTuple):
-    """Where one member runs; it is called as its folder is."""
+    """Where one member runs.  The member is named after its directory."""
 
     folder: Path
     disk: Disk | None
@@ -41,29 +45,33 @@ class Place(NamedTuple):
 
 
 class Site:
-    """Places for members, in a temporary folder.  ``lacks`` has the reason for each need that is not met."""
+    """The places of the members, in a temporary directory.  ``lacks`` has the reason for each unmet need."""
 
     def __init__(self, members: int) -> None:
         self.lacks: dict[Need, str] = {}
         self._folder = TemporaryFolder("hunt-")
         folders = [self._folder.path / name for name in NAMES[:members]]
         self.places = list(map(Place, folders, map(self._disk, folders), self._machines(members)))
+        with self._trying(Need.STALLS, "stalling a disk requires strace and namespaces"):
+            check_stalls()
 
     def _disk(self, folder: Path) -> Disk | None:
         for need, kind in ((Need.POWER, PoweredDisk), (Need.DISK, Disk)):
-            with self._trying(need, "no such disk can be made here, which needs root on Linux"):
+            with self._trying(need, "mounting this kind of disk requires root on Linux"):
                 if not has_own("mounts"):
-                    raise SystemRefuses("no right to make namespaces")
+                    raise SystemRefuses("namespaces are not available")
                 return kind(folder)
         return None
 
     def _machines(self, count: int) -> Sequence[Machine | None]:
         machines: list[Machine] = []
-        with self._trying(Need.NETWORK, "the members share one network"):
+        with self._trying(Need.NETWORK, "the members have no separate networks"):
             machines = make_machines(count)
-            with self._trying(Need.THIN_LINE, "no line can be slowed down here"):
+            with self._trying(Need.THIN_LINE, "bandwidth cannot be limited"):
                 machines[0].slow_down("1mbit")
                 machines[0].speed_up()
+            with self._trying(Need.REFUSALS, "connections cannot be refused"), machines[0].refused_by(machines[-1]):
+                pass
         return machines or [None] * count
 
     @contextmanager

@@ -1,0 +1,156 @@
+"""Faults that test how a leader takes over, serves and gives up its leases."""
+
+from __future__ import annotations
+
+import queue
+import time
+from collections.abc import Callable, Iterator
+from contextlib import ExitStack, contextmanager, suppress
+from functools import partial
+from itertools import islice
+
+import grpc
+from pyetcd.pb import rpc_pb2
+
+from ..leases.checker import STEP_DOWN_SECONDS
+from ..leases.scripts import SHORT_TTL
+from ..site.node import Node
+from .victim import Victim, begin, paused
+
+LEADERLESS_SECONDS, EXPIRY_SECONDS, POLL_SECONDS, ARRIVAL_SECONDS = 5.0, 8.0, 0.03, 0.1
+PAUSE_SECONDS = STEP_DOWN_SECONDS + 1.0
+BACKLOG_VALUES, BACKLOG_VALUE = 8, bytes(250_000)
+SLOW_RATE, SLOW_SECONDS = "1mbit", 9.0
+"""The backlog needs 16 s at this rate.  The link stays slow for longer than etcd's request timeout of 7 s."""
+BULK, BULK_END = b"bulk/", b"bulk0"
+BULK_TRANSACTIONS, BULK_PUTS, BULK_WATCHERS = 16, 125, 60
+
+
+def refuse_leader_connections(victim: Victim) -> None:
+    """Make the followers see a closed port at the leader, which keeps running and keeps serving its clients.
+
+    A follower may conclude that the leader's process has exited, and start an election early.  The last renewal that
+    the old leader acknowledges must still be worth a full TTL.
+    """
+    victim.cluster.settle()
+    leader, leases = victim.cluster.leader(), victim.crowd.leases
+    followers = victim.cluster.others(leader)
+    lease = leases.grant_with_key(leader, SHORT_TTL)
+    with ExitStack() as stack:
+        for follower in followers:
+            stack.enter_context(follower.machine.refused_by(leader.machine))
+        _poll(lambda: not leases.client.renew(leader, lease, seconds=0.3), LEADERLESS_SECONDS)
+        _poll(lambda: leases.client.read(followers[0], lease) is False, EXPIRY_SECONDS)
+
+
+def pause_leader(victim: Victim) -> None:
+    """Pause the leader, revoke a lease at its successor, and have a renewal waiting when the old leader resumes."""
+    victim.cluster.settle()
+    leader, leases = victim.cluster.leader(), victim.crowd.leases
+    lease = leases.grant_with_key(leader, 60)
+    with paused(leader):
+        leases.client.revoke(victim.cluster.leader(besides=leader), lease)
+        time.sleep(PAUSE_SECONDS)
+        renewal = begin(lambda: leases.client.renew(leader, lease, seconds=2))
+        time.sleep(ARRIVAL_SECONDS)
+    renewal.join()
+
+
+def slow_first_commit(victim: Victim) -> None:
+    """Elect a leader whose quorum depends on a follower that is far behind on a slow link.
+
+    The first entry of the new term takes longer than a request timeout to commit.  Leases must expire afterwards.
+    """
+    cluster, leases = victim.cluster, victim.crowd.leases
+    with victim.crowd.silent():
+        cluster.settle()
+        leader = cluster.leader()
+        behind, *rest = cluster.others(leader)
+        down = rest[: (len(cluster.nodes) - 1) // 2]
+        behind.kill()
+        try:
+            for _ in range(BACKLOG_VALUES):
+                leader.put(b"ballast", BACKLOG_VALUE)
+            for node in down:
+                node.kill()
+            _poll(lambda: _has_no_leader(leader), LEADERLESS_SECONDS)
+            _elect_over_slow_links(victim, behind, [node for node in cluster.others(behind) if node not in down])
+            leases.await_expiry(leader, leases.grant_with_key(leader, SHORT_TTL))
+        finally:
+            for node in (behind, *down):
+                if node.process is None:
+                    node.launch()
+
+
+def _elect_over_slow_links(victim: Victim, behind: Node, candidates: list[Node]) -> None:
+    with ExitStack() as stack:
+        for node in candidates:
+            node.machine.slow_down(SLOW_RATE, queue="50ms")  # a long queue would delay heartbeats and cause elections
+            stack.callback(node.machine.speed_up)
+        behind.launch()
+        victim.cluster.leader(besides=behind)
+        time.sleep(SLOW_SECONDS)
+
+
+def _has_no_leader(node: Node) -> bool:
+    with suppress(grpc.RpcError):
+        return not node.status().leader
+    return False
+
+
+def busy_leader(victim: Victim) -> None:
+    """Make the leader apply an entry more slowly than a follower, and use leases through that follower.
+
+    The leader has then not yet applied the grants and revokes that the follower acknowledges.
+    """
+    victim.cluster.settle()
+    leader, client = victim.cluster.leader(), victim.crowd.leases.client
+    follower = victim.cluster.others(leader)[0]
+    existing = victim.crowd.leases.grant_with_key(follower, 60)
+
+    def use_new_lease(use: Callable[[Node, int], object]) -> None:
+        if lease := client.grant(follower, SHORT_TTL):
+            use(follower, lease)
+            client.revoke(follower, lease)
+
+    def renew_revoked_lease() -> None:
+        client.revoke(follower, existing)
+        client.renew(follower, existing)
+
+    probes: list[Callable[[], None]] = [
+        renew_revoked_lease,
+        partial(use_new_lease, client.renew),
+        partial(use_new_lease, client.time_to_live),
+    ]
+    for number in range(BULK_TRANSACTIONS):
+        puts = [rpc_pb2.RequestOp(request_put={"key": BULK + b"%d/%d" % (number, each)}) for each in range(BULK_PUTS)]
+        leader.call("KV/Txn", rpc_pb2.TxnRequest(success=puts), rpc_pb2.TxnResponse)
+    with _bulk_watchers(leader):
+        request = rpc_pb2.DeleteRangeRequest(key=BULK, range_end=BULK_END)
+        follower.call("KV/DeleteRange", request, rpc_pb2.DeleteRangeResponse)
+        for probe in victim.random.sample(probes, len(probes)):  # a probe that waits for the leader ends the lag
+            probe()
+        victim.cluster.wait_for(leader)
+
+
+@contextmanager
+def _bulk_watchers(node: Node) -> Iterator[None]:
+    """Open watchers that cost the member time for each deleted key.  A filter keeps the events off the network."""
+    create = rpc_pb2.WatchRequest(create_request={"key": BULK, "range_end": BULK_END, "filters": ["NODELETE"]})
+    requests: queue.SimpleQueue[bytes | None] = queue.SimpleQueue()
+    call = node.channel.stream_stream("/etcdserverpb.Watch/Watch")(iter(requests.get, None), timeout=60)
+    try:
+        for _ in range(BULK_WATCHERS):
+            requests.put(create.SerializeToString())
+        list(islice(call, BULK_WATCHERS))
+        yield
+    finally:
+        requests.put(None)
+        call.cancel()
+
+
+def _poll(condition: Callable[[], bool], seconds: float) -> None:
+    """Return when the condition holds or the time is up."""
+    end = time.monotonic() + seconds
+    while not condition() and time.monotonic() < end:
+        time.sleep(POLL_SECONDS)

@@ -1,0 +1,1 @@
+"""The lease and lock workload, its history, and the checks of the lease guarantees."""

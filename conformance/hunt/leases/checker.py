@@ -1,0 +1,191 @@
+"""Check a history against the lease guarantees.
+
+A client cannot see when a request takes effect.  Each check therefore uses the bound that favors the server: a TTL
+counts from the time at which the renewal was sent, and a lease counts as deleted from the time at which a response
+says so.  A slow machine widens these bounds and cannot cause a violation.
+
+The leader renews leases without a quorum round trip, so even upstream etcd can respond from outdated state during a
+leader change.  The tolerances below cover only those cases, and assume the default election timeout of one second.
+"""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Iterable, Iterator, Sequence
+from itertools import combinations
+from math import inf
+from typing import NamedTuple
+
+from ..guarantees import LEASE_EXPIRES, LEASE_FOUND, LEASE_REVOKED, LEASE_TTL, MUTUAL_EXCLUSION, Broken
+from .history import Action, LeaseCall, LeaseHistory
+
+TICK_SECONDS = 0.2
+"""Elections are timed in ticks of 0.1 s, so a leader change can shorten a lease by one tick on each leader."""
+STEP_DOWN_SECONDS = 3.0
+"""A replaced leader steps down within two election timeouts.  The third second is a margin."""
+OVERDUE_SECONDS, OVERDUE_POLLS = 15.0, 100
+"""A lease is overdue if one leader kept it this long beyond its TTL, and the cluster served this many reads."""
+
+_FROM_MEMORY = (Action.RENEW, Action.TIME_TO_LIVE)
+
+
+class _Hold(NamedTuple):
+    """An interval in which a client was entitled to assume that it held a lock."""
+
+    start: float
+    end: float
+    lease: int
+
+
+def violations(history: LeaseHistory) -> list[Broken]:
+    """Return the first violation of each guarantee."""
+    calls: dict[int, list[LeaseCall]] = defaultdict(list)
+    for call in history.calls:
+        calls[call.lease].append(call)
+    leases = [_Lease(each, history) for each in calls.values()]
+    checks = {
+        LEASE_TTL: (text for lease in leases for text in lease.expired_early()),
+        LEASE_REVOKED: (text for lease in leases for text in lease.renewed_after_deletion()),
+        LEASE_FOUND: (text for lease in leases for text in lease.reported_missing()),
+        LEASE_EXPIRES: (text for each in calls.values() if (text := overdue(each))),
+        MUTUAL_EXCLUSION: _overlapping_holds(leases),
+    }
+    return [Broken(guarantee, text) for guarantee, texts in checks.items() if (text := next(texts, ""))]
+
+
+def overdue(calls: Sequence[LeaseCall]) -> str:
+    """Describe the violation if the lease of these requests should have expired, or return an empty string.
+
+    Each new leader restarts the TTL, so only the polls of a single term count.
+    """
+    ttl = max(call.ttl for call in calls)
+    by_term: dict[int, list[LeaseCall]] = defaultdict(list)
+    for call in calls:
+        if call.action is Action.POLL and call.exists:
+            by_term[call.term].append(call)
+    for term, polls in by_term.items():
+        seconds = polls[-1].start - polls[0].end
+        if seconds > ttl + OVERDUE_SECONDS and len(polls) >= OVERDUE_POLLS:
+            return (
+                f"lease {calls[0].lease:x} with a TTL of {ttl} s still existed after {seconds:.1f} s without a "
+                f"renewal, all in term {term}"
+            )
+    return ""
+
+
+class _Lease:
+    """The requests about one lease, in the order of their responses."""
+
+    def __init__(self, calls: Iterable[LeaseCall], history: LeaseHistory) -> None:
+        self._history = history
+        self._calls = sorted(calls, key=lambda call: call.end)
+        self._grant = self._calls[0]
+        self._name = f"lease {self._grant.lease:x}"
+        self._revoke_sent = min((call.start for call in self._calls if call.action is Action.REVOKE), default=inf)
+        self._deletions = [call for call in self._calls if _proves_deletion(call)]
+        self._renewals = [
+            call
+            for call in self._calls
+            if call.action in (Action.GRANT, Action.RENEW) and call.exists and not self._raced_a_resume(call)
+        ]
+
+    def expired_early(self) -> Iterator[str]:
+        for deletion in self._deletions[:1]:
+            if renewal := self._contradicted_renewal(deletion):
+                yield f"{self._name} was deleted {_too_soon(deletion, renewal)}"
+
+    def renewed_after_deletion(self) -> Iterator[str]:
+        """A member may renew a deleted lease only while it has not applied the deletion, or has just been replaced."""
+        deletion = next((call for call in self._deletions if call.term), None)
+        if deletion is None:
+            return
+        has_key = any(call.action in (Action.ATTACH, Action.LOCK) and call.exists for call in self._calls)
+        for renewal in self._renewals:
+            seconds = renewal.start - deletion.end
+            applied = has_key and renewal.revision >= deletion.revision  # without a key, the revision does not change
+            replaced = renewal.term < deletion.term and seconds > STEP_DOWN_SECONDS + self._history.lag
+            if seconds > 0 and (applied or replaced):
+                yield (
+                    f"member {renewal.member} (term {renewal.term}) renewed {self._name} for {renewal.ttl} s; the "
+                    f"renewal was sent {seconds:.1f} s after member {deletion.member} (term {deletion.term}) "
+                    "confirmed that the lease was deleted"
+                )
+
+    def reported_missing(self) -> Iterator[str]:
+        if any(self.expired_early()):
+            return
+        deleted = self._deletions[0].end if self._deletions else inf
+        for call in self._calls:
+            missing = call.action in _FROM_MEMORY and call.exists is False and call.end < deleted
+            if missing and self._must_know_the_grant(call) and (renewal := self._contradicted_renewal(call)):
+                request = "LeaseKeepAlive" if call.action is Action.RENEW else "LeaseTimeToLive"
+                yield f"{request} on member {call.member} did not find {self._name} {_too_soon(call, renewal)}"
+
+    def holds(self) -> Iterator[tuple[str, _Hold]]:
+        """Yield each lock of this lease.  A hold ends with the TTL, the release, or the first notice of a loss."""
+        lost = min([self._revoke_sent, *(call.end for call in self._calls if call.exists is False)])
+        expiry = max((call.start + call.ttl for call in self._renewals if call.start < lost), default=-inf)
+        for call in self._calls:
+            if call.lock:
+                yield call.lock, _Hold(call.end, min(lost, expiry - TICK_SECONDS - self._history.lag), call.lease)
+
+    def _contradicted_renewal(self, absence: LeaseCall) -> LeaseCall | None:
+        """Return the latest grant or renewal that entitles the lease to exist when ``absence`` says it does not."""
+        if self._revoke_sent < absence.end and not self._is_the_first_revoke(absence):
+            return None
+        for renewal in reversed(self._renewals):
+            tolerance = 0.0 if renewal.term == absence.term else TICK_SECONDS + self._history.lag
+            if renewal.start < absence.end < renewal.start + renewal.ttl - tolerance:
+                return renewal
+        return None
+
+    def _is_the_first_revoke(self, absence: LeaseCall) -> bool:
+        """Return whether the first revoke did not find the lease.  No revoke can have deleted the lease then."""
+        return absence.action is Action.REVOKE and absence.start == self._revoke_sent and not absence.exists
+
+    def _must_know_the_grant(self, call: LeaseCall) -> bool:
+        """Return whether the leader behind this response must have known the lease.
+
+        A replaced leader does not know the leases of its successor.  A new leader responds to LeaseTimeToLive before
+        it has learned which entries are committed, so that response counts only if the term stayed the same.
+        """
+        if call.action is Action.RENEW:
+            return call.term >= self._grant.term
+        later = (each for each in self._calls if each.start > call.end and each.action not in _FROM_MEMORY)
+        return any(each.term == call.term == self._grant.term for each in later)
+
+    def _raced_a_resume(self, renewal: LeaseCall) -> bool:
+        """Return whether a paused member may have acknowledged this renewal before it noticed a new leader."""
+        margin = STEP_DOWN_SECONDS + self._history.lag
+        return renewal.action is Action.RENEW and any(
+            pause.member == renewal.member and pause.start < renewal.end and renewal.start < pause.end + margin
+            for pause in self._history.pauses
+        )
+
+
+def _proves_deletion(call: LeaseCall) -> bool:
+    if call.action is Action.REVOKE:
+        return call.exists is not None
+    return call.action not in _FROM_MEMORY and call.exists is False
+
+
+def _too_soon(absence: LeaseCall, renewal: LeaseCall) -> str:
+    request = "grant" if renewal.action is Action.GRANT else "renewal"
+    return (
+        f"{absence.end - renewal.start:.1f} s after a {request} was sent that member {renewal.member} "
+        f"(term {renewal.term}) acknowledged with a TTL of {renewal.ttl} s"
+    )
+
+
+def _overlapping_holds(leases: Iterable[_Lease]) -> Iterator[str]:
+    holds: dict[str, list[_Hold]] = defaultdict(list)
+    for lease in leases:
+        for name, hold in lease.holds():
+            holds[name].append(hold)
+    for name, each in holds.items():
+        for first, second in combinations(sorted(each), 2):
+            if (seconds := min(first.end, second.end) - second.start) > 0:
+                yield (
+                    f"the clients with leases {first.lease:x} and {second.lease:x} both held lock {name} for "
+                    f"{seconds:.2f} s, and neither lease had reached its TTL"
+                )

@@ -1,0 +1,134 @@
+"""Send lease and lock requests to chosen members, and record them."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Callable
+from dataclasses import replace
+from typing import Any
+
+import grpc
+from pyetcd.pb import lock_pb2, rpc_pb2
+
+from ..site.node import Node
+from .history import Action, LeaseCall
+
+CALL_SECONDS = 1.0
+KEYS, LOCKS = b"granted/", b"exclusive/"
+"""Both prefixes sort before the keys of the key-value workload, because one of its watchers has an open range."""
+
+
+class LeaseClient:
+    """Appends each request to ``calls``.  A failed request raises nothing: its outcome is recorded as unknown.
+
+    Several threads may share a client.
+    """
+
+    def __init__(self, calls: list[LeaseCall], namespace: bytes) -> None:
+        self._calls, self._namespace = calls, namespace
+
+    def grant(self, node: Node, ttl: int) -> int:
+        """Return the ID of a new lease, or 0 if the request failed."""
+        start = time.monotonic()
+        try:
+            granted = _send(node, "Lease/LeaseGrant", rpc_pb2.LeaseGrantRequest(TTL=ttl), rpc_pb2.LeaseGrantResponse)
+        except grpc.RpcError:
+            return 0
+        call = LeaseCall(granted.ID, Action.GRANT, node.name, start, time.monotonic(), True, granted.TTL)
+        self._calls.append(_with_header(call, granted))
+        return int(granted.ID)
+
+    def renew(self, node: Node, lease: int, seconds: float = CALL_SECONDS) -> bool | None:
+        """Return whether the lease exists according to the response, or None if the request failed."""
+
+        def send() -> tuple[Any, dict[str, Any]]:
+            if (response := node.keep_alive(lease, seconds)) is None:
+                return rpc_pb2.LeaseKeepAliveResponse(), {"exists": None}
+            return response, {"exists": response.TTL > 0, "ttl": response.TTL}
+
+        return self._record(node, lease, Action.RENEW, send).exists
+
+    def time_to_live(self, node: Node, lease: int) -> bool | None:
+        def send() -> tuple[Any, dict[str, Any]]:
+            request = rpc_pb2.LeaseTimeToLiveRequest(ID=lease)
+            response = _send(node, "Lease/LeaseTimeToLive", request, rpc_pb2.LeaseTimeToLiveResponse)
+            return response, {"exists": response.grantedTTL > 0}  # an expired lease can have a TTL of -1 too
+
+        return self._record(node, lease, Action.TIME_TO_LIVE, send).exists
+
+    def revoke(self, node: Node, lease: int) -> bool | None:
+        def send() -> tuple[Any, dict[str, Any]]:
+            request = rpc_pb2.LeaseRevokeRequest(ID=lease)
+            return _send(node, "Lease/LeaseRevoke", request, rpc_pb2.LeaseRevokeResponse), {}
+
+        return self._record(node, lease, Action.REVOKE, send).exists
+
+    def attach(self, node: Node, lease: int) -> bool | None:
+        """Write the key that ``read`` looks for."""
+
+        def send() -> tuple[Any, dict[str, Any]]:
+            return _send(node, "KV/Put", rpc_pb2.PutRequest(key=_key(lease), lease=lease), rpc_pb2.PutResponse), {}
+
+        return self._record(node, lease, Action.ATTACH, send).exists
+
+    def read(self, node: Node, lease: int, action: Action = Action.READ) -> bool | None:
+        """Read the key of a lease.  The caller must have seen ``attach`` succeed."""
+
+        def send() -> tuple[Any, dict[str, Any]]:
+            response = _send(node, "KV/Range", rpc_pb2.RangeRequest(key=_key(lease)), rpc_pb2.RangeResponse)
+            return response, {"exists": bool(response.kvs)}
+
+        return self._record(node, lease, action, send).exists
+
+    def lock_by_transaction(self, node: Node, lease: int, name: str) -> bool:
+        """Create the key of the lock unless it exists, and return whether the lock is now held."""
+        key = LOCKS + self._namespace + name.encode()
+        put = rpc_pb2.RequestOp(request_put=rpc_pb2.PutRequest(key=key, lease=lease))
+        request = rpc_pb2.TxnRequest(compare=[rpc_pb2.Compare(key=key, target="CREATE")], success=[put])
+
+        def send() -> tuple[Any, dict[str, Any]]:
+            response = _send(node, "KV/Txn", request, rpc_pb2.TxnResponse)
+            return response, {"lock": name} if response.succeeded else {"exists": None}
+
+        return bool(self._record(node, lease, Action.LOCK, send).lock)
+
+    def lock_by_service(self, node: Node, lease: int, name: str) -> bool:
+        """Wait for a lock of the Lock service, and return whether the lock is now held.
+
+        Use each lease for one attempt only: after a failed attempt, the server deletes the key in the background.
+        """
+        request = lock_pb2.LockRequest(name=LOCKS + self._namespace + name.encode(), lease=lease)
+
+        def send() -> tuple[Any, dict[str, Any]]:
+            body = node.channel.unary_unary("/v3lockpb.Lock/Lock")(request.SerializeToString(), timeout=CALL_SECONDS)
+            return lock_pb2.LockResponse.FromString(body), {"lock": name}
+
+        return bool(self._record(node, lease, Action.LOCK, send).lock)
+
+    def _record(
+        self, node: Node, lease: int, action: Action, send: Callable[[], tuple[Any, dict[str, Any]]]
+    ) -> LeaseCall:
+        """``send`` returns the response and the fields of the record that depend on the response."""
+        start = time.monotonic()
+        try:
+            response, fields = send()
+        except grpc.RpcError as error:
+            exists = False if error.code() is grpc.StatusCode.NOT_FOUND else None
+            call = LeaseCall(lease, action, node.name, start, time.monotonic(), exists)
+        else:
+            call = replace(LeaseCall(lease, action, node.name, start, time.monotonic(), True), **fields)
+            call = _with_header(call, response)
+        self._calls.append(call)
+        return call
+
+
+def _send(node: Node, path: str, request: Any, response: Any) -> Any:
+    return node.call(path, request, response, CALL_SECONDS)
+
+
+def _with_header(call: LeaseCall, response: Any) -> LeaseCall:
+    return replace(call, term=response.header.raft_term, revision=response.header.revision)
+
+
+def _key(lease: int) -> bytes:
+    return KEYS + b"%x" % lease

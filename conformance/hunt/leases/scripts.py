@@ -1,0 +1,102 @@
+"""What the clients of the lease workload do.
+
+A script is a generator that handles one lease.  It yields the seconds to wait before its next step, and the workload
+can suspend or stop it between two steps.
+"""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Callable, Iterator, Sequence
+from random import Random
+
+from ..site.node import Node
+from .client import LeaseClient
+
+SHORT_TTL, LONG_TTL = 2, 4
+RENEW_SECONDS, POLL_SECONDS = 0.3, 0.1
+Steps = Iterator[float]
+
+
+class Scripts:
+    """The scripts of one client.  Most requests go to a random member."""
+
+    def __init__(self, client: LeaseClient, nodes: Sequence[Node], random: Random) -> None:
+        self._client, self._nodes, self._random = client, nodes, random
+
+    def _any(self) -> Node:
+        return self._random.choice(self._nodes)
+
+    def revoke_at_once(self) -> Steps:
+        """Use a lease immediately after the grant and immediately after the revoke."""
+        client, node = self._client, self._any()
+        if lease := client.grant(node, SHORT_TTL):
+            self._random.choice([client.renew, client.time_to_live])(self._random.choice([node, self._any()]), lease)
+            yield 0.0
+            client.attach(node, lease)
+            yield 0.0
+            client.revoke(node, lease)
+            client.renew(self._any(), lease)
+
+    def let_expire(self) -> Steps:
+        """Renew a lease for a while, watch it expire, and then try to renew it."""
+        client, node = self._client, self._any()
+        if (lease := client.grant(node, SHORT_TTL)) and client.attach(node, lease):
+            yield from self._keep_alive(lease, self._random.uniform(0.0, 2.0), attached=True)
+            end = time.monotonic() + 4 * SHORT_TTL
+            while time.monotonic() < end:
+                yield POLL_SECONDS
+                if client.read(self._any(), lease) is False:
+                    client.renew(self._any(), lease)
+                    return
+
+    def keep_alive(self) -> Steps:
+        """Renew a lease for longer than most faults last."""
+        client, node = self._client, self._any()
+        if (lease := client.grant(node, LONG_TTL)) and client.attach(node, lease):
+            yield from self._keep_alive(lease, self._random.uniform(5.0, 20.0), attached=True)
+            client.revoke(self._any(), lease)
+
+    def lock_by_service(self) -> Steps:
+        return self._lock(self._client.lock_by_service, "service")
+
+    def lock_by_transaction(self) -> Steps:
+        return self._lock(self._client.lock_by_transaction, "transaction")
+
+    def _lock(self, acquire: Callable[[Node, int, str], bool], name: str) -> Steps:
+        """Try to acquire a lock and hold it.  Sometimes leave without releasing it, as a crashed client does."""
+        if not (lease := self._client.grant(self._any(), LONG_TTL)):
+            return
+        yield 0.0
+        if acquire(self._any(), lease, name):
+            yield from self._keep_alive(lease, self._random.choice([0.1, 0.1, 0.5, 1.0, 10.0]), attached=False)
+            if self._random.random() < 0.1:
+                return
+        yield 0.0
+        self._client.revoke(self._any(), lease)
+
+    def _keep_alive(self, lease: int, seconds: float, *, attached: bool) -> Steps:
+        """Renew through one member until a request fails, as client libraries do."""
+        node, end = self._any(), time.monotonic() + seconds
+        while time.monotonic() < end:
+            yield min(seconds, RENEW_SECONDS)
+            if attached and self._client.read(node, lease) is False:
+                return
+            exists = self._client.renew(node, lease)
+            if exists is False:
+                self._client.attach(node, lease)  # a quorum confirms or refutes the response
+                return
+            if exists is None:
+                node = self._random.choice([other for other in self._nodes if other is not node] or [node])
+
+
+CLIENTS: tuple[Callable[[Scripts], Steps], ...] = (
+    Scripts.revoke_at_once,
+    Scripts.let_expire,
+    Scripts.keep_alive,
+    Scripts.lock_by_service,
+    Scripts.lock_by_service,
+    Scripts.lock_by_transaction,
+    Scripts.lock_by_transaction,
+)
+"""The script that each client repeats."""

@@ -1,0 +1,71 @@
+"""Stall the disk of a member: strace holds each system call that waits for stable storage.
+
+The kernel releases a traced process when the tracer exits, and the tracer exits with the hunt's PID namespace.  A
+stall therefore cannot outlive the hunt, even after ``kill -9``.  A frozen file system would not have this property.
+"""
+
+from __future__ import annotations
+
+import os
+import subprocess
+import time
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
+from pathlib import Path
+
+from .namespaces import has_own
+from .system import SystemRefuses
+
+SYNC_CALLS = "fsync,fdatasync,pwritev2"
+"""pwritev2 is included because it writes and syncs in one call with RWF_DSYNC."""
+LONGEST_MICROSECONDS = 600_000_000
+
+
+def check_stalls() -> None:
+    """Raise SystemRefuses unless the hunt can stall its own processes on this machine."""
+    if not has_own("mounts"):
+        raise SystemRefuses("namespaces are not available")
+    with subprocess.Popen(["sleep", "60"], process_group=0) as sleeper:
+        try:
+            with stalled_syncs(sleeper.pid):
+                pass
+        finally:
+            sleeper.kill()
+
+
+@contextmanager
+def stalled_syncs(group: int) -> Iterator[None]:
+    """Block the syncs of all processes in a process group that the hunt started.  Raises SystemRefuses."""
+    assert has_own("mounts"), "only processes in the hunt's own PID namespace may be traced"
+    processes = [int(path.name) for path in Path("/proc").glob("[0-9]*") if _group_of(int(path.name)) == group]
+    inject = f"inject={SYNC_CALLS}:delay_enter={LONGEST_MICROSECONDS}"
+    command = ["strace", "-f", "-qq", "-o", os.devnull, "-e", f"trace={SYNC_CALLS}", "-e", inject]
+    try:
+        tracer = subprocess.Popen([*command, *(f"-p{pid}" for pid in processes)], stderr=subprocess.DEVNULL)
+    except FileNotFoundError:
+        raise SystemRefuses("strace is not installed") from None
+    try:
+        while any(map(_has_untraced_thread, processes)):
+            if tracer.poll() is not None:
+                raise SystemRefuses(f"strace could not attach to process group {group}")
+            time.sleep(0.005)
+        yield
+    finally:
+        tracer.kill()
+        tracer.wait()
+
+
+def _group_of(pid: int) -> int:
+    with suppress(OSError):
+        return os.getpgid(pid)
+    return 0
+
+
+def _has_untraced_thread(pid: int) -> bool:
+    with suppress(OSError):  # the process has exited
+        for thread in os.listdir(f"/proc/{pid}/task"):
+            with suppress(OSError):
+                status = Path(f"/proc/{pid}/task/{thread}/status").read_text()
+                if "TracerPid:\t0\n" in status and "State:\tZ" not in status:
+                    return True
+    return False

@@ -1,0 +1,163 @@
+"""The lease checks of the hunt, on recorded histories and on minimal examples."""
+
+from __future__ import annotations
+
+import json
+from dataclasses import replace
+from pathlib import Path
+
+import pytest
+from pyetcd.conformance.hunt.leases.checker import violations
+from pyetcd.conformance.hunt.leases.history import Action, LeaseCall, LeaseHistory, Pause
+
+RECORDINGS = Path(__file__).parent / "testdata" / "lease_histories"
+GRANT = LeaseCall(1, Action.GRANT, "a", 0.0, 0.1, True, ttl=4, term=2, revision=1)
+ATTACH = LeaseCall(1, Action.ATTACH, "a", 0.1, 0.2, True, term=2, revision=2)
+
+
+def call(action: Action, start: float, exists: bool | None, **fields: float | str) -> LeaseCall:
+    """Return a request about lease 1 that takes 0.1 s."""
+    ttl = 4 if exists and action in (Action.GRANT, Action.RENEW) else 0
+    return replace(LeaseCall(1, action, "a", start, start + 0.1, exists, ttl, 2, 2), **fields)  # type: ignore[arg-type]
+
+
+def violated(*calls: LeaseCall, lag: float = 0.0, pauses: tuple[Pause, ...] = ()) -> list[str]:
+    return [broken.guarantee for broken in violations(LeaseHistory([GRANT, ATTACH, *calls], list(pauses), lag))]
+
+
+def recorded(name: str) -> LeaseHistory:
+    """Load an excerpt of a real hunt.  Each line of the file after the first has the fields of a LeaseCall."""
+    head, *rows = map(json.loads, (RECORDINGS / f"{name}.jsonl").read_text().splitlines())
+    calls = [LeaseCall(lease, Action(action), *rest) for lease, action, *rest in rows]
+    return LeaseHistory(calls, [Pause(*pause) for pause in head["pauses"]], head["lag"])
+
+
+@pytest.mark.parametrize(
+    ("name", "guarantees"),
+    [
+        ("faulty_stall_leader_disk", ["lease_ttl", "lease_revoked", "lease_found"]),
+        ("faulty_busy_leader", ["lease_revoked", "lease_found"]),
+        ("etcd_stall_leader_disk", []),
+        ("etcd_pause_leader", []),
+    ],
+)
+def test_recorded_history_has_the_expected_violations(name: str, guarantees: list[str]) -> None:
+    assert [broken.guarantee for broken in violations(recorded(name))] == guarantees
+
+
+def test_recorded_renewal_by_resumed_etcd_leader_is_a_violation_in_strict_mode() -> None:
+    (broken,) = violations(replace(recorded("etcd_pause_leader"), pauses=[]))
+    assert broken.guarantee == "lease_revoked"
+
+
+@pytest.mark.parametrize("action", [Action.READ, Action.ATTACH, Action.REVOKE])
+@pytest.mark.parametrize(("start", "expected"), [(6.8, ["lease_ttl"]), (7.0, [])])
+def test_deletion_is_a_violation_only_within_the_ttl(action: Action, start: float, expected: list[str]) -> None:
+    assert violated(call(Action.RENEW, 3.0, True), call(action, start, False)) == expected
+
+
+def test_ttl_counts_from_the_request_when_the_response_is_slow() -> None:
+    assert violated(call(Action.RENEW, 3.0, True, end=9.0), call(Action.READ, 7.0, False)) == []
+
+
+def test_slow_read_does_not_date_the_deletion_earlier() -> None:
+    assert violated(call(Action.READ, 1.0, False, end=4.5)) == []
+
+
+def test_unacknowledged_renewal_does_not_extend_the_lease() -> None:
+    assert violated(call(Action.RENEW, 3.0, None), call(Action.READ, 4.0, False)) == []
+
+
+def test_unacknowledged_revoke_explains_a_deletion() -> None:
+    assert violated(call(Action.REVOKE, 1.0, None), call(Action.READ, 2.0, False)) == []
+    assert violated(call(Action.REVOKE, 1.0, None), call(Action.REVOKE, 2.0, False)) == []
+
+
+@pytest.mark.parametrize(("start", "lag", "expected"), [(3.8, 0, []), (3.5, 0, ["lease_ttl"]), (3.5, 0.5, [])])
+def test_leader_change_may_shorten_a_lease_by_two_ticks_and_the_lag(
+    start: float, lag: float, expected: list[str]
+) -> None:
+    assert violated(call(Action.READ, start, False, term=3), lag=lag) == expected
+
+
+@pytest.mark.parametrize(
+    ("start", "term", "revision", "expected"),
+    [
+        pytest.param(1.2, 3, 3, ["lease_revoked"], id="member has applied the revoke"),
+        pytest.param(1.05, 3, 3, [], id="concurrent with the revoke"),
+        pytest.param(9.0, 3, 2, [], id="leader has not applied the revoke"),
+        pytest.param(3.0, 2, 2, [], id="leader was just replaced"),
+        pytest.param(4.5, 2, 2, ["lease_revoked"], id="leader was replaced long ago"),
+    ],
+)
+def test_renewal_after_a_revoke(start: float, term: int, revision: int, expected: list[str]) -> None:
+    revoke = call(Action.REVOKE, 1.0, True, term=3, revision=3)
+    assert violated(revoke, call(Action.RENEW, start, True, term=term, revision=revision)) == expected
+
+
+def test_renewal_after_an_expiry_is_a_violation() -> None:
+    assert violated(call(Action.READ, 5.0, False), call(Action.RENEW, 6.0, True)) == ["lease_revoked"]
+
+
+def test_revision_does_not_date_the_revoke_of_a_lease_without_keys() -> None:
+    assert violations(LeaseHistory([GRANT, call(Action.REVOKE, 1.0, True), call(Action.RENEW, 1.2, True)])) == []
+
+
+@pytest.mark.parametrize(("member", "end", "expected"), [("a", 6.1, 0), ("b", 6.1, 1), ("a", 2.0, 1)])
+def test_pause_excuses_only_renewals_by_that_member_right_after_it(member: str, end: float, expected: int) -> None:
+    calls = (call(Action.REVOKE, 1.0, True, term=3, revision=3), call(Action.RENEW, 6.0, True, end=6.2))
+    assert violated(*calls, pauses=(Pause(member, 0.5, end),)) == ["lease_revoked"] * expected
+
+
+@pytest.mark.parametrize(
+    ("action", "start", "term", "later_term", "expected"),
+    [
+        pytest.param(Action.RENEW, 1.0, 2, 2, ["lease_found"], id="renewal"),
+        pytest.param(Action.RENEW, 1.0, 3, 3, ["lease_found"], id="renewal at a new leader"),
+        pytest.param(Action.RENEW, 1.0, 1, 2, [], id="renewal at a replaced leader"),
+        pytest.param(Action.RENEW, 4.0, 2, 2, [], id="renewal after the TTL"),
+        pytest.param(Action.TIME_TO_LIVE, 1.0, 2, 2, ["lease_found"], id="time to live"),
+        pytest.param(Action.TIME_TO_LIVE, 1.0, 2, 3, [], id="time to live during a leader change"),
+    ],
+)
+def test_lease_reported_missing(action: Action, start: float, term: int, later_term: int, expected: list[str]) -> None:
+    later = call(Action.READ, start + 1, True, term=later_term)
+    assert violated(call(action, start, False, term=term), later) == expected
+
+
+def test_early_expiry_is_not_also_reported_as_a_missing_lease() -> None:
+    assert violated(call(Action.RENEW, 1.0, False), call(Action.ATTACH, 1.2, False)) == ["lease_ttl"]
+
+
+@pytest.mark.parametrize(
+    ("action", "count", "interval", "polls_per_term", "expected"),
+    [
+        pytest.param(Action.POLL, 200, 0.1, 200, ["lease_expires"], id="overdue"),
+        pytest.param(Action.POLL, 180, 0.1, 200, [], id="not long enough"),
+        pytest.param(Action.POLL, 50, 2.0, 200, [], id="slow machine"),
+        pytest.param(Action.POLL, 600, 0.1, 150, [], id="leader changes"),
+        pytest.param(Action.READ, 200, 0.1, 200, [], id="during faults"),
+    ],
+)
+def test_unrenewed_lease_that_still_exists(
+    action: Action, count: int, interval: float, polls_per_term: int, expected: list[str]
+) -> None:
+    polls = (call(action, 1 + number * interval, True, term=2 + number // polls_per_term) for number in range(count))
+    assert violated(*polls) == expected
+
+
+@pytest.mark.parametrize(
+    ("first_holder", "start", "lock", "expected"),
+    [
+        pytest.param([], 2.0, "x", ["mutual_exclusion"], id="held"),
+        pytest.param([], 2.0, "y", [], id="different lock"),
+        pytest.param([], 4.0, "x", [], id="TTL is over"),
+        pytest.param([call(Action.RENEW, 3.0, True)], 5.0, "x", ["mutual_exclusion"], id="renewed"),
+        pytest.param([call(Action.REVOKE, 1.9, None)], 2.0, "x", [], id="release without a response"),
+    ],
+)
+def test_second_client_acquires_a_lock(
+    first_holder: list[LeaseCall], start: float, lock: str, expected: list[str]
+) -> None:
+    second = (call(Action.GRANT, start - 0.2, True, lease=2), call(Action.LOCK, start, True, lease=2, lock=lock))
+    assert violated(call(Action.LOCK, 0.3, True, lock="x"), *first_holder, *second) == expected

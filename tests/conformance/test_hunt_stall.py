@@ -1,0 +1,73 @@
+"""A stalled disk blocks only the member's syncs, and the stall ends however the hunt ends."""
+
+from __future__ import annotations
+
+import os
+import shutil
+import signal
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+from pyetcd.conformance.hunt.site.namespaces import enter, possible
+from pyetcd.conformance.hunt.site.stall import check_stalls, stalled_syncs
+from pyetcd.conformance.hunt.site.system import SystemRefuses
+
+from tests.peers import ROOT
+
+MEMBER = """
+import os, sys
+with open(sys.argv[1], "wb") as file:
+    for _ in sys.stdin:
+        print("running", flush=True)
+        os.fsync(file.fileno())
+        print("synced", file=sys.stderr, flush=True)
+"""
+"""Stands in for a server: it syncs a file for each line of input."""
+
+
+def test_stall_is_refused_outside_the_hunts_namespaces() -> None:
+    with pytest.raises(SystemRefuses, match="namespaces are not available"):
+        check_stalls()
+    with pytest.raises(AssertionError, match="own PID namespace"), stalled_syncs(0):
+        pass
+
+
+@pytest.mark.parametrize("ending", [None, signal.SIGINT, signal.SIGKILL], ids=["normal", "ctrl-c", "kill"])
+def test_stall_blocks_syncs_and_does_not_outlive_the_hunt(ending: signal.Signals | None, tmp_path: Path) -> None:
+    if not (shutil.which("strace") and possible(network=False)):
+        pytest.skip("stalling a disk requires strace and namespaces")
+    command = [sys.executable, "-m", __name__, str(tmp_path / "file")]
+    around, pipe = {**os.environ, "PYTHONPATH": str(ROOT)}, subprocess.PIPE
+    with subprocess.Popen(command, env=around, stdin=pipe, stdout=pipe, stderr=subprocess.STDOUT, text=True) as hunt:
+        assert hunt.stdout is not None
+        assert hunt.stdout.readline() == "stalled\n"
+        if ending is not None:
+            hunt.send_signal(ending)
+        # The output ends only when the member and the tracer have exited, because both have inherited the pipe.
+        output = hunt.stdout.read() if ending else hunt.communicate("\n")[0]
+    if ending is not signal.SIGKILL:
+        assert output.split() == ["releasing", "synced"]
+
+
+def _stall_until_input(file: str) -> None:
+    enter("tests.conformance.test_hunt_stall", [file], network=False)
+    signal.signal(signal.SIGINT, signal.default_int_handler)
+    pipe = subprocess.PIPE
+    with subprocess.Popen([sys.executable, "-c", MEMBER, file], stdin=pipe, stdout=pipe, process_group=0) as member:
+        assert member.stdin is not None and member.stdout is not None
+        with stalled_syncs(member.pid):
+            member.stdin.write(b"\n")
+            member.stdin.flush()
+            assert member.stdout.readline() == b"running\n"
+            try:
+                print("stalled", flush=True)
+                sys.stdin.readline()
+            except KeyboardInterrupt:
+                pass
+            print("releasing", flush=True)
+
+
+if __name__ == "__main__":
+    _stall_until_input(sys.argv[1])
