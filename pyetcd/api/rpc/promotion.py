@@ -63,8 +63,18 @@ def promote(member: Member, id: int, done: Done, call: WaitingCall, *, strict: b
         headers = {"Authorization": authorization} if authorization else {}
         answered = for_call(call, lambda reply: done(_result(reply)))
         member.peers.ask_leader(f"/members/promote/{id}", b"", answered, headers)
-        return
+    elif id in member.membership.members:
+        _promote_at_leader(member, id, done, call, strict, None)
+    else:  # another member may already have applied and acknowledged the addition of this learner
+        member.linearizable(partial(_promote_at_leader, member, id, done, call, strict), call)
+
+
+def _promote_at_leader(
+    member: Member, id: int, done: Done, call: WaitingCall, strict: bool, read_error: EtcdError | None
+) -> None:
     try:
+        if read_error is not None:
+            raise read_error
         _check(member, id, strict)
     except EtcdError as error:
         _end(member, done, error)
