@@ -57,6 +57,11 @@ def find_place(config: Config, resolve: Resolver = resolve_host) -> Place:
     own = _match(config.name, cluster, members, Lookups(hosts, resolve=resolve))
     _check_versions(config, [member for member in members if member is not own], context)
     _must_be_new(own, members)
+    if (learners := sum(member.is_learner for member in members)) > config.max_learners:
+        raise ConfigError(  # this member would refuse an addition in the log that the other members have applied
+            f"membership: too many learner members in cluster: it has {learners}, and --max-learners is "
+            f"{config.max_learners}. Use the same value as the other members"
+        )
     return Place(own.id, cluster_id, members)
 
 

@@ -1,0 +1,84 @@
+"""The checks of a member that joins a running cluster (docs/protocol/membership.md#joining)."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import Any
+
+import pytest
+
+from pyetcd.errors import ConfigError
+from pyetcd.operations.config.command_line import parse_command_line
+from pyetcd.operations.config.config import Config
+from pyetcd.operations.config.load import load_config
+from pyetcd.operations.logs.logger import Logger, LogOutput
+from pyetcd.server.joining import running_cluster
+from pyetcd.server.joining.discovery import with_discovered_cluster
+from pyetcd.server.joining.running_cluster import Place, find_place
+
+URL_A, URL_B = "http://127.0.0.1:1", "http://127.0.0.1:2"
+A = {"id": 1, "peerURLs": [URL_A], "name": "another name", "clientURLs": ["http://127.0.0.1:3"]}
+B = {"id": 2, "peerURLs": [URL_B]}
+INCOMPATIBLE = "incompatible with current running cluster"
+Join = Callable[..., Place]
+
+
+def configured(*flags: str) -> Config:
+    usual = ["--name=b", f"--initial-advertise-peer-urls={URL_B}", "--initial-cluster-state=existing"]
+    return load_config(["test"], parse_command_line([*usual, *flags]), {}, Logger(LogOutput([])))[0]
+
+
+@pytest.fixture
+def join(monkeypatch: pytest.MonkeyPatch) -> Join:
+    """Join as member b.  ``responses`` replaces responses of the other member, and None makes a request fail."""
+
+    def join(responses: dict[str, Any], *flags: str) -> Place:
+        usual = {"/members": [A, B], "/version": {"etcdcluster": "3.7.0"}, "/downgrade/enabled": False}
+
+        def get_json(_url: str, path: str, *_: object) -> tuple[dict[str, str], object]:
+            if (response := (usual | responses)[path]) is None:
+                raise ConnectionRefusedError
+            return {"x-etcd-cluster-id": "1f"}, response
+
+        monkeypatch.setattr(running_cluster, "get_json", get_json)
+        return find_place(configured(f"--initial-cluster=a={URL_A},b={URL_B}", *flags))
+
+    return join
+
+
+def test_new_member_takes_its_ids_from_the_cluster_and_ignores_names(join: Join) -> None:
+    assert join({})[:2] == (2, 0x1F)
+
+
+@pytest.mark.parametrize(
+    ("responses", "flags", "error"),
+    [
+        ({}, ["--name=c"], 'couldn\'t find local name "c"'),
+        ({"/members": None}, [], "cannot fetch cluster info from peer urls"),
+        ({"/members": [A]}, [], "error validating peerURLs: member count is unequal"),
+        ({"/members": [A, B | {"peerURLs": ["http://127.0.0.1:9"]}]}, [], r"no match found for existing member \(2,"),
+        ({"/members": [A, B | {"clientURLs": ["http://127.0.0.1:4"]}]}, [], "member 2 has already been bootstrapped"),
+        ({"/members": [A, B | {"isLearner": True}]}, ["--max-learners=0"], "too many learner members in cluster"),
+        ({"/version": None}, [], INCOMPATIBLE),
+        ({"/version": {"etcdcluster": "3.8.0"}}, [], INCOMPATIBLE),
+        ({"/version": {"etcdcluster": "2.3.0"}}, [], INCOMPATIBLE),
+        ({"/downgrade/enabled": True}, [], INCOMPATIBLE),
+    ],
+)
+def test_join_is_refused(join: Join, responses: dict[str, Any], flags: list[str], error: str) -> None:
+    with pytest.raises(ConfigError, match=error):
+        join(responses, *flags)
+
+
+def test_member_joins_as_the_only_permitted_learner(join: Join) -> None:
+    assert join({"/members": [A, B | {"isLearner": True}]}).own_id == 2
+
+
+def test_member_one_release_below_the_cluster_joins_during_a_downgrade(join: Join) -> None:
+    assert join({"/version": {"etcdcluster": "3.8.0"}, "/downgrade/enabled": True}).own_id == 2
+
+
+def test_discovery_service_is_refused_for_an_existing_cluster() -> None:
+    config = configured("--discovery-token=t", "--discovery-endpoints=http://127.0.0.1:1")
+    with pytest.raises(ConfigError, match="discovery URL should not be set when joining existing initial cluster"):
+        with_discovered_cluster(config, Logger(LogOutput([])))
