@@ -11,7 +11,7 @@ from pyetcd.histogram import Histogram
 from pyetcd.member.parts import Wal
 from pyetcd.operations.config.config import Config
 from pyetcd.operations.logs import messages
-from pyetcd.operations.logs.logger import Logger
+from pyetcd.operations.logs.logger import Logger, Seconds
 from pyetcd.server.server_loop import ServerLoop
 from pyetcd.state.mvcc.backend import Backend
 from pyetcd.storage.checkpoint import ENTRIES, Checkpointer
@@ -19,7 +19,7 @@ from pyetcd.storage.directory import DataDirectory
 from pyetcd.storage.file_ops import Files
 from pyetcd.storage.held import readable
 from pyetcd.storage.rocks import RocksBackend
-from pyetcd.storage.wal import WriteAheadLog
+from pyetcd.storage.wal import SLOW_SYNC_SECONDS, WriteAheadLog
 from pyetcd.storage.wal_reader import WalContents
 from pyetcd.storage.worker import ThreadWorker, Worker
 
@@ -116,6 +116,7 @@ class DiskStorage:
         self._log = log
         self._writer = ThreadWorker(loop.from_thread, "log")
         self.wal = WriteAheadLog.open(contents, self._writer, loop.soon, files=files, max_files=config.max_wals)
+        self.wal.on_slow_sync = lambda seconds: loop.from_thread(self._log_slow_sync, seconds)
         self.checkpoints = Checkpointer(
             self.wal,
             backend,
@@ -150,6 +151,9 @@ class DiskStorage:
     def damaged(self, damage: DamagedState) -> None:
         """Log that something in the state cannot be read."""
         self._log.error(messages.DAMAGED, error=str(damage))
+
+    def _log_slow_sync(self, seconds: float) -> None:
+        self._log.warn("slow fdatasync", {"took": Seconds(seconds), "expected-duration": Seconds(SLOW_SYNC_SECONDS)})
 
     def _checkpoint_saved(self, index: int) -> None:
         self._log.info("saved snapshot to disk", {"snapshot-index": index})

@@ -43,6 +43,7 @@ _PREPARE_AT: Final = 0.5  # the part of a segment after which the next one is pr
 _INLINE_BYTES: Final = 65536
 _FEW: Final = 8  # entries; the loop would not get much else done while the thread writes them
 _SLOW: Final = 0.001  # seconds of one write; beside them two changes of threads are nothing
+SLOW_SYNC_SECONDS: Final = 1.0
 _TOO_SLOW: Final = 0.04
 """Seconds of slow writes in a row: a single one may have waited for the CPU and not for the disk."""
 
@@ -71,6 +72,8 @@ class WriteAheadLog:
         #: Bytes written since the log was opened.
         self.bytes_written = 0
         self.failure: DiskFailure | None = None
+        #: Receives the duration of each write above SLOW_SYNC_SECONDS, on the thread that wrote.
+        self.on_slow_sync: Callable[[float], object] | None = None
         self._tail = tail
         self._worker = worker
         self._soon = soon
@@ -224,6 +227,8 @@ class WriteAheadLog:
             took = self._now() - started
             self.sync_timings.add(took)
             self._slowness = self._slowness + took if took > _SLOW else 0.0
+            if took > SLOW_SYNC_SECONDS and self.on_slow_sync is not None:
+                self.on_slow_sync(took)
         except OSError as error:
             raise self._fail(error) from error
         if cut is not None:
