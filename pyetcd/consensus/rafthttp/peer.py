@@ -18,6 +18,7 @@ from pyetcd.consensus.rafthttp.stream_reader import StreamReader
 from pyetcd.consensus.rafthttp.stream_writer import StreamWriter
 from pyetcd.consensus.rafthttp.under_way import UnderWay
 from pyetcd.consensus.rafthttp.urls import Urls
+from pyetcd.pb import raft_pb2
 
 
 class Peer:
@@ -57,7 +58,16 @@ class Peer:
             return  # a member that took a long time for a state has a hundred of them: they would crowd out the rest
         if not (self._pipeline.send(message) if writer is None else writer.write(message)):
             self.status.sent_failures += 1
+            self._log_dropped(kind)
             self._lost()
+
+    def _log_dropped(self, kind: int) -> None:
+        active = self.status.active_since is not None
+        text = "dropped internal Raft message since sending buffer is full" + " (overloaded network)" * active
+        ids = {"local-member-id": f"{self._local.own.id:x}", "remote-peer-id": f"{self.status.id:x}"}
+        self._local.log.warn(
+            text, {"message-type": raft_pb2.MessageType.Name(kind), **ids, "remote-peer-active": active}
+        )
 
     def send_snapshot(self, message: bytes, database: AsyncIterable[bytes]) -> None:
         """Send a snapshot on a connection of its own, beside all other messages."""

@@ -12,6 +12,7 @@ from collections.abc import AsyncIterable, Iterable, Mapping, Sequence
 from pyetcd.consensus.rafthttp.cluster_mismatch import MismatchLog
 from pyetcd.consensus.rafthttp.headers import (
     OTHER_CLUSTER,
+    REMOVED,
     TABLES,
     UNKNOWN_SENDER,
     Refusal,
@@ -119,6 +120,9 @@ class Transport:
             self._introduce(headers)
         elif judged == OTHER_CLUSTER:
             self._mismatches.rejected(self.own, headers)
+        elif judged == REMOVED:
+            ids = {"local-member-id": f"{self.own.id:x}", "remote-peer-id-from": path.rpartition("/")[2]}
+            self._local.log.warn("rejected stream from remote peer because it was removed", ids)
         self._note_tables(headers)
         return judged
 

@@ -1,0 +1,126 @@
+"""Routing, limits and warnings of the transport (docs/protocol/peers.md#limits-and-times)."""
+
+from __future__ import annotations
+
+import asyncio
+import time
+from types import SimpleNamespace
+from typing import Any
+
+import pytest
+
+from pyetcd.consensus.rafthttp import pipeline, prober, transport
+from pyetcd.consensus.rafthttp.headers import Refusal
+from pyetcd.pb import raft_pb2
+from tests.consensus.rafthttp.test_transport import CLUSTER, heartbeat, members, streams, until
+
+
+def message(sender: int, to: int) -> bytes:
+    return bytes(raft_pb2.Message(**{"type": raft_pb2.MsgHeartbeat, "to": to, "from": sender}).SerializeToString())
+
+
+def test_posted_message_is_refused_if_malformed_misdirected_or_from_a_removed_member() -> None:
+    async def main() -> None:
+        async with members(CLUSTER) as (one,):
+            one.removed_ids.add(2)
+            assert one.transport.take_message(b"\xff") == Refusal(400, "error unmarshalling raft message")
+            for refused in (message(2, 1), message(3, 4)):
+                assert one.transport.take_message(refused) == Refusal(500, "error processing raft message")
+            assert one.transport.take_message(message(3, 1)) is None
+            assert one.seen == [(3, message(3, 1))]
+
+    asyncio.run(main())
+
+
+@pytest.mark.parametrize(
+    ("open_streams", "kind", "expected"),
+    [
+        (("msgapp", "message"), raft_pb2.MsgApp, "msgapp"),
+        (("msgapp", "message"), raft_pb2.MsgVote, "message"),
+        (("message",), raft_pb2.MsgApp, "message"),
+        (("msgapp",), raft_pb2.MsgVote, "POST"),
+        ((), raft_pb2.MsgApp, "POST"),
+    ],
+)
+def test_message_takes_the_first_available_route(open_streams: tuple[str, ...], kind: int, expected: str) -> None:
+    routes: list[str] = []
+
+    def route(name: str) -> Any:
+        def write(_: bytes) -> bool:
+            routes.append(name)
+            return True
+
+        return SimpleNamespace(kind=name, write=write, send=write, close=lambda: None)
+
+    async def main() -> None:
+        async with members(CLUSTER) as (one,):
+            one.transport.add_remote(2, one.transport.own.peer_urls)
+            peer = one.transport.peers[2]
+            peer._pipeline = route("POST")
+            for name in open_streams:
+                peer.attach(route(name))
+            peer.send(kind, b"")
+
+    asyncio.run(main())
+    assert routes == [expected]
+
+
+@pytest.mark.parametrize("active", [False, True])
+def test_message_is_dropped_and_reported_when_the_queue_is_full(active: bool) -> None:
+    async def main() -> None:
+        async with members(CLUSTER, CLUSTER) as (one, two):
+            one.transport.remove_peer(2)
+            one.transport.add_remote(2, two.transport.own.peer_urls)
+            status = one.transport.peers[2].status
+            if active:
+                status.activate()
+            one.transport.send([heartbeat(2)] * 100)
+            assert 100 - pipeline.MOST_WAITING - 4 <= status.sent_failures <= 100 - pipeline.MOST_WAITING
+            text = "dropped internal Raft message since sending buffer is full" + " (overloaded network)" * active
+            assert one.log.count(text) == status.sent_failures
+            assert dict(one.log.lines)[text]["message-type"] == "MsgHeartbeat"
+            await until(lambda: one.lost == [2])
+
+    asyncio.run(main())
+
+
+def test_link_heartbeats_are_sent_and_do_not_reach_raft(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(transport, "BEAT", 0.01)
+
+    async def main() -> None:
+        async with members(CLUSTER, CLUSTER) as (one, two):
+            await until(lambda: streams(one, 2) == 2)
+            written = {writer: writer._written for writer in one.transport.peers[2]._writers.values()}
+            await until(lambda: all(writer._written > before for writer, before in written.items()))
+            one.transport.send([heartbeat(2)])
+            await until(lambda: two.seen)
+            assert two.seen == [(1, heartbeat(2)[2])]
+
+    asyncio.run(main())
+
+
+def test_stream_request_of_a_removed_member_is_logged() -> None:
+    async def main() -> None:
+        async with members(CLUSTER, CLUSTER) as (one, two):
+            one.removed_ids.add(2)
+            one.transport.remove_peer(2)
+            await until(lambda: two.was_removed)
+            lines = dict(one.log.lines)
+            assert lines["removed remote peer"]["remote-peer-id"] == "2"
+            assert lines["rejected stream from remote peer because it was removed"]["remote-peer-id-from"] == "2"
+
+    asyncio.run(main())
+
+
+def test_prober_measures_round_trips_and_warns_of_drift_and_failures(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(prober, "INTERVAL", 0.01)
+    monkeypatch.setattr(prober, "time", SimpleNamespace(monotonic=time.monotonic, time=lambda: time.time() + 3600))
+
+    async def main() -> None:
+        async with members(CLUSTER, CLUSTER) as (one, two):
+            await until(lambda: one.log.count("prober found high clock drift"))
+            assert one.transport.peers[2].status.round_trips.count
+            two.close()
+            await until(lambda: one.log.count("prober detected unhealthy status"))
+
+    asyncio.run(main())
