@@ -14,8 +14,10 @@ from typing import Any, Final, Protocol
 from pyetcd.consensus.raft.conf_change import decode_conf_change
 from pyetcd.consensus.raft.records import Entry, EntryType
 from pyetcd.errors import DiskFailure, EtcdError, NoSpace
+from pyetcd.line_log import LineLog
 from pyetcd.member.consensus import Consensus
 from pyetcd.member.header import ResponseHeaders
+from pyetcd.member.membership_log import log_applied, log_requested
 from pyetcd.member.parts import State
 from pyetcd.member.pending import Answer, Pending
 from pyetcd.member.phase import Availability, Event
@@ -56,6 +58,9 @@ class Owner(Protocol):
     @property
     def committed(self) -> Callable[[int, int], object]:
         """Called with index and term of each batch once it is in the backend."""
+
+    @property
+    def log(self) -> LineLog: ...
 
     def next_turn(self, work: Callable[[], object]) -> None:
         """Run ``work`` in a later turn of the member."""
@@ -199,11 +204,18 @@ class Applier:
 
     def _apply_conf_change(self, entry: Entry) -> ApplyResult | EtcdError:
         change = decode_conf_change(entry.data)
+        membership, log, own_id = self._machine.membership, self._member.log, self._consensus.engine.node_id
+        old = membership.members.get(change.node_id)
         outcome = self._machine.apply_conf_change(change)
         if isinstance(outcome, ApplyResult):
+            log_applied(log, own_id, membership, change, old)
+            if entry.request is not None:
+                log_requested(log, own_id, change)
             self._consensus.engine.apply_conf_change(change)
             self._member.members_changed()
-            self._backend.put(Bucket.META, CONF_STATE, self._machine.membership.conf_state_json())
+            self._backend.put(Bucket.META, CONF_STATE, membership.conf_state_json())
+        else:
+            log.error("Validation on configuration change failed", error=outcome)
         return outcome
 
     def _conclude(self, last: Entry, answers: list[Answer]) -> None:

@@ -90,6 +90,7 @@ class Member:
         """Writes the answers to clients at the end of the turn that has given them, before other members get to run."""
         self._wal = wal
         self._events = events
+        self.log = events.log
         self._commit_news = CommitNews(
             loop, lambda: self.engine.tell_commit(), lambda: self.next_turn(self.engine.tell_commit)
         )

@@ -48,6 +48,7 @@ class VersionMonitor:
         self._ask_peers = ask_peers
         self._downgrade_check = downgrade_check
         self._downgraded = downgraded
+        self._logged = member.membership.version  # the cluster version that was last reported in the log
         self._cancels: dict[str, Callable[[], None]] = {}
 
     def start(self) -> None:
@@ -79,6 +80,10 @@ class VersionMonitor:
             self._follow()
             done(None)
             return
+        if agreed is None:
+            self.member.log.info("setting up initial cluster version using v3 API", {"cluster-version": str(wanted)})
+        else:
+            self.member.log.info("updating cluster version using v3 API", {"from": str(agreed), "to": str(wanted)})
         request = membership.ClusterVersionSetRequest(ver=str(wanted))
         self.member.propose(
             "cluster_version_set", request.SerializeToString(), request, lambda result: self._agreed(result, done)
@@ -94,11 +99,33 @@ class VersionMonitor:
     def _follow(self) -> None:
         """Note the cluster version as the storage version; the storage format is the same for all of them."""
         backend, version = self.member.backend, self.member.membership.version.encode()
-        if version == UNDECIDED:
+        self._log_cluster_version()
+        if version == UNDECIDED or (stored := backend.get(Bucket.META, STORAGE_VERSION)) == version:
             return
-        if backend.get(Bucket.META, STORAGE_VERSION) != version:
-            backend.put(Bucket.META, STORAGE_VERSION, version)
-            backend.commit()
+        log, shown, job = self.member.log, version.decode(), self.member.membership.downgrade
+        if stored:
+            versions = {"cluster-version": shown, "storage-version": stored.decode()}
+            log.info("cluster version differs from storage version.", versions)
+        backend.put(Bucket.META, STORAGE_VERSION, version)
+        backend.commit()
+        log.info("updated storage version", {"new-storage-version": shown})
+        if job.enabled and job.target == shown:
+            versions = {"target-version": shown, "server-version": str(self.release)}
+            log.info("The server is ready to downgrade", versions)
+
+    def _log_cluster_version(self) -> None:
+        """Log the cluster version if it has changed.  etcd's messages show only the major and the minor version."""
+        log, known = self.member.log, self.member.membership
+        if known.version == self._logged:
+            return
+        old, new = self._logged.rpartition(".")[0], known.version.rpartition(".")[0]
+        self._logged = known.version
+        own = {"cluster-id": f"{known.cluster_id:x}", "local-member-id": f"{self.member.id:x}"}
+        if old:
+            log.info("updated cluster version", {**own, "from": old, "to": new})
+        else:
+            log.info("set initial cluster version", {**own, "cluster-version": new})
+        log.info("enabled capabilities for version", {"cluster-version": new})
 
     def _poll_downgrade(self) -> None:
         """End the downgrade if every member is of its target."""

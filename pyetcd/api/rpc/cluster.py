@@ -105,6 +105,7 @@ class ClusterService:
                 check_addition(self.membership, new, self._active_for)
             changes.check(self.membership, change)
         except (SingleVoterOnly, NotEnoughStarted, UnhealthyCluster) as error:
+            self._log_refusal("add", new.id, error)
             fail(call, error)
             return
         except EtcdError:
@@ -115,8 +116,25 @@ class ClusterService:
         r = decode(call, rpc.MemberRemoveRequest, body)
         if r is None or not self.guard.admits_root(call):
             return
-        if passes(call, partial(check_removal, strict=self.strict), self.membership, r.ID, self._active_for):
+        try:
+            check_removal(self.membership, r.ID, self._active_for, strict=self.strict)
+        except (NotEnoughStarted, UnhealthyCluster) as error:
+            self._log_refusal("remove", r.ID, error)
+            fail(call, error)
+        else:
             self._propose(call, changes.removal(r.ID))
+
+    def _log_refusal(self, action: str, member: int, error: EtcdError) -> None:
+        """Log a change that was refused to protect the quorum, with etcd's message."""
+        if isinstance(error, UnhealthyCluster):
+            peers = "majority" if action == "add" else "all"
+            why = f"local member has not been connected to {peers} peers, reconfigure breaks active quorum"
+        elif isinstance(error, NotEnoughStarted):
+            why = "not enough healthy members"
+        else:
+            return
+        ids = {"local-member-id": f"{self.member.id:x}", f"requested-member-{action}": f"{member:x}"}
+        self.member.log.warn(f"rejecting member {action} request; {why}", ids)
 
     def _active_for(self, member: int) -> float:
         return math.inf if member == self.member.id else self.member.peers.active_for(member)

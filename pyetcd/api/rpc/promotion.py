@@ -96,6 +96,8 @@ def _check(member: Member, id: int, strict: bool) -> None:
         raise MemberNotFound
     matched = member.engine.matched()
     if matched.get(id, 0) < READY * matched[member.id]:
+        shares = {"learner-ready-percent": matched.get(id, 0) / matched[member.id], "ready-percent-threshold": READY}
+        member.log.error("rejecting promote learner: learner is not ready", shares)
         raise LearnerNotReady
     if strict:
         check_promotion(member.membership)
