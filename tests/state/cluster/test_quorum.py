@@ -1,0 +1,74 @@
+"""The table of docs/protocol/membership.md#strict-reconfiguration."""
+
+from __future__ import annotations
+
+from contextlib import nullcontext
+
+import pytest
+
+from pyetcd.errors import EtcdError, NotEnoughStarted, UnhealthyCluster
+from pyetcd.state.cluster.membership import MemberInfo, Membership
+from pyetcd.state.cluster.quorum import ActiveFor, check_addition, check_promotion, check_removal
+from pyetcd.state.mvcc.memory import MemoryBackend
+
+CONNECTED_SECONDS = {"u": 60.0, "y": 1.0, "d": 0.0, "n": 0.0, "l": 60.0}
+"""By the letter of a member: up, young connection, down, never started, learner."""
+
+
+def cluster(letters: str) -> tuple[Membership, ActiveFor]:
+    """The ID of each member is its position in ``letters``."""
+    membership = Membership(MemoryBackend(), 1, alone=False)
+    for id, letter in enumerate(letters):
+        membership.add(
+            MemberInfo(id, (f"http://m{id}:1",), "" if letter == "n" else f"m{id}", is_learner=letter == "l")
+        )
+    return membership, lambda id: CONNECTED_SECONDS[letters[id]]
+
+
+@pytest.mark.parametrize(
+    ("letters", "learner", "refusal"),
+    [
+        ("u", False, None),
+        ("u", True, None),
+        ("uuu", False, None),
+        ("uud", False, UnhealthyCluster),
+        ("uud", True, UnhealthyCluster),
+        ("uyy", False, UnhealthyCluster),
+        ("uudl", False, UnhealthyCluster),
+        ("uuuunn", False, None),
+        ("uuuunnn", False, NotEnoughStarted),
+    ],
+)
+def test_addition_requires_a_quorum_of_the_larger_cluster(
+    letters: str, learner: bool, refusal: type[EtcdError] | None
+) -> None:
+    membership, active_for = cluster(letters)
+    new = MemberInfo(99, ("http://new:1",), is_learner=learner)
+    with pytest.raises(refusal) if refusal else nullcontext():
+        check_addition(membership, new, active_for)
+
+
+@pytest.mark.parametrize(
+    ("letters", "target", "refusal"),
+    [
+        ("u", 0, NotEnoughStarted),
+        ("uud", 1, UnhealthyCluster),
+        ("uud", 2, None),
+        ("uuud", 1, None),
+        ("uuuunnn", 1, NotEnoughStarted),
+        ("uuuunnn", 6, None),
+        ("uddl", 3, None),
+    ],
+)
+def test_removal_requires_a_quorum_of_the_smaller_cluster(
+    letters: str, target: int, refusal: type[EtcdError] | None
+) -> None:
+    membership, active_for = cluster(letters)
+    with pytest.raises(refusal) if refusal else nullcontext():
+        check_removal(membership, target, active_for, strict=True)
+
+
+def test_promotion_requires_enough_started_voters() -> None:
+    check_promotion(cluster("uunl")[0])
+    with pytest.raises(NotEnoughStarted):
+        check_promotion(cluster("unnl")[0])

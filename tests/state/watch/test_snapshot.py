@@ -1,0 +1,48 @@
+"""Watchers of a member that receives a snapshot (docs/protocol/watch.md#watching-a-cluster)."""
+
+from __future__ import annotations
+
+from tests.state.watch.store_with_hub import World
+
+
+def receive_snapshot(world: World, puts: int, compaction: int = 0) -> None:
+    """Advance the store without notifying the hub, as a snapshot does."""
+    known = world.store.revision
+    for _ in range(puts):
+        world.store.put(b"k", b"v")
+    if compaction:
+        world.compact(compaction)
+    world.hub.replaced(known)
+    world.sync()
+
+
+def test_watcher_gets_the_missed_revisions_once_and_a_future_start_is_kept() -> None:
+    world = World(puts=1)
+    world.stream.create(b"k")
+    world.stream.create(b"k", start_revision=7)
+    world.said()
+    receive_snapshot(world, puts=3)
+    assert world.said() == [(0, "3 4 5", 5)]
+    world.put()
+    world.put()
+    assert sorted(world.said()) == [(0, "6", 6), (0, "7", 7), (1, "7", 7)]
+
+
+def test_compaction_above_the_members_revision_cancels_only_watchers_below_it() -> None:
+    world = World(puts=1)
+    world.stream.create(b"quiet")
+    world.stream.create(b"k", start_revision=5)
+    world.said()
+    receive_snapshot(world, puts=3, compaction=4)
+    assert world.said() == [(0, "canceled compact=4", 0), (1, "5", 5)]
+
+
+def test_quiet_watcher_survives_a_compaction_that_the_member_had_reached() -> None:
+    world = World()
+    world.stream.create(b"quiet")
+    for _ in range(4):
+        world.put()
+    world.said()
+    receive_snapshot(world, puts=3, compaction=4)
+    world.put(b"quiet")
+    assert world.said() == [(0, "9", 9)]
