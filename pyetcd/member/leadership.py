@@ -73,6 +73,7 @@ class Leadership:
     term             is the term in which this member leads, or 0 while it does not lead
     is_primary       is true from the first applied entry of that term
     confirmed_until  is the loop time until which renewals may be acknowledged without asking a quorum
+    awaits_applier   is true while the member has to call ``applied`` after each turn
     on_promoted      is called once per term, when this member becomes the primary
     """
 
@@ -89,6 +90,7 @@ class Leadership:
         self.term = 0
         self.is_primary = False
         self.confirmed_until = -inf
+        self.awaits_applier = False
         self.on_promoted: Callable[[], object] | None = None
         self._consensus = consensus
         self._lessor = lessor
@@ -118,6 +120,7 @@ class Leadership:
             if self.term:
                 self._step_down()
             self.term = own_term
+            self.awaits_applier = own_term != 0
         return leader
 
     def applied(self, term: int) -> None:
@@ -125,8 +128,9 @@ class Leadership:
         if not self.is_primary:
             if self._is_ready_to_lead(term):
                 self._promote()
-        elif self._waiters:
+        else:
             self._serve_waiters()
+        self.awaits_applier = bool(self._waiters) if self.is_primary else self.term != 0
 
     def leader_refuses_connections(self) -> None:
         """Record that fast failover begins.  The leader may still run behind a firewall that rejects peers."""
@@ -218,6 +222,7 @@ class Leadership:
             raise NotPrimaryLessor
         waiter.cancel_timer = self._loop.later(self._limits.request_timeout, partial(self._time_out, waiter))
         self._waiters.append(waiter)
+        self.awaits_applier = True
         engine = self._consensus.engine
         if engine.is_alone:
             waiter.index = engine.commit_index

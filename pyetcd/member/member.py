@@ -230,6 +230,7 @@ class Member:
     def tick(self) -> None:
         """Note that one heartbeat interval went by."""
         self._tell_raft(self.engine.tick)
+        self._follow_at_once()  # also notices a new term under the same leader
         self.leadership.tick()
         self.pending.try_again()
 
@@ -262,12 +263,14 @@ class Member:
         except RuntimeError as error:
             self._events.crash(error)
             return
-        if self.consensus.engine.leader != self.consensus.leader and not self._closed:
+        if self.consensus.engine.leader != self.consensus.leader:
             self._follow_at_once()
         self.wake()
 
     def _follow_at_once(self) -> None:
         """Follow a new leader before the next request is read, without waiting for the member's turn."""
+        if self._closed:
+            return
         try:
             self._follow_raft()
         except Exception as error:
@@ -347,8 +350,11 @@ class Member:
         self._deadline = 0.0
         consensus, pending = self.consensus, self.pending
         engine = consensus.engine
-        self._follow_raft()
-        while not self._saving:
+        while True:
+            if engine.leader != consensus.leader or not consensus.leader:
+                self._follow_raft()
+            if self._saving:
+                break
             if consensus.leader and consensus.successor is None and (pending.requests or pending.changes):
                 pending.submit()
                 if not engine.is_alone:
@@ -361,8 +367,8 @@ class Member:
                     continue
                 break
             self._handle_ready(ready)
-            self._follow_raft()
-        self.leadership.applied(self.applier.term)
+        if self.leadership.awaits_applier:
+            self.leadership.applied(self.applier.term)
         if self.reads is not None:
             self.reads.serve(engine.applied_index)
         if self._idle:
