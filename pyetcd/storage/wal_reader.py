@@ -23,6 +23,7 @@ from pyetcd.consensus.raft.records import (
     decode_conf_state,
     decode_entry,
     decode_hard_state,
+    raise_term,
 )
 from pyetcd.pb.varint import fields, varint
 from pyetcd.storage.held import readable
@@ -202,7 +203,7 @@ class LogReplay:
         last = contents.base_index + len(contents.entries)
         if contents.last_index > last:
             raise CorruptWal(f"{contents.segments[-1].path}: entries {last + 1} to {contents.last_index} are missing")
-        contents.hard_state = contents.hard_state.at_least(contents.last_term)
+        contents.hard_state = raise_term(contents.hard_state, contents.last_term)
 
     def _add_entry(self, data: bytes) -> None:
         """Add an entry.  Nearly every entry has the next index and the same term, which two comparisons decode."""

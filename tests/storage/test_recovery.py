@@ -8,6 +8,7 @@ from random import Random
 import pytest
 
 from pyetcd.consensus.raft import Entry, EntryType, HardState
+from pyetcd.consensus.raft.records import raise_term
 from pyetcd.server.datadir.check.report import Part
 from pyetcd.server.datadir.check.wal import check_position, check_wal
 from pyetcd.server.datadir.official import read_tail
@@ -119,7 +120,7 @@ class Follower:
             for contents in (self.wal.read(applied), read_tail(self.wal.directory, applied)[0], checked):
                 assert [entry for entry in contents.entries if entry.index > applied] == expected
                 assert contents.last_index == self.last
-                assert contents.hard_state.at_least(self.term_at(applied)).term == self.term
+                assert raise_term(contents.hard_state, self.term_at(applied)).term == self.term
         self.flushed = self.random.randint(self.flushed, self.commit)
         self.wal = SteppedLog(self.directory, self.wal.files, segment_size=self.segment_size, applied=self.flushed)
 

@@ -16,7 +16,7 @@ from pyetcd.consensus.raft.engine import Engine, Role
 from pyetcd.consensus.raft.extension import check_extension
 from pyetcd.consensus.raft.raftcore import Core
 from pyetcd.consensus.raft.ready import ReadState, Ready
-from pyetcd.consensus.raft.records import ConfState, Entry, HardState
+from pyetcd.consensus.raft.records import ConfState, Entry, HardState, raise_term
 from pyetcd.consensus.raft.under_way import ProposalsPassedOn, Requests, SharedReads
 from pyetcd.errors import NoLeader
 from pyetcd.pb import raft_pb2
@@ -303,5 +303,5 @@ class ClusterEngine:
 
 def _at_least(state: HardState, applied: int, applied_term: int) -> HardState:
     """Raise a hard state that a crash has left behind the applied state; no vote was given since."""
-    term, vote, commit = state
-    return HardState(max(term, applied_term), vote if term >= applied_term else 0, max(commit, applied))
+    term, vote, commit = raise_term(state, applied_term)
+    return HardState(term, vote, max(commit, applied))

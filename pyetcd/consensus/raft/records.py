@@ -56,12 +56,13 @@ class HardState(NamedTuple):
     vote: int = 0
     commit: int = 0
 
-    def at_least(self, term: int) -> HardState:
-        """Return this state with at least the term of an entry or a snapshot that is on disk.
 
-        The hard state is written last, so a crash can lose it.  No vote was sent in the higher term in that case.
-        """
-        return self if self.term >= term else HardState(term, 0, self.commit)
+def raise_term(state: HardState, term: int) -> HardState:
+    """Return the hard state with at least the term of an entry or a snapshot that is on disk.
+
+    The hard state is written last, so a crash can lose it.  No vote was sent in the higher term in that case.
+    """
+    return state if state.term >= term else HardState(term, 0, state.commit)
 
 
 class ConfState(NamedTuple):

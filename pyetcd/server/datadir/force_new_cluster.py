@@ -10,7 +10,7 @@ from collections.abc import Iterable, Mapping
 from dataclasses import replace
 
 from pyetcd.consensus.raft.conf_change import ConfChange, ConfChangeType, decode_conf_change, encode_conf_change
-from pyetcd.consensus.raft.records import Entry, EntryType
+from pyetcd.consensus.raft.records import Entry, EntryType, raise_term
 from pyetcd.member.applier import TERM
 from pyetcd.pb import metadata_pb2 as metadata
 from pyetcd.server.datadir.offline_wal import OfflineWal
@@ -48,7 +48,7 @@ def force_new_cluster(wal: str, backend: Backend, applied: int, files: Files) ->
     rows = backend.scan(Bucket.MEMBERS, b"", None)
     members = members_after({m.id: m for m in (MemberInfo.from_json(value) for _, value in rows)}, contents.entries)
     me = metadata.Metadata.FromString(contents.metadata).NodeID
-    state = contents.hard_state.at_least(int.from_bytes(backend.get(Bucket.META, TERM) or b"", "big"))
+    state = raise_term(contents.hard_state, int.from_bytes(backend.get(Bucket.META, TERM) or b"", "big"))
     entries = standalone_changes(members, me, state.term, contents.last_index)
     if entries:
         writer = OfflineWal(contents, files)

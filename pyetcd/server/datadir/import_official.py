@@ -21,7 +21,7 @@ import time
 from collections.abc import Callable, Container
 from typing import Protocol
 
-from pyetcd.consensus.raft.records import ConfState, Entry, HardState
+from pyetcd.consensus.raft.records import ConfState, Entry, HardState, raise_term
 from pyetcd.golang.sizes import human_bytes
 from pyetcd.operations.config.initial_cluster import format_id
 from pyetcd.operations.logs.logger import Logger
@@ -169,7 +169,7 @@ def _tail(found: Found, force_new_cluster: bool, log: Logger) -> tuple[list[Entr
     """Return the entries behind the state, and the hard state with them."""
     identity = metadata.Metadata.FromString(found.contents.metadata)
     old = found.contents.hard_state
-    state = HardState(old.term, old.vote, found.commit).at_least(found.term)
+    state = raise_term(HardState(old.term, old.vote, found.commit), found.term)
     entries = [modern(entry) for entry in found.contents.entries]
     if not force_new_cluster:
         return entries, state
