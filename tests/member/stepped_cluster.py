@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 from collections.abc import Callable, Mapping
 from functools import partial
 from itertools import count
@@ -11,6 +12,7 @@ from typing import Any
 from pyetcd.api.http.peer_port import PeerHandlers
 from pyetcd.api.http.response_writer import Request, Response
 from pyetcd.api.rpc.lease import LeaseService
+from pyetcd.consensus.raft import bootstrap_entries
 from pyetcd.member.compactor import Compactor
 from pyetcd.member.member import Member
 from pyetcd.member.parts import Events, Limits, State
@@ -23,10 +25,10 @@ from tests.api.rpc.recorded_call import RecordedCall
 from tests.consensus.raft.compiled import ClusterEngine
 from tests.member.stepped import HeldLog, SteppedLoop, ignore
 from tests.simulation.machine import load_machine
-from tests.simulation.node import first_entries
 
 TICK = 0.1
 IDS = (1, 2, 3)
+MEMBERS = [(id, json.dumps({"id": id, "peerURLs": [f"http://{id}"]}).encode()) for id in IDS]
 
 
 class Node(NoPeers):
@@ -48,7 +50,7 @@ class Node(NoPeers):
         log: Any = self
         self.member = Member(
             State(machine, backend, WatchHub(machine.store), Compactor(backend, self.loop, 0.01)),
-            ClusterEngine.bootstrap(id, first_entries(IDS), chance=Random(id).randrange),
+            ClusterEngine.bootstrap(id, bootstrap_entries(MEMBERS), chance=Random(id).randrange),
             self.wal,
             self.loop,
             count(id << 48),
