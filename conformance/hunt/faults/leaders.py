@@ -75,7 +75,7 @@ def slow_first_commit(victim: Victim) -> None:
                 node.kill()
             _poll(lambda: _has_no_leader(leader), LEADERLESS_SECONDS)
             _elect_over_slow_links(victim, behind, [node for node in cluster.others(behind) if node not in down])
-            leases.await_expiry(leader, leases.grant_with_key(leader, SHORT_TTL))
+            leases.await_expiry(leader, [leases.grant_with_key(leader, SHORT_TTL)])
         finally:
             for node in (behind, *down):
                 if node.process is None:

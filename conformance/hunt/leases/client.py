@@ -14,6 +14,7 @@ from ..site.node import Node
 from .history import Action, LeaseCall
 
 CALL_SECONDS = 1.0
+"""Short enough for a client to switch to another member before its lease expires."""
 KEYS, LOCKS = b"granted/", b"exclusive/"
 """Both prefixes sort before the keys of the key-value workload, because one of its watchers has an open range."""
 
@@ -21,17 +22,19 @@ KEYS, LOCKS = b"granted/", b"exclusive/"
 class LeaseClient:
     """Appends each request to ``calls``.  A failed request raises nothing: its outcome is recorded as unknown.
 
-    Several threads may share a client.
+    ``seconds`` is the timeout of a request.  Several threads may share a client.
     """
 
-    def __init__(self, calls: list[LeaseCall], namespace: bytes) -> None:
-        self._calls, self._namespace = calls, namespace
+    def __init__(self, calls: list[LeaseCall], namespace: bytes, seconds: float = CALL_SECONDS) -> None:
+        self._calls, self._namespace, self._seconds = calls, namespace, seconds
 
     def grant(self, node: Node, ttl: int) -> int:
         """Return the ID of a new lease, or 0 if the request failed."""
         start = time.monotonic()
         try:
-            granted = _send(node, "Lease/LeaseGrant", rpc_pb2.LeaseGrantRequest(TTL=ttl), rpc_pb2.LeaseGrantResponse)
+            granted = self._send(
+                node, "Lease/LeaseGrant", rpc_pb2.LeaseGrantRequest(TTL=ttl), rpc_pb2.LeaseGrantResponse
+            )
         except grpc.RpcError:
             return 0
         call = LeaseCall(granted.ID, Action.GRANT, node.name, start, time.monotonic(), True, granted.TTL)
@@ -51,7 +54,7 @@ class LeaseClient:
     def time_to_live(self, node: Node, lease: int) -> bool | None:
         def send() -> tuple[Any, dict[str, Any]]:
             request = rpc_pb2.LeaseTimeToLiveRequest(ID=lease)
-            response = _send(node, "Lease/LeaseTimeToLive", request, rpc_pb2.LeaseTimeToLiveResponse)
+            response = self._send(node, "Lease/LeaseTimeToLive", request, rpc_pb2.LeaseTimeToLiveResponse)
             return response, {"exists": response.grantedTTL > 0}  # an expired lease can have a TTL of -1 too
 
         return self._record(node, lease, Action.TIME_TO_LIVE, send).exists
@@ -59,7 +62,7 @@ class LeaseClient:
     def revoke(self, node: Node, lease: int) -> bool | None:
         def send() -> tuple[Any, dict[str, Any]]:
             request = rpc_pb2.LeaseRevokeRequest(ID=lease)
-            return _send(node, "Lease/LeaseRevoke", request, rpc_pb2.LeaseRevokeResponse), {}
+            return self._send(node, "Lease/LeaseRevoke", request, rpc_pb2.LeaseRevokeResponse), {}
 
         return self._record(node, lease, Action.REVOKE, send).exists
 
@@ -67,7 +70,7 @@ class LeaseClient:
         """Write the key that ``read`` looks for."""
 
         def send() -> tuple[Any, dict[str, Any]]:
-            return _send(node, "KV/Put", rpc_pb2.PutRequest(key=_key(lease), lease=lease), rpc_pb2.PutResponse), {}
+            return self._send(node, "KV/Put", rpc_pb2.PutRequest(key=_key(lease), lease=lease), rpc_pb2.PutResponse), {}
 
         return self._record(node, lease, Action.ATTACH, send).exists
 
@@ -75,7 +78,7 @@ class LeaseClient:
         """Read the key of a lease.  The caller must have seen ``attach`` succeed."""
 
         def send() -> tuple[Any, dict[str, Any]]:
-            response = _send(node, "KV/Range", rpc_pb2.RangeRequest(key=_key(lease)), rpc_pb2.RangeResponse)
+            response = self._send(node, "KV/Range", rpc_pb2.RangeRequest(key=_key(lease)), rpc_pb2.RangeResponse)
             return response, {"exists": bool(response.kvs)}
 
         return self._record(node, lease, action, send).exists
@@ -87,7 +90,7 @@ class LeaseClient:
         request = rpc_pb2.TxnRequest(compare=[rpc_pb2.Compare(key=key, target="CREATE")], success=[put])
 
         def send() -> tuple[Any, dict[str, Any]]:
-            response = _send(node, "KV/Txn", request, rpc_pb2.TxnResponse)
+            response = self._send(node, "KV/Txn", request, rpc_pb2.TxnResponse)
             return response, {"lock": name} if response.succeeded else {"exists": None}
 
         return bool(self._record(node, lease, Action.LOCK, send).lock)
@@ -100,10 +103,13 @@ class LeaseClient:
         request = lock_pb2.LockRequest(name=LOCKS + self._namespace + name.encode(), lease=lease)
 
         def send() -> tuple[Any, dict[str, Any]]:
-            body = node.channel.unary_unary("/v3lockpb.Lock/Lock")(request.SerializeToString(), timeout=CALL_SECONDS)
+            body = node.channel.unary_unary("/v3lockpb.Lock/Lock")(request.SerializeToString(), timeout=self._seconds)
             return lock_pb2.LockResponse.FromString(body), {"lock": name}
 
         return bool(self._record(node, lease, Action.LOCK, send).lock)
+
+    def _send(self, node: Node, path: str, request: Any, response: Any) -> Any:
+        return node.call(path, request, response, self._seconds)
 
     def _record(
         self, node: Node, lease: int, action: Action, send: Callable[[], tuple[Any, dict[str, Any]]]
@@ -120,10 +126,6 @@ class LeaseClient:
             call = _with_header(call, response)
         self._calls.append(call)
         return call
-
-
-def _send(node: Node, path: str, request: Any, response: Any) -> Any:
-    return node.call(path, request, response, CALL_SECONDS)
 
 
 def _with_header(call: LeaseCall, response: Any) -> LeaseCall:

@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import threading
-from collections.abc import Callable, Iterator
+import time
+from collections.abc import Callable, Iterable, Iterator
 from contextlib import ExitStack, contextmanager
 from random import Random
 
@@ -15,7 +16,8 @@ from .client import LeaseClient
 from .history import Action, LeaseCall, LeaseHistory, Pause
 from .scripts import CLIENTS, SHORT_TTL, Scripts, Steps
 
-REPEAT_SECONDS = 0.2
+REPEAT_SECONDS, POLL_SECONDS = 0.2, 0.05
+PATIENT_SECONDS, EXPIRY_WAIT_SECONDS = 10.0, 60.0
 
 
 class LeaseWorkload:
@@ -25,6 +27,7 @@ class LeaseWorkload:
         self._cluster, self._seed = cluster, seed
         self.calls: list[LeaseCall] = []
         self.client = LeaseClient(self.calls, namespace)
+        self._patient_client = LeaseClient(self.calls, namespace, PATIENT_SECONDS)
         self._quiet, self._stop = threading.Event(), threading.Event()
         self._turns: dict[threading.Thread, threading.Lock] = {}
         self._clock, self._running = MachinePause(), ExitStack()
@@ -65,7 +68,7 @@ class LeaseWorkload:
     def revoke_all(self, node: Node) -> None:
         """Revoke the leases of the suspended clients, so that no expiry changes the store during a fault."""
         for lease in self._remaining():
-            if self.client.revoke(node, lease) is None:
+            if self._patient_client.revoke(node, lease) is None:
                 return
 
     def finish(self) -> LeaseHistory:
@@ -76,30 +79,38 @@ class LeaseWorkload:
         node = self._cluster.nodes[0]
         attached = {call.lease for call in self.calls if call.action is Action.ATTACH and call.exists}
         short = [lease for lease, ttl in self._remaining().items() if ttl <= SHORT_TTL and lease in attached]
-        for lease in short or [self.grant_with_key(node, SHORT_TTL)]:
-            if not self.await_expiry(node, lease):
-                break
+        self.await_expiry(node, short or [self.grant_with_key(node, SHORT_TTL)])
         pauses = [Pause(each.name, *interval) for each in self._cluster.nodes for interval in each.pauses]
         return LeaseHistory(self.calls, pauses, self._clock.late)
 
     def grant_with_key(self, node: Node, ttl: int) -> int:
-        """Return a new lease with an attached key.  Raises NotReady."""
+        """Return a new lease with an attached key.  Raises NotReady.
+
+        On an overloaded machine, a lease can expire before its key is written.  The next attempt doubles the TTL.
+        """
 
         def attempt() -> int | None:
-            lease = self.client.grant(node, ttl)
-            return lease if lease and self.client.attach(node, lease) else None
+            nonlocal ttl
+            if not (lease := self._patient_client.grant(node, ttl)):
+                return None
+            exists = self._patient_client.attach(node, lease)
+            if exists is False:
+                ttl *= 2
+            return lease if exists else None
 
-        return self._cluster.insist(attempt, f"member {node.name} did not grant a lease")
+        return self._cluster.insist(attempt, f"member {node.name} did not grant a lease and attach a key")
 
-    def await_expiry(self, node: Node, lease: int) -> bool:
-        """Poll the key of a lease that no client renews.  Return False if the lease is overdue.  Raises NotReady."""
+    def await_expiry(self, node: Node, leases: Iterable[int]) -> None:
+        """Poll the keys of leases that no client renews, until they have expired or one lease is overdue.
 
-        def poll() -> bool | None:
-            if self.client.read(node, lease, Action.POLL) is False:
-                return True
-            return False if overdue([call for call in self.calls if call.lease == lease]) else None
-
-        return self._cluster.insist(poll, f"member {node.name} did not serve reads under a stable leader")
+        Each election restarts the TTLs.  If elections keep occurring, the wait ends without a result.
+        """
+        end = time.monotonic() + EXPIRY_WAIT_SECONDS
+        for lease in leases:
+            while self._patient_client.read(node, lease, Action.POLL) is not False:
+                if time.monotonic() > end or overdue([call for call in self.calls if call.lease == lease]):
+                    return
+                time.sleep(POLL_SECONDS)
 
     def _remaining(self) -> dict[int, int]:
         """Return the TTL of each lease that no response has reported as deleted."""

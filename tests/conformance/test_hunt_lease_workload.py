@@ -1,0 +1,52 @@
+"""The lease workload of the hunt reports no violation when the machine is too slow for its short leases."""
+
+from __future__ import annotations
+
+from itertools import count
+from types import SimpleNamespace
+from typing import Any
+
+import grpc
+import pytest
+from pyetcd.conformance.hunt.leases import workload
+from pyetcd.conformance.hunt.leases.checker import overdue
+from pyetcd.conformance.hunt.leases.workload import LeaseWorkload
+from pyetcd.conformance.hunt.site.cluster import Cluster
+
+from pyetcd.pb import rpc_pb2 as rpc
+
+
+class LeaseNotFound(grpc.RpcError):
+    def code(self) -> grpc.StatusCode:
+        return grpc.StatusCode.NOT_FOUND
+
+
+class OverloadedMember:
+    """Leases below 8 s expire before the next request arrives, and each read finds a new term."""
+
+    name = "a"
+
+    def __init__(self) -> None:
+        self._terms = count(1)
+
+    def call(self, path: str, request: Any, response: Any, _seconds: float) -> Any:
+        if path == "Lease/LeaseGrant":
+            return rpc.LeaseGrantResponse(ID=request.TTL, TTL=request.TTL)
+        if path == "KV/Range":
+            return rpc.RangeResponse(header={"raft_term": next(self._terms)}, kvs=[{"key": request.key}])
+        if request.lease < 8:
+            raise LeaseNotFound
+        return response()
+
+
+def test_ttl_is_doubled_until_the_key_can_be_attached() -> None:
+    member: Any = OverloadedMember()
+    assert LeaseWorkload(Cluster([], []), 1, b"").grant_with_key(member, 2) == 8
+
+
+def test_wait_for_expiry_ends_without_a_violation_if_elections_keep_occurring(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(workload, "time", SimpleNamespace(monotonic=count().__next__, sleep=lambda seconds: None))
+    member: Any = OverloadedMember()
+    leases = LeaseWorkload(Cluster([], []), 1, b"")
+    leases.await_expiry(member, [8])
+    assert leases.calls and not overdue(leases.calls)
