@@ -1,8 +1,10 @@
 """``Client`` and ``AsyncClient``: clients for pyetcd and etcd 3.4 or later (docs/guides/python-client.md).
 
-with Client("127.0.0.1:2379") as client:
-    client.put("greeting", "hello")
-    print(client.get("greeting").text)
+For example:
+
+    with Client("127.0.0.1:2379") as client:
+        client.put("greeting", "hello")
+        print(client.get("greeting").text)
 """
 
 from pyetcd.errors import (
