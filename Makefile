@@ -46,7 +46,7 @@
 #+  make simulate            Run the deterministic simulation with fault injection.
 #+                             Example: SIMULATE="--seeds 5000 --worlds members"
 #+  make simulate-compiled   Run the simulation with the mypyc build.
-#+  make simulate-mutations  plant 20 bugs, and print how many seeds the simulation needs to find each
+#+  make simulate-mutations  Plant known bugs, and print how many seeds the simulation needs to find each one.
 #+  make cluster-faults      Inject faults into a three-node cluster.
 #+                             Example: FAULTS="--seconds 1800 --seed 2 --members opp"
 #+  make migrate-faults      Inject faults into migrations and rollbacks.
