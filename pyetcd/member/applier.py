@@ -110,11 +110,30 @@ class Applier:
         self._last_before = consensus.engine.last_index  # the last entry that earlier runs have left in the log
         self._slices: Iterator[None] | None = None  # slices left of the entry that is being applied
         self._behind: list[Entry] = []  # committed entries that wait for its end
+        self._waiting_revokes: dict[int, int] = {}  # index by lease ID, for the entries up to _scanned_index
+        self._scanned_index = 0
+        self._sliced_revoke = 0  # the last lease that had so many keys that its revocation took slices
 
     @property
     def busy(self) -> bool:
         """True while an entry is being applied in slices."""
         return self._slices is not None
+
+    def has_waiting_revoke(self, lease: int) -> bool:
+        """Return whether a committed revocation of this lease is being applied in slices, or waits for its turn."""
+        if self.busy and lease == self._sliced_revoke:
+            return True
+        behind = self._behind
+        if not behind:
+            self._waiting_revokes.clear()
+            return False
+        for entry in behind[max(0, self._scanned_index + 1 - behind[0].index) :]:
+            if entry.type != CONF_CHANGE and entry.data[:1] >= FIRST_BYTE:
+                field, message, _ = payload.decode(entry.data)
+                if field == "lease_revoke":
+                    self._waiting_revokes[message.ID] = entry.index
+        self._scanned_index = behind[-1].index
+        return self._waiting_revokes.get(lease, 0) >= behind[0].index
 
     def apply(self, entries: list[Entry]) -> None:
         """Apply committed entries now, or as soon as those before them are applied."""
@@ -191,6 +210,8 @@ class Applier:
             durations.quick_seconds[field] += seconds
         elif not isinstance(outcome, SlicedWork):
             durations.applied(field, message, outcome, seconds)
+        elif field == "lease_revoke":
+            self._sliced_revoke = message.ID
         return outcome
 
     def _refuse_for_space(self) -> NoSpace:

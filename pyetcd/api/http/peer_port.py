@@ -273,7 +273,10 @@ class PeerHandlers:
             return
         member, answer = self._member, partial(self._answer_renewal, asked.ID, done)
         try:
-            ttl = renew_at_once(member, asked.ID) or Renewal(member, asked.ID, answer, WaitingRequest(done)).start()
+            if member.applier.has_waiting_revoke(asked.ID):  # the follower may have acknowledged the revocation
+                ttl = Renewal(member, asked.ID, answer, WaitingRequest(done)).start_when_current()
+            else:
+                ttl = renew_at_once(member, asked.ID) or Renewal(member, asked.ID, answer, WaitingRequest(done)).start()
         except NotPrimaryLessor as error:
             answer(error)
             return

@@ -68,6 +68,11 @@ class Renewal:
             lessor.when_settled(id, partial(member.soon, for_call(self._call, self._settled)))
         return LATER
 
+    def start_when_current(self) -> int:
+        """Wait until all committed entries are applied, and then start.  Return LATER.  Raises NotPrimaryLessor."""
+        self._member.leadership.when_current(self._caught_up, self._call)
+        return LATER
+
     def _may_report_missing(self) -> bool:
         """Return whether a missing lease is really missing.  Its grant may be committed and not applied yet."""
         return self._is_current or self._member.leadership.is_current()

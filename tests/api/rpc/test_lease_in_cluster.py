@@ -93,6 +93,22 @@ def test_a_known_lease_is_renewed_at_once_while_the_leader_is_behind() -> None:
     assert outcome(post(cluster.first, "/leases", RENEW))[0] == 200
 
 
+def test_a_follower_does_not_renew_a_lease_whose_revocation_the_leader_has_yet_to_apply() -> None:
+    cluster = SteppedCluster()
+    cluster.grant(LEASE, 60)
+    cluster.grant(LEASE + 1, 60)
+    slow = SlowApplier(cluster.first)
+    results = cluster.second.propose("lease_revoke", rpc.LeaseRevokeRequest(ID=LEASE))
+    cluster.run(2 * TICK)
+    assert isinstance(results[0], ApplyResult)
+    revoked, other = cluster.second.renew(LEASE), cluster.second.renew(LEASE + 1)
+    cluster.run(1)
+    assert (ttls(revoked), ttls(other)) == ([], [60])
+    slow.finish()
+    cluster.run(TICK)
+    assert ttls(revoked) == [0]
+
+
 def test_a_lease_does_not_expire_while_its_renewal_waits_behind_a_missing_lease() -> None:
     cluster = SteppedCluster()
     cluster.grant(LEASE, 2)
