@@ -18,12 +18,12 @@ class SlowApplies:
 
     def __init__(self, member: Member, spend: Callable[[float], object]) -> None:
         self.seconds = 0.0
-        self.committed = member.committed
-        self.members_changed = member.members_changed
-        self.raise_no_space = member.raise_no_space
         self._member = member
         self._spend = spend
         member.applier._member, member.applier._now = self, self.now
+
+    def __getattr__(self, name: str) -> object:
+        return getattr(self._member, name)
 
     def now(self) -> float:
         if self.seconds:
