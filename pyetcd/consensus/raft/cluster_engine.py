@@ -25,6 +25,7 @@ check_extension()
 
 PROPOSAL: Final = b"\x08\x02"  # how such a raftpb.Message begins
 QUESTION: Final = b"\x08\x0f"  # and one that asks up to where a read must wait
+SNAPSHOT: Final = b"\x08\x07"  # and one that announces a snapshot
 ROLES: Final = (Role.FOLLOWER, Role.CANDIDATE, Role.LEADER)
 
 
@@ -275,7 +276,10 @@ class ClusterEngine:
         must_sync = must_sync or any(entry.type for entry in handed_out)
         ready = Ready(number, HardState(*hard_state) if hard_state else None, entries, handed_out, must_sync)
         ready.messages = messages
-        ready.messages_after_persist = messages_after_persist
+        if messages_after_persist:
+            # A snapshot is among these only if the leader has just stepped down.  Entries are applied during the write,
+            # so the state that would be sent afterward would be ahead of the snapshot's index.
+            ready.messages_after_persist = [each for each in messages_after_persist if not each[1].startswith(SNAPSHOT)]
         ready.reads = [ReadState(asked, index) for context, index in reads for asked in self._reads.answered(context)]
         ready.snapshot = snapshot
         if ready.committed:

@@ -308,6 +308,18 @@ def test_who_is_too_far_behind_gets_the_state() -> None:
     assert follower.state == follower.disk.state == cluster.members[1].state
 
 
+@pytest.mark.parametrize("steps_down", [False, True])
+def test_a_leader_sends_a_snapshot_unless_it_steps_down_before_the_next_batch(steps_down: bool) -> None:
+    leader = lagging()[0].members[1].engine
+    leader.step(message(raftpb.MsgAppResp, sender=3, term=2, index=leader.last_index, reject=True, rejectHint=4))
+    if steps_down:
+        leader.step(message(raftpb.MsgHeartbeat, term=3))
+    ready = leader.ready()
+    assert ready is not None
+    kinds = [data[1] for _, data in (*ready.messages, *ready.messages_after_persist)]
+    assert (raftpb.MsgSnap in kinds) is not steps_down
+
+
 def taking_a_state() -> tuple[Cluster, Member]:
     """A follower that has begun to write it."""
     cluster, follower = lagging()
