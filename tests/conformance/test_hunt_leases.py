@@ -95,6 +95,11 @@ def test_renewal_after_a_revoke(start: float, term: int, revision: int, expected
     assert violated(revoke, call(Action.RENEW, start, True, term=term, revision=revision)) == expected
 
 
+def test_replaced_leader_has_more_time_with_a_longer_election_timeout() -> None:
+    calls = [GRANT, ATTACH, call(Action.REVOKE, 1.0, True, term=3, revision=3), call(Action.RENEW, 7.0, True)]
+    assert [len(violations(LeaseHistory(calls, election_seconds=seconds))) for seconds in (1, 3)] == [1, 0]
+
+
 def test_renewal_after_an_expiry_is_a_violation() -> None:
     assert violated(call(Action.READ, 5.0, False), call(Action.RENEW, 6.0, True)) == ["lease_revoked"]
 
@@ -132,11 +137,11 @@ def test_early_expiry_is_not_also_reported_as_a_missing_lease() -> None:
 @pytest.mark.parametrize(
     ("action", "count", "interval", "polls_per_term", "expected"),
     [
-        pytest.param(Action.POLL, 200, 0.1, 200, ["lease_expires"], id="overdue"),
-        pytest.param(Action.POLL, 180, 0.1, 200, [], id="not long enough"),
+        pytest.param(Action.POLL, 250, 0.1, 250, ["lease_expires"], id="overdue"),
+        pytest.param(Action.POLL, 220, 0.1, 250, [], id="not long enough"),
         pytest.param(Action.POLL, 50, 2.0, 200, [], id="slow machine"),
         pytest.param(Action.POLL, 600, 0.1, 150, [], id="leader changes"),
-        pytest.param(Action.READ, 200, 0.1, 200, [], id="during faults"),
+        pytest.param(Action.READ, 250, 0.1, 250, [], id="during faults"),
     ],
 )
 def test_unrenewed_lease_that_still_exists(

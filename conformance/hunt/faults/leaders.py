@@ -12,13 +12,14 @@ from itertools import islice
 import grpc
 from pyetcd.pb import rpc_pb2
 
-from ..leases.checker import STEP_DOWN_SECONDS
+from ..leases.checker import step_down_seconds
 from ..leases.scripts import SHORT_TTL
 from ..site.node import Node
 from .victim import Victim, begin, paused
 
-LEADERLESS_SECONDS, EXPIRY_SECONDS, POLL_SECONDS, ARRIVAL_SECONDS = 5.0, 8.0, 0.03, 0.1
-PAUSE_SECONDS = STEP_DOWN_SECONDS + 1.0
+POLL_SECONDS, ARRIVAL_SECONDS = 0.03, 0.1
+STEP_DOWN_TIMEOUTS, EXPIRY_TIMEOUTS = 5, 8
+"""The longest waits, in election timeouts."""
 BACKLOG_VALUES, BACKLOG_VALUE = 8, bytes(250_000)
 SLOW_RATE, SLOW_SECONDS = "1mbit", 9.0
 """The backlog needs 16 s at this rate.  The link stays slow for longer than etcd's request timeout of 7 s."""
@@ -30,17 +31,17 @@ def refuse_leader_connections(victim: Victim) -> None:
     """Make the followers see a closed port at the leader, which keeps running and keeps serving its clients.
 
     A follower may conclude that the leader's process has exited, and start an election early.  The last renewal that
-    the old leader acknowledges must still be worth a full TTL.
+    the old leader acknowledges must still be worth a full TTL.  The possible loss grows with the election timeout.
     """
     victim.cluster.settle()
     leader, leases = victim.cluster.leader(), victim.crowd.leases
-    followers = victim.cluster.others(leader)
+    followers, timeout = victim.cluster.others(leader), victim.cluster.election_seconds
     lease = leases.grant_with_key(leader, SHORT_TTL)
     with ExitStack() as stack:
         for follower in followers:
             stack.enter_context(follower.machine.refused_by(leader.machine))
-        _poll(lambda: not leases.client.renew(leader, lease, seconds=0.3), LEADERLESS_SECONDS)
-        _poll(lambda: leases.client.read(followers[0], lease) is False, EXPIRY_SECONDS)
+        _poll(lambda: not leases.client.renew(leader, lease, seconds=0.3 * timeout), STEP_DOWN_TIMEOUTS * timeout)
+        _poll(lambda: leases.client.read(followers[0], lease) is False, EXPIRY_TIMEOUTS * timeout)
 
 
 def pause_leader(victim: Victim) -> None:
@@ -50,7 +51,7 @@ def pause_leader(victim: Victim) -> None:
     lease = leases.grant_with_key(leader, 60)
     with paused(leader):
         leases.client.revoke(victim.cluster.leader(besides=leader), lease)
-        time.sleep(PAUSE_SECONDS)
+        time.sleep(step_down_seconds(victim.cluster.election_seconds) + 1.0)
         renewal = begin(lambda: leases.client.renew(leader, lease, seconds=2))
         time.sleep(ARRIVAL_SECONDS)
     renewal.join()
@@ -73,7 +74,7 @@ def slow_first_commit(victim: Victim) -> None:
                 leader.put(b"ballast", BACKLOG_VALUE)
             for node in down:
                 node.kill()
-            _poll(lambda: _has_no_leader(leader), LEADERLESS_SECONDS)
+            _poll(lambda: _has_no_leader(leader), STEP_DOWN_TIMEOUTS * cluster.election_seconds)
             _elect_over_slow_links(victim, behind, [node for node in cluster.others(behind) if node not in down])
             leases.await_expiry(leader, [leases.grant_with_key(leader, SHORT_TTL)])
         finally:

@@ -7,7 +7,7 @@ from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
 from functools import partial
 
-from ..leases.checker import STEP_DOWN_SECONDS
+from ..leases.checker import step_down_seconds
 from ..leases.scripts import LONG_TTL, RENEW_SECONDS
 from ..site.node import Node
 from ..site.stall import stalled_syncs
@@ -15,7 +15,7 @@ from .victim import Victim, begin
 
 LARGE_VALUE = bytes(100_000)
 ARRIVAL_SECONDS = 0.2
-ELECTION_SECONDS = 10.0
+ELECTION_TIMEOUTS = 10
 """The longest wait for a new leader.  A leader may keep sending heartbeats while its disk is stalled."""
 
 
@@ -47,10 +47,10 @@ def stall_leader_disk(victim: Victim) -> None:
                 client.read(other, holder)
 
     with _stalled(victim, leader, large_write=True):
-        end = time.monotonic() + ELECTION_SECONDS
+        end = time.monotonic() + ELECTION_TIMEOUTS * victim.cluster.election_seconds
         while client.revoke(other, revoked) is None and time.monotonic() < end:
             hold(RENEW_SECONDS)
-        hold(STEP_DOWN_SECONDS + 1.5)
+        hold(step_down_seconds(victim.cluster.election_seconds) + 1.5)
         contender = client.grant(other, 60)
         client.renew(leader, revoked)
         hold(RENEW_SECONDS)

@@ -5,7 +5,7 @@ counts from the time at which the renewal was sent, and a lease counts as delete
 says so.  A slow machine widens these bounds and cannot cause a violation.
 
 The leader renews leases without a quorum round trip, so even upstream etcd can respond from outdated state during a
-leader change.  The tolerances below cover only those cases, and assume the default election timeout of one second.
+leader change.  The tolerances below cover only those cases.
 """
 
 from __future__ import annotations
@@ -21,10 +21,11 @@ from .history import Action, LeaseCall, LeaseHistory
 
 TICK_SECONDS = 0.2
 """Elections are timed in ticks of 0.1 s, so a leader change can shorten a lease by one tick on each leader."""
-STEP_DOWN_SECONDS = 3.0
-"""A replaced leader steps down within two election timeouts.  The third second is a margin."""
 OVERDUE_SECONDS, OVERDUE_POLLS = 15.0, 100
-"""A lease is overdue if one leader kept it this long beyond its TTL, and the cluster served this many reads."""
+"""A lease is overdue if one leader kept it this long beyond twice its TTL, and the cluster served this many reads.
+
+The second TTL covers the election timeout that a new leader adds, because the minimum TTL is longer than that timeout.
+"""
 
 _FROM_MEMORY = (Action.RENEW, Action.TIME_TO_LIVE)
 
@@ -35,6 +36,11 @@ class _Hold(NamedTuple):
     start: float
     end: float
     lease: int
+
+
+def step_down_seconds(election_seconds: float) -> float:
+    """Return how long a replaced leader may keep serving: two election timeouts, and a margin of one second."""
+    return 2 * election_seconds + 1.0
 
 
 def violations(history: LeaseHistory) -> list[Broken]:
@@ -65,7 +71,7 @@ def overdue(calls: Sequence[LeaseCall]) -> str:
             by_term[call.term].append(call)
     for term, polls in by_term.items():
         seconds = polls[-1].start - polls[0].end
-        if seconds > ttl + OVERDUE_SECONDS and len(polls) >= OVERDUE_POLLS:
+        if seconds > 2 * ttl + OVERDUE_SECONDS and len(polls) >= OVERDUE_POLLS:
             return (
                 f"lease {calls[0].lease:x} with a TTL of {ttl} s still existed after {seconds:.1f} s without a "
                 f"renewal, all in term {term}"
@@ -78,6 +84,7 @@ class _Lease:
 
     def __init__(self, calls: Iterable[LeaseCall], history: LeaseHistory) -> None:
         self._history = history
+        self._step_down = step_down_seconds(history.election_seconds) + history.lag
         self._calls = sorted(calls, key=lambda call: call.end)
         self._grant = self._calls[0]
         self._name = f"lease {self._grant.lease:x}"
@@ -103,7 +110,7 @@ class _Lease:
         for renewal in self._renewals:
             seconds = renewal.start - deletion.end
             applied = has_key and renewal.revision >= deletion.revision  # without a key, the revision does not change
-            replaced = renewal.term < deletion.term and seconds > STEP_DOWN_SECONDS + self._history.lag
+            replaced = renewal.term < deletion.term and seconds > self._step_down
             if seconds > 0 and (applied or replaced):
                 yield (
                     f"member {renewal.member} (term {renewal.term}) renewed {self._name} for {renewal.ttl} s; the "
@@ -156,7 +163,7 @@ class _Lease:
 
     def _raced_a_resume(self, renewal: LeaseCall) -> bool:
         """Return whether a paused member may have acknowledged this renewal before it noticed a new leader."""
-        margin = STEP_DOWN_SECONDS + self._history.lag
+        margin = self._step_down
         return renewal.action is Action.RENEW and any(
             pause.member == renewal.member and pause.start < renewal.end and renewal.start < pause.end + margin
             for pause in self._history.pauses

@@ -65,8 +65,10 @@ class LeaseHistory:
 
     Attributes:
         lag: The longest scheduling delay that the hunt measured during the round, in seconds.
+        election_seconds: The election timeout of the cluster.
     """
 
     calls: list[LeaseCall] = field(default_factory=list)
     pauses: list[Pause] = field(default_factory=list)
     lag: float = 0.0
+    election_seconds: float = 1.0

@@ -81,7 +81,7 @@ class LeaseWorkload:
         short = [lease for lease, ttl in self._remaining().items() if ttl <= SHORT_TTL and lease in attached]
         self.await_expiry(node, short or [self.grant_with_key(node, SHORT_TTL)])
         pauses = [Pause(each.name, *interval) for each in self._cluster.nodes for interval in each.pauses]
-        return LeaseHistory(self.calls, pauses, self._clock.late)
+        return LeaseHistory(self.calls, pauses, self._clock.late, self._cluster.election_seconds)
 
     def grant_with_key(self, node: Node, ttl: int) -> int:
         """Return a new lease with an attached key.  Raises NotReady.

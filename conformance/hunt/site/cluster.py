@@ -48,6 +48,11 @@ class Cluster:
             if node.data_dir.exists():
                 shutil.copytree(node.data_dir, folder / f"{node.name}-data")
 
+    @property
+    def election_seconds(self) -> float:
+        """The longest election timeout of the members."""
+        return max(node.election_seconds for node in self.nodes)
+
     def others(self, node: Node) -> list[Node]:
         return [other for other in self.nodes if other is not node]
 

@@ -63,6 +63,12 @@ class Node(Launched):
         """The number of entries after which it has to send a snapshot to a member that has missed them."""
         return SHORT_LOG_ENTRIES if set(SHORT_LOG) <= set(self.flags) else USUAL_LOG_ENTRIES
 
+    @property
+    def election_seconds(self) -> float:
+        """The election timeout that the command sets, or etcd's default."""
+        given = re.findall(r"-election-timeout[= ](\d+)", " ".join(self.command))
+        return int(given[-1]) / 1000 if given else 1.0
+
     def placeholders(self) -> dict[str, object]:
         return {**super().placeholders(), "name": self.name, "cluster": self._founders}
 
