@@ -16,6 +16,7 @@ from errno import ESTALE
 from pathlib import Path
 from threading import RLock
 from typing import Any
+from weakref import finalize
 
 from pyetcd.durable_files import replace, sync_folder, write_whole
 from pyetcd.errors import naming
@@ -90,6 +91,7 @@ class Journal:
         if self._own is None:
             self.folder.mkdir(mode=0o700, parents=True, exist_ok=True)
             self._own = os.open(self.folder, os.O_RDONLY)  # and open: a number that is free may be the next one's
+            finalize(self, os.close, self._own)
         elif not self.folder.exists() or not os.path.samestat(self.folder.stat(), os.fstat(self._own)):
             raise OSError(ESTALE, "moved, removed or replaced while the migration ran", str(self.folder))
 

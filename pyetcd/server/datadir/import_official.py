@@ -132,6 +132,7 @@ def _import(official: OfficialDirectory, data_dir: str, wal_dir: str, log: Logge
         retire_wal(official.wal, files)
     took = f"{time.monotonic() - started:.3f}s"
     log.info("imported the data directory of official etcd", path=readable(ours), took=took)
+    root.close()  # After a failure it stays open, because the error message may name paths that go through it.
 
 
 def _make_room(partial: str, ours: str, ours_wal: str) -> None:
