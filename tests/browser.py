@@ -139,6 +139,7 @@ class Browser:
     def look(self, width: int, height: int, dark: bool = False) -> None:
         """Another window, another preference."""
         self.do("Emulation.setDeviceMetricsOverride", width=width, height=height, deviceScaleFactor=1, mobile=False)
+        self.wait(f"innerWidth === {width}")  # The page is resized some time after the command has returned.
         scheme = {"name": "prefers-color-scheme", "value": "dark" if dark else "light"}
         self.do("Emulation.setEmulatedMedia", features=[scheme])
 
