@@ -17,6 +17,8 @@ from tests.examples import load_profiles
 from tests.offline import Offline
 from tests.servers import FEWER_COLLECTIONS
 
+pytest_plugins = ["tests.plugins.cleanup", "tests.plugins.hangs", "tests.plugins.leaks"]
+
 load_profiles()
 os.environ.update(exceptions(os.environ))  # the servers of tests are on this machine
 os.environ.update(FEWER_COLLECTIONS)
@@ -43,8 +45,6 @@ def pytest_addoption(parser: pytest.Parser) -> None:
 def pytest_configure(config: pytest.Config) -> None:
     if config.getoption("--offline"):
         config.pluginmanager.register(Offline())
-    else:
-        quick_starts.install()
 
 
 @pytest.hookimpl(wrapper=True, optionalhook=True)
@@ -54,18 +54,20 @@ def pytest_xdist_auto_num_workers(config: pytest.Config) -> Generator[None, int,
     return processors if config.getoption("--offline") else processors * 3
 
 
-def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
-    """Mix the files, the same way each time: those that compute use the processors while others wait."""
-    items.sort(key=lambda item: place(item.path.relative_to(FOLDER)))
+def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
+    """Interleave the files in a fixed order, so that CPU-bound tests run while other tests wait."""
+    if not config.getoption("--random-order"):
+        items.sort(key=lambda item: place(item.path.relative_to(FOLDER)))
 
 
 def place(file: Path) -> float:
     return crc32(bytes(file)) * BEGUN_BY.get(file.parts[0], 1)
 
 
-def pytest_collection_finish() -> None:
-    """Keep the collector of garbage off the tests and their modules."""
-    gc.freeze()
+def pytest_collection_finish(session: pytest.Session) -> None:
+    if not session.config.getoption("--offline") and not session.config.getoption("--collect-only"):
+        quick_starts.install()
+    gc.freeze()  # The garbage collector need not scan the tests and their modules again.
 
 
 @pytest.fixture

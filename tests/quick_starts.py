@@ -91,17 +91,17 @@ def _start(preloaded: Preloaded, process: Any, asked: Mapping[str, Any], environ
 
 
 class Preloaded:
-    """The process that forks; it is there from the first start on."""
+    """The process that forks.  It starts before the first test, so that no test module appears to leak it."""
 
     def __init__(self) -> None:
-        self._requests: socket.socket | None = None
+        self._requests = self._launch()
         self._one_at_a_time = Lock()
 
     def start(self, request: bytes, files: list[int]) -> int:
         """Return the number of the new process, whose parent is this one."""
         take_orphans = ctypes.CDLL(None).prctl
         with self._one_at_a_time:
-            requests = self._requests = self._requests or self._launch()
+            requests = self._requests
             take_orphans(_TAKE_ORPHANS, 1, 0, 0, 0)
             try:
                 socket.send_fds(requests, [request], files)

@@ -74,6 +74,8 @@ class World:
         self.mirror.kill()
         for member in (*self.members, self.copy):
             member.kill()
+        for proxy in self.proxies:
+            proxy.close()
         self.disk.close()
 
     def there(self) -> Client:

@@ -8,7 +8,7 @@ from __future__ import annotations
 import shutil
 from collections.abc import Callable
 from concurrent.futures import Future, ThreadPoolExecutor
-from contextlib import suppress
+from contextlib import ExitStack, closing, suppress
 from pathlib import Path
 from typing import Any, NamedTuple
 
@@ -75,10 +75,13 @@ class Life:
         self.switch: Future[Any] | None = None  # the cutover under way
         self.beside = ThreadPoolExecutor()
         self._number = 0
+        self._proxies = ExitStack()
 
     def close(self) -> None:
         self.mirror.kill()
         self.source.kill()
+        self._proxies.close()
+        self.beside.shutdown()
         self.disk.close()
 
     # -- into a state -----------------------------------------------------------------------------------------------
@@ -115,7 +118,7 @@ class Life:
             self.source.start()
             furnish(self.there, "source", keys=20)
             self.people = people(self.there)
-            self.proxy = Proxy(self.source.endpoint)
+            self.proxy = self._proxies.enter_context(closing(Proxy(self.source.endpoint)))
         self.clock.write_text("0")
         self.mirror = self.command()
         self.ledger = Ledger({"source": self.source.endpoint, "mirror": self.mirror.endpoint})

@@ -20,7 +20,9 @@ class Proxy:
         self._passing.set()
         self._allowed = 0
         self._last_words = b""
-        threading.Thread(target=self._accept, daemon=True).start()
+        self._is_closed = False
+        self._acceptor = threading.Thread(target=self._accept, name="proxy acceptor", daemon=True)
+        self._acceptor.start()
 
     def cut(self) -> None:
         self._cut = True
@@ -46,8 +48,16 @@ class Proxy:
         self._end_all()
 
     def close(self) -> None:
-        """Cut all connections; the threads end with the process."""
+        """Stop listening and close all connections, which ends the threads."""
+        if self._is_closed:
+            return
+        self._is_closed = True
+        socket.create_connection(_address(self.endpoint)).close()  # Wakes up the thread that waits in accept().
+        self._acceptor.join()
+        self._listener.close()
         self.cut()
+        self._last_words = b""
+        self._passing.set()
 
     def _end_all(self) -> None:
         for each in list(self._open):
@@ -55,11 +65,11 @@ class Proxy:
                 each.shutdown(socket.SHUT_RDWR)
 
     def _accept(self) -> None:
-        while True:
+        while not self._is_closed:
             client, _ = self._listener.accept()
             target = self._target
             try:
-                if self._cut:
+                if self._cut or self._is_closed:
                     raise OSError
                 server = socket.create_connection(target, 2)
                 server.settimeout(None)
@@ -69,7 +79,7 @@ class Proxy:
             for one, other in ((client, server), (server, client)):
                 one.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)  # as both ends have it
                 self._open.add(one)
-                threading.Thread(target=self._carry, args=(one, other), daemon=True).start()
+                threading.Thread(target=self._carry, args=(one, other), name="proxy", daemon=True).start()
             if target != self._target:  # led elsewhere meanwhile
                 self._end_all()
 
@@ -78,7 +88,7 @@ class Proxy:
             carried = 0
             while data := source.recv(65536):
                 carried += len(data)
-                if carried > self._allowed:
+                if carried > self._allowed and not self._is_closed:
                     self._passing.wait()
                 if self._last_words and self._last_words in data:
                     self.stall_after(0)  # first: the answer may be quicker than this thread

@@ -24,6 +24,7 @@ from tests.migrate.proxy import Proxy
 from tests.migrate.test_users import AUTH, User, add_user, ask
 from tests.migrate.workload import Client, until
 from tests.peers import need
+from tests.plugins.cleanup import after_test
 from tests.servers import Server, our_command
 
 
@@ -172,6 +173,7 @@ def test_a_command_opens_a_source_that_only_root_gets_into(tmp_path: Path) -> No
         ask(client, "UserGrantRole", rpc.AuthUserGrantRoleRequest(user=name, role="root"))
     ask(client, "AuthEnable", rpc.AuthEnableRequest())
     network = Proxy(source.endpoint)
+    after_test.callback(network.close)
     mirror = Mirror([network.endpoint], tmp_path / "mirror", "--user=root:secret")
     mirror.start()
     try:

@@ -12,6 +12,7 @@ from tests.browser import Browser
 from tests.migrate.migration_process import Mirror
 from tests.migrate.proxy import Proxy
 from tests.migrate.workload import Client, until
+from tests.plugins.cleanup import after_test
 from tests.servers import Server, free_ports
 
 STATE = "document.querySelector('[aria-current]')?.dataset.state"
@@ -39,6 +40,7 @@ def press(browser: Browser, button: str, state: str) -> None:
 def test_a_whole_migration_by_its_page(source: Server, browser: Browser, tmp_path: Path) -> None:
     port = next(free_ports)
     proxy = Proxy(source.endpoint)
+    after_test.callback(proxy.close)
     proxy.stall_after(1 << 20)
     mirror = Mirror([proxy.endpoint], tmp_path / "mirror", f"--ui=:{port}")
     try:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import urllib.request
 from collections.abc import Iterator
+from contextlib import closing
 from pathlib import Path
 from typing import Any
 
@@ -31,8 +32,9 @@ def source(source: Server) -> Server:
 
 
 @pytest.fixture
-def network(source: Server) -> Proxy:
-    return Proxy(source.endpoint)
+def network(source: Server) -> Iterator[Proxy]:
+    with closing(Proxy(source.endpoint)) as proxy:
+        yield proxy
 
 
 @pytest.fixture

@@ -17,7 +17,10 @@ from pyetcd.storage.recovery import recover
 from pyetcd.storage.rocks import RocksBackend
 from pyetcd.storage.wal_reader import list_segments
 from pyetcd.storage.worker import SteppedWorker
+from tests.plugins.cleanup import after_test
 from tests.storage.stepped import SteppedLog
+
+pytestmark = pytest.mark.usefixtures("process_exit")
 
 MEMBERS = ConfState((7,))
 
@@ -29,6 +32,7 @@ class Station:
         self.path = path
         path.mkdir(exist_ok=True)
         self.backend = RocksBackend(str(path / "state"))
+        after_test.callback(self.backend.abandon)
         self.index = self.applied()
         self.log = SteppedLog(path / "wal", segment_size=16 << 10)
         self.background = SteppedWorker()

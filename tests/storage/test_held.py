@@ -16,6 +16,8 @@ from pyetcd.storage.rocks import RocksBackend
 from pyetcd.storage.wal import create_wal
 from pyetcd.storage.wal_reader import CorruptWal, read_wal
 
+pytestmark = pytest.mark.usefixtures("process_exit")
+
 
 def test_it_is_found_whatever_has_its_name(tmp_path: Path) -> None:
     directory = DataDirectory(str(tmp_path / "data"))

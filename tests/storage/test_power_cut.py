@@ -19,6 +19,8 @@ from pyetcd.storage.segment_writer import WalLocked
 from pyetcd.storage.wal_reader import CorruptWal, list_segments
 from tests.storage.stepped import SteppedLog
 
+pytestmark = pytest.mark.usefixtures("process_exit")
+
 SEGMENT = 16 << 10
 OPENED = 8  # operations on files until a new log is open
 

@@ -20,6 +20,8 @@ from pyetcd.storage.wal_codec import RecordDecoder, RecordType
 from pyetcd.storage.wal_reader import CorruptWal, SnapshotRecord, list_segments, read_wal
 from tests.storage.stepped import METADATA, SteppedLog
 
+pytestmark = pytest.mark.usefixtures("process_exit")
+
 OpenLog = Callable[..., SteppedLog]
 
 

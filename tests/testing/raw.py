@@ -57,6 +57,7 @@ class Watching:
         self._responses: Iterator[rpc.WatchResponse] = call(
             iter(self._asked.get, None), timeout=PATIENCE, metadata=metadata, wait_for_ready=True
         )
+        self._responses.add_callback(self.close)  # Ends the thread in which gRPC waits for the next request.
         assert next(self).created
 
     def __next__(self) -> rpc.WatchResponse:

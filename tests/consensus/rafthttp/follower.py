@@ -30,6 +30,7 @@ from pyetcd.transport.tls.client_contexts import ClientContexts
 from pyetcd.transport.tls.contexts import ServerContexts
 from pyetcd.transport.tls.info import TLSInfo
 from pyetcd.transport.tls.security import Rejection, Security
+from tests.plugins.cleanup import after_test
 
 
 class Lines:
@@ -76,6 +77,7 @@ class Follower:
         self._worker = ThreadWorker(asyncio.get_running_loop().call_soon_threadsafe, "disk")
         self.log = Lines()
         self.reactor = LoopReactor(asyncio.get_running_loop())
+        after_test.callback(self.reactor.close)
         self.refused = 0
         """Appends, since the first one that was taken."""
         self.patient = False

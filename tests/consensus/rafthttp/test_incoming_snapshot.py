@@ -166,6 +166,9 @@ def test_the_sender_waits_for_a_slow_disk(tmp_path: Path, monkeypatch: pytest.Mo
         pass
     assert arrival.went_on == 1
     assert arrival.send(b"x") == [True]
+    arrival.incoming.lost()
+    while arrival.raft.worker.step():
+        pass
 
 
 def test_one_refused_by_its_headers_is_not_looked_at(tmp_path: Path) -> None:

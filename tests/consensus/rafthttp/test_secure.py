@@ -18,6 +18,7 @@ from pyetcd.transport.tls.client_contexts import ClientContexts
 from pyetcd.transport.tls.info import TLSInfo
 from tests.consensus.rafthttp.follower import Follower
 from tests.consensus.rafthttp.test_transport import Deaf, heartbeat, until
+from tests.plugins.cleanup import after_test
 from tests.servers import free_ports
 
 
@@ -40,7 +41,9 @@ def pair_of_members(first: TLSInfo, second: TLSInfo) -> tuple[Follower, Follower
 
 async def dial(timeout: float, contexts: ClientContexts | None, url: str) -> None:
     loop = asyncio.get_running_loop()
-    await Deferred.fromCoroutine(Dialer(LoopReactor(loop), timeout, contexts).connect(url, Protocol())).asFuture(loop)
+    reactor = LoopReactor(loop)
+    after_test.callback(reactor.close)
+    await Deferred.fromCoroutine(Dialer(reactor, timeout, contexts).connect(url, Protocol())).asFuture(loop)
 
 
 def test_members_with_certificates_talk(tmp_path: Path) -> None:

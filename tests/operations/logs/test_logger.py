@@ -17,6 +17,8 @@ from pyetcd.operations.config.settings import Settings
 from pyetcd.operations.logs.logger import Level, Logger, LogOutput, Seconds, parse_level, timestamp
 from pyetcd.operations.logs.systemd_journal import SystemdJournal
 
+pytestmark = pytest.mark.usefixtures("process_exit")
+
 
 class Log:
     """A Logger that writes into a file, at a time of the test's choosing."""

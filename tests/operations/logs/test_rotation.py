@@ -23,6 +23,8 @@ from pyetcd.operations.logs.loop_errors import adopt_loop_errors
 from pyetcd.operations.logs.rotation import RotatingFile, Rotation, parse_rotation
 from pyetcd.transport.net.reactor.reactor import LoopReactor
 
+pytestmark = pytest.mark.usefixtures("process_exit")
+
 MEGABYTE = 1 << 20
 
 

@@ -18,6 +18,8 @@ from pyetcd.operations.observe.request_text import entry_text, put_text, text, t
 from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.state.apply.result import ApplyResult
 
+pytestmark = pytest.mark.usefixtures("process_exit")
+
 
 class Log:
     def __init__(self, path: Path) -> None:

@@ -191,6 +191,7 @@ def test_a_log_elsewhere(data_dir: Path, tmp_path: Path, stopped: list[Server]) 
     assert fingerprint(data_dir / "member").items() <= before.items()
 
 
+@pytest.mark.usefixtures("process_exit")
 def test_an_import_removes_only_what_it_has_left(data_dir: Path, tmp_path: Path) -> None:
     """Two data directories with one --wal-dir: the other one's log stays, and so does whatever is in DATA/pyetcd."""
     log = tmp_path / "log"
@@ -228,6 +229,7 @@ def killed_in_the_end(data_dir: Path) -> Callable[[Files, str, str], None]:
         ("wal/0000000000000000-0000000000000000.wal", 300, ""),
     ],
 )
+@pytest.mark.usefixtures("process_exit")
 def test_damage_is_refused_with_what_and_where(data_dir: Path, tmp_path: Path, name: str, at: int, words: str) -> None:
     """Bytes overwritten in the middle of a page or of a record; both meta pages of the database."""
     path = data_dir / "member" / name

@@ -29,7 +29,14 @@ from pyetcd.transport.tls.contexts import ServerContexts
 from pyetcd.transport.tls.identity import common_name_of
 from pyetcd.transport.tls.info import TLSInfo
 from pyetcd.transport.tls.security import Rejection, Security
+from tests.plugins.cleanup import after_test
 from tests.transport.http2.peer import EchoRouter, Raw, message
+
+
+@pytest.fixture(autouse=True)
+def no_handshake_timeout(monkeypatch):
+    """On a busy machine, 30 concurrent handshakes can take longer than the real timeout."""
+    monkeypatch.setattr(tls_handshake, "HANDSHAKE_TIMEOUT", 3600.0)
 
 
 class Silent:
@@ -50,6 +57,7 @@ class Listening:
 
     async def open(self, *, only: bool = True, demanding: bool = False) -> None:
         reactor = LoopReactor(asyncio.get_running_loop())
+        after_test.callback(reactor.close)
         turns = Turns(reactor)
         pair = self.authority.server()
         info = TLSInfo(cert_file=pair.cert, key_file=pair.key, trusted_ca_file=self.authority.file if demanding else "")

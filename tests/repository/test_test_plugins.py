@@ -1,0 +1,75 @@
+"""The plugins in tests/plugins stop hanging tests and report leaks.  The tests run them on a small faulty suite."""
+
+import subprocess
+import sys
+from xml.etree import ElementTree
+
+import psutil
+import pytest
+
+from tests.peers import ROOT
+
+PREAMBLE = """
+import os, pathlib, subprocess, threading, pytest
+
+def child():
+    process = subprocess.Popen(["sleep", "3600"])
+    with open("pids", "a") as file:
+        print(process.pid, file=file)
+    return process
+"""
+MODULES = {
+    "clean": "def test():\n    with child() as process, open(os.devnull):\n        process.kill()",
+    "descriptor": "def test():\n    os.open(os.devnull, os.O_RDONLY)",
+    "thread": "def test():\n    threading.Thread(target=threading.Event().wait, name='forgotten', daemon=True).start()",
+    "process": "def test():\n    child()",
+    "failure_in_with": "def test():\n    with child():\n        assert 1 == 2",
+    "failure": "def test():\n    child()\n    assert 1 == 2",
+    "hang": "@pytest.mark.timeout(0.2, func_only=True)\ndef test():\n    try:\n        threading.Event().wait()\n"
+    "    finally:\n        threading.Event().wait()",
+}
+
+
+@pytest.fixture(scope="module")
+def suite(tmp_path_factory):
+    directory = tmp_path_factory.mktemp("suite")
+    for name, code in MODULES.items():
+        (directory / f"test_{name}.py").write_text(f"{PREAMBLE}\n{code}\n")
+    plugins = ["-p", "timeout", "-p", "tests.plugins.hangs", "-p", "tests.plugins.leaks", "--disable-plugin-autoload"]
+    options = ["--timeout=200", "-o", "leak_timeout=0", "--junitxml=report.xml"]
+    start = f"import sys, pytest; sys.path.append({str(ROOT)!r}); sys.exit(pytest.main())"
+    done = subprocess.run([sys.executable, "-c", start, *plugins, *options], cwd=directory, capture_output=True)
+    assert done.returncode == pytest.ExitCode.TESTS_FAILED, done.stdout + done.stderr
+    return directory
+
+
+def problems(suite, module):
+    cases = ElementTree.parse(suite / "report.xml").findall(f".//testcase[@classname='test_{module}']")
+    assert cases
+    return [problem.get("message") for case in cases for problem in case]
+
+
+def test_module_that_closes_everything_passes(suite):
+    assert problems(suite, "clean") == []
+
+
+@pytest.mark.parametrize(
+    ("module", "expected"),
+    [
+        pytest.param("descriptor", "/dev/null", marks=pytest.mark.skipif(not psutil.LINUX, reason="needs Linux")),
+        ("thread", "thread forgotten"),
+        ("process", "sleep 3600"),
+        ("failure_in_with", "assert 1 == 2"),
+        ("failure", "assert 1 == 2"),
+        ("hang", "Timeout"),
+    ],
+)
+def test_faulty_module_is_reported_once_with_its_cause(suite, module, expected):
+    (problem,) = problems(suite, module)
+    assert expected in problem
+
+
+def test_no_child_process_outlives_the_suite(suite):
+    pids = [int(line) for line in (suite / "pids").read_text().split()]
+    assert len(pids) == 4
+    assert not [pid for pid in pids if psutil.pid_exists(pid)]
