@@ -11,13 +11,21 @@ import pytest
 
 from tests.e2e.transcript import Background, Pair, Side
 from tests.peers import need
-from tests.servers import Server
+from tests.servers import OFFICIAL, Server, our_command
 
 
 @pytest.fixture(scope="module")
 def pair(official: Server, ours: Server) -> Pair:
     need("etcdctl")
     return Pair(official, ours)
+
+
+@pytest.fixture
+def new_pair(tmp_path):
+    """Return two servers on which no other test has created leases or locks."""
+    need("etcdctl")
+    with Server(OFFICIAL, tmp_path / "official") as official, Server(our_command(), tmp_path / "ours") as ours:
+        yield Pair(official, ours)
 
 
 def revision_of(pair: Pair) -> int:
@@ -143,16 +151,21 @@ def test_member_list(pair: Pair) -> None:
     pair.same("member", "list", "--hex", "-w", "json")
 
 
-def test_endpoint(pair: Pair) -> None:
-    """Before any lock: what a contended one leaves in the log varies from run to run of one server too."""
+def test_endpoint(new_pair: Pair) -> None:
+    """A contended lock leaves a varying number of log entries, so this test needs new servers."""
+    pair = new_pair
+    pair.same("put", "key", "value")
     for form in ("simple", "table", "json", "fields"):
         pair.same("endpoint", "status", "-w", form)
     pair.same("endpoint", "health")
     pair.same("endpoint", "health", "-w", "json")
 
 
-def test_hash_of_history(pair: Pair) -> None:
-    """Before any lease: the ids of leases are drawn by each server and are hashed with the keys they hold."""
+def test_hash_of_history(new_pair: Pair) -> None:
+    """Lease IDs are random and are hashed with their keys, so this test needs new servers."""
+    pair = new_pair
+    pair.same("put", "deleted", "1")
+    pair.same("del", "deleted")
     pair.same("put", "hashed", "1")
     pair.same("put", "hashed", "2")
     pair.same("endpoint", "hashkv")
