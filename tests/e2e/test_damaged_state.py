@@ -55,10 +55,10 @@ def wait_for(condition: Callable[[], Any]) -> Any:
     return found
 
 
-@pytest.fixture(scope="module")
-def server(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Server]:
+@pytest.fixture
+def server(tmp_path: Path) -> Iterator[Server]:
     """Every old value is in a damaged table."""
-    server = Server(our_command(), tmp_path_factory.mktemp("damaged"))
+    server = Server(our_command(), tmp_path)
     server.start()
     with grpc.insecure_channel(server.endpoint) as channel:
         for number in range(KEYS):

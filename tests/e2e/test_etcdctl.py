@@ -22,7 +22,7 @@ def pair(official: Server, ours: Server) -> Pair:
 
 @pytest.fixture
 def new_pair(tmp_path):
-    """Return two servers on which no other test has created leases or locks."""
+    """Return two servers that no other test has used."""
     need("etcdctl")
     with Server(OFFICIAL, tmp_path / "official") as official, Server(our_command(), tmp_path / "ours") as ours:
         yield Pair(official, ours)
@@ -119,7 +119,9 @@ def watched(pair: Pair, lines: int, *arguments: str, then: list[str] | None = No
     return expected
 
 
-def test_watch_with_history(pair: Pair) -> None:
+def test_watch_with_history(new_pair: Pair) -> None:
+    """The watch starts at revision 1, so this test needs servers that no other test has compacted."""
+    pair = new_pair
     pair.same("put", "hist/a", "1")
     pair.same("put", "hist/a", "2")
     pair.same("del", "hist/a")

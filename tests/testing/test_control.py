@@ -25,7 +25,6 @@ class Controlled:
 
     def __init__(self, *flags: str) -> None:
         self.process = subprocess.Popen([*COMMAND, *flags], stdout=subprocess.PIPE, text=True)
-        assert self.process.stdout is not None
         _, self.url, _, self.control = self.process.stdout.readline().split()
 
     def ask(self, method: str, path: str, body: str = "", **headers: str) -> Any:
@@ -45,7 +44,8 @@ def etcd() -> Iterator[Controlled]:
     etcd = Controlled("--max-txn-ops=5")
     yield etcd
     etcd.process.send_signal(signal.SIGINT)
-    assert etcd.process.wait(PATIENCE) == 0
+    etcd.process.communicate(timeout=PATIENCE)
+    assert etcd.process.returncode == 0
 
 
 def test_everything_can_happen(etcd: Controlled) -> None:
@@ -134,6 +134,7 @@ def test_the_flags_of_etcd_let_pages_in() -> None:
         assert allowed_origin(etcd, Host="other.example") == "*"
     finally:
         etcd.process.kill()
+        etcd.process.communicate()
         etcd.process.wait(PATIENCE)
 
 

@@ -15,6 +15,7 @@ from pyetcd.errors import TooManyRequests
 from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.testing import Etcd, EtcdCluster
 from tests.peers import need, need_engine
+from tests.plugins.cleanup import after_test
 from tests.testing.raw import PATIENCE, Raw
 
 HOUR = 3600
@@ -33,6 +34,7 @@ class Renewals:
         self._answers: Iterator[rpc.LeaseKeepAliveResponse] = method(
             iter(self._asked.get, None), timeout=PATIENCE, wait_for_ready=True
         )
+        after_test.callback(self.close)
 
     def ask(self, lease: int) -> None:
         self._asked.put(rpc.LeaseKeepAliveRequest(ID=lease))

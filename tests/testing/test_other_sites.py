@@ -42,7 +42,7 @@ def test_a_page_reads_no_file_and_no_key(browser: Browser, tmp_path: Path) -> No
             assert [item.key for item in client.items()] == ["mine"]
     finally:
         ours.process.kill()
-        ours.process.wait()
+        ours.process.communicate()
 
 
 def named(url: str) -> str:
