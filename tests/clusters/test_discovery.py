@@ -66,6 +66,7 @@ def secure_service(folder: Path, authority: Authority) -> Server:
     return server
 
 
+@pytest.mark.all
 @pytest.mark.parametrize("checked", [True, False], ids=["checked", "unchecked"])
 def test_a_secure_discovery_service(checked: bool, tmp_path: Path) -> None:
     """Official members and ours take the same flags; without a scheme in the endpoint these decide about TLS."""
@@ -117,6 +118,7 @@ def peer_certificate(folder: Path) -> list[str]:
     return [f"--peer-{name}={file}" for name, file in files.items()]
 
 
+@pytest.mark.all
 @pytest.mark.skipif(not can_redirect(), reason="only root may give a program another /etc/resolv.conf")
 @pytest.mark.parametrize(("kinds", "scheme"), [("ppp", "http"), ("opo", "http"), ("opp", "https")])
 def test_srv_records(kinds: str, scheme: str, tmp_path: Path) -> None:

@@ -10,6 +10,7 @@ from tests.clusters.cluster import Cluster, eventually
 from tests.servers import etcdctl
 
 
+@pytest.mark.all
 @pytest.mark.parametrize("kinds", ["ooo", "ppp"])
 def test_a_downgrade_is_enabled_and_cancelled_at_followers(kinds: str, tmp_path: Path) -> None:
     with Cluster(kinds, tmp_path) as cluster:

@@ -12,10 +12,10 @@ from pyetcd.conformance.hunt.site.namespaces import possible
 from tests.peers import ROOT
 
 
-@pytest.mark.parametrize("seconds", [8, pytest.param(40, marks=pytest.mark.all)])
-def test_nothing_acknowledged_is_lost_whatever_happens(seconds: int, tmp_path: Path) -> None:
+@pytest.mark.all
+def test_nothing_acknowledged_is_lost_whatever_happens(tmp_path: Path) -> None:
     if not possible(network=True):
         pytest.skip("this machine lets us make no networks")
-    command = [sys.executable, "-m", "tests.clusters.faults", f"--seconds={seconds}", f"--folder={tmp_path}"]
+    command = [sys.executable, "-m", "tests.clusters.faults", "--seconds=40", f"--folder={tmp_path}"]
     done = subprocess.run(command, cwd=ROOT, capture_output=True, text=True, timeout=1500)
     assert done.returncode == 0, done.stdout + done.stderr

@@ -83,6 +83,7 @@ def join(nodes: list[Node], new: Node) -> None:
     nodes.append(new)
 
 
+@pytest.mark.all
 @pytest.mark.parametrize("kinds", ["ppp", "opo", "pop"])
 def test_a_control_plane_of_three(kinds: str, tmp_path: Path) -> None:
     pki = Authority(tmp_path / "pki")

@@ -14,6 +14,7 @@ from tests.peers import need
 from tests.servers import NotReady, Server, etcdctl
 
 
+@pytest.mark.all
 @pytest.mark.parametrize(
     ("kinds", "state"), [("ppp", "new"), ("ppp", "existing"), ("oop", "new"), ("oop", "existing"), ("ppo", "new")]
 )

@@ -9,6 +9,8 @@ import subprocess
 import sys
 from pathlib import Path
 
+import pytest
+
 from tests.clusters.cluster import eventually
 from tests.peers import ROOT
 from tests.servers import HIDE_ENGINE, etcdctl, free_ports
@@ -40,6 +42,7 @@ def run_until_ready(members: list[Member], folder: Path) -> str:
     return (folder / "seen").read_text()
 
 
+@pytest.mark.all
 def test_a_member_whose_address_is_taken_is_not_called_ready(tmp_path: Path) -> None:
     members = new_members()
     with socket.create_server(("127.0.0.1", int(members[0].client_url.rpartition(":")[2]))):

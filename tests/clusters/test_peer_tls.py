@@ -24,6 +24,7 @@ def works(cluster: Cluster) -> None:
     assert eventually(cluster.in_step)
 
 
+@pytest.mark.all
 @pytest.mark.parametrize("kinds", KINDS)
 def test_certificates_of_their_own_making(kinds: str, tmp_path: Path) -> None:
     with Cluster(kinds, tmp_path, ["--peer-auto-tls"], scheme="https") as cluster:

@@ -13,6 +13,7 @@ from tests.clusters.dns_server import DnsServer, can_redirect
 SECONDS = 5
 
 
+@pytest.mark.all
 @pytest.mark.skipif(not can_redirect(), reason="only root may give a program another /etc/resolv.conf")
 def test_a_lease_lives_that_is_renewed_at_a_follower(tmp_path: Path) -> None:
     """The follower passes it on to the leader, with whom it is connected."""

@@ -93,6 +93,7 @@ def test_a_member_far_behind_gets_the_state(kinds: str, slow: str, form: str, tm
         assert eventually(cluster.in_step)
 
 
+@pytest.mark.all
 def test_watchers_live_on_in_the_received_state(tmp_path: Path) -> None:
     """The member stands still for a while, and its clients stay connected."""
     with Cluster("ppp", tmp_path, SHORT_LOG) as cluster:

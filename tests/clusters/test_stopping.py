@@ -9,6 +9,7 @@ from pathlib import Path
 from threading import Event
 
 import grpc
+import pytest
 
 from pyetcd.pb import rpc_pb2 as rpc
 from tests.clusters.cluster import Cluster, eventually
@@ -58,6 +59,7 @@ def go_on(writers: list[Writer]) -> None:
     eventually(lambda: all(w.refused or w.acknowledged >= goal for w, goal in zip(writers, wanted, strict=True)))
 
 
+@pytest.mark.all
 def test_no_write_is_refused_while_leadership_moves(tmp_path: Path) -> None:
     with Cluster("ppp", tmp_path) as cluster, writing(cluster, list(cluster.members)) as writers:
         for name in "abcab":

@@ -4,12 +4,15 @@ from __future__ import annotations
 
 from pathlib import Path
 
+import pytest
+
 from tests.clusters.cluster import Cluster
 from tests.pages import blocks
 from tests.servers import our_command
 from tests.upgrades import rolling
 
 
+@pytest.mark.all
 def test_members_are_replaced_one_after_the_other_under_load(tmp_path: Path) -> None:
     with Cluster("ppp", tmp_path) as cluster:
         assert rolling.roll(cluster, "to the same", our_command(), seconds=0.5)

@@ -63,6 +63,7 @@ def test_official_agrees_with_itself(capsys: pytest.CaptureFixture[str]) -> None
     assert "no difference" in capsys.readouterr().err
 
 
+@pytest.mark.all
 def test_a_rare_difference_is_found_and_shrunk(two: tuple[str, str], tmp_path: Path) -> None:
     """The doctor makes version 2 a version 3: shows only where a key was put twice and is then read."""
 

@@ -63,6 +63,7 @@ def test_every_case_on_one_endpoint(one_in: int, server: EtcdProcess, capsys: py
     assert standing(server) == before
 
 
+@pytest.mark.all
 @pytest.mark.parametrize(
     ("number", "times"), [(signal.SIGINT, 1), (signal.SIGINT, 5), (signal.SIGTERM, 1), (signal.SIGHUP, 1)]
 )

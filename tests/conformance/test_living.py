@@ -63,6 +63,7 @@ def test_no_member_of_three_is_removed(three: Living, tmp_path: Path, capsys: py
     assert any("lock others out" in each.attrib["message"] for each in skipped)
 
 
+@pytest.mark.all
 def test_a_duel_with_urls_changes_no_cluster(three: Living, tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     """Groups that remove members, begin downgrades, and switch authentication on."""
     before = three.standing()
@@ -111,6 +112,7 @@ def test_a_guarded_cluster_is_judged_as_root(kinds: str, tmp_path: Path, capsys:
         assert cluster.standing(*root) == before
 
 
+@pytest.mark.all
 def test_who_may_judge_a_guarded_member(
     alone: Living, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -182,6 +184,7 @@ def test_keys_that_others_write_meanwhile_stay(alone: Living, target: RemoteTarg
     assert alone.ctl("get", "app/1").split() == ["app/1", "theirs"]
 
 
+@pytest.mark.all
 def test_a_server_that_is_started_again_is_given_back(alone: Living, target: RemoteTarget) -> None:
     session = target.session(CASE)
     session.before(parse_step('KV.Put key: "a"'), "a")

@@ -57,6 +57,7 @@ def fill(client: Client, lease: int) -> None:
         client.call("KV/Txn", request, rpc.TxnResponse)
 
 
+@pytest.mark.all
 def test_a_lease_lives_on_while_another_is_revoked(ours: Server) -> None:
     """Renewals are answered between the slices; the machine may be so slow that one try shows none."""
     busy, quiet = Client(ours), Client(ours)

@@ -12,6 +12,7 @@ from tests.peers import need
 from tests.servers import Server, etcdctl
 
 
+@pytest.mark.all
 @pytest.mark.parametrize("system", ["gvisor", "macos"])
 def test_a_server_without_the_calls_of_a_new_linux(system: str, tmp_path: Path) -> None:
     need("etcdctl")

@@ -60,6 +60,7 @@ def told_by(server: Server) -> dict[str, Any]:
     return answers(server)
 
 
+@pytest.mark.all
 def test_round_trip(tmp_path: Path, servers: list[Server]) -> None:
     etcdutl = need("etcdutl")
     need("etcd")

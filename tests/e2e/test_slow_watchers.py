@@ -14,6 +14,7 @@ import grpc
 import h2.config
 import h2.connection
 import h2.events
+import pytest
 
 from pyetcd.pb import rpc_pb2 as rpc
 from tests.servers import Server
@@ -73,6 +74,7 @@ def resident(server: Server) -> int:
     return pages * 4096 >> 20
 
 
+@pytest.mark.all
 def test_a_client_that_stops_reading_sixty_streams_misses_nothing(ours: Server) -> None:
     client = SlowClient(ours.endpoint)
     for _ in range(STREAMS):

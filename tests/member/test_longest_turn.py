@@ -81,6 +81,7 @@ def turns(served: Served) -> list[float]:
     return spent
 
 
+@pytest.mark.all
 @pytest.mark.parametrize("name", REQUESTS)
 def test_longest_turn(served: Served, name: str) -> None:
     field, request = REQUESTS[name]

@@ -45,7 +45,8 @@ def claims(server: Server) -> int:
     return int(Client(server.endpoint).call("/etcdserverpb.KV/Range", request, rpc.RangeResponse).count)
 
 
-@pytest.mark.parametrize("source", ["etcd", pytest.param("etcd-3.5", marks=pytest.mark.all)], indirect=True)
+@pytest.mark.all
+@pytest.mark.parametrize("source", ["etcd", "etcd-3.5"], indirect=True)
 def test_the_second_rival_is_refused_and_told_who_is_the_first(
     source: Server, rivals: tuple[Mirror, Mirror], tmp_path: Path
 ) -> None:
@@ -74,6 +75,7 @@ def test_the_second_rival_is_refused_and_told_who_is_the_first(
     verb("cutover", second.data_dir, *OPEN)
 
 
+@pytest.mark.all
 def test_a_claim_that_is_left_behind_can_be_taken_away(source: Server, rivals: tuple[Mirror, Mirror]) -> None:
     gone, left = rivals
     verb("cutover", gone.data_dir, *OPEN)
@@ -84,6 +86,7 @@ def test_a_claim_that_is_left_behind_can_be_taken_away(source: Server, rivals: t
     verb("cutover", left.data_dir, *OPEN)
 
 
+@pytest.mark.all
 @pytest.mark.parametrize("unfence", [True, False])
 def test_completion_leaves_a_claim_on_the_old_cluster_only(
     source: Server, rivals: tuple[Mirror, Mirror], unfence: bool
@@ -103,6 +106,7 @@ def test_an_undone_cutover_takes_its_claim_back(source: Server, rivals: tuple[Mi
     verb("cutover", second.data_dir, *OPEN)
 
 
+@pytest.mark.all
 def test_a_copy_of_the_directory_that_takes_the_writes_is_refused_while_the_other_one_lives(
     source: Server, tmp_path: Path
 ) -> None:

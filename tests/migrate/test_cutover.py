@@ -140,6 +140,7 @@ def test_compactions_reach_the_old_cluster(source: Server, mirror: Mirror) -> No
     assert back["lockstep"] and back["hash"]["equal"] is True
 
 
+@pytest.mark.all
 def test_a_foreign_write_is_noticed_and_mended(source: Server, mirror: Mirror) -> None:
     """Somebody writes to the old cluster after the switch: values come right again, revisions cannot."""
     assert verb("verify", mirror.data_dir)["passed"]

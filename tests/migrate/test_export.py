@@ -5,6 +5,7 @@ from __future__ import annotations
 import subprocess
 from pathlib import Path
 
+import pytest
 from pyetcd.migrate.control_socket import NotRunning, ask
 
 from tests.migrate.workload import Client, Writer, until
@@ -12,6 +13,7 @@ from tests.peers import FOLDER, need
 from tests.servers import ADVERTISED_PEER, OFFICIAL, Server, etcdctl, our_command
 
 
+@pytest.mark.all
 def test_a_restored_cluster_stays_in_lockstep(tmp_path: Path) -> None:
     """Leases, compactions, a killed exporter: hashes are equal at the end."""
     need("etcdutl")

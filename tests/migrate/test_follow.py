@@ -30,6 +30,7 @@ def same(source: Server, mirror: Mirror) -> None:
     assert here.hash_kv(last).hash == there.hash_kv(last).hash
 
 
+@pytest.mark.all
 def test_a_mirror_through_crashes_of_its_own(source: Server, mirror: Mirror) -> None:
     """Writers go on, the mirror is killed twice; a watcher of the source and one of the mirror see the same."""
     client = Client(source.endpoint)

@@ -60,6 +60,7 @@ def test_nobody_notices(source: Server, mirror: Mirror) -> None:
         assert sorted(set(revisions)) == list(range(revision, last + 1))
 
 
+@pytest.mark.all
 def test_reads_are_as_new_as_at_the_source(source: Server, mirror: Mirror) -> None:
     """Who wrote there and reads here finds it, also by its revision: the mirror is behind, its readers are not."""
     there, here = Client(source.endpoint), Client(mirror.endpoint)
@@ -126,6 +127,7 @@ def test_a_lease_granted_just_before_a_rollback_is_there_after_it(source: Server
     assert [lease for lease in granted if there.time_to_live(lease).TTL < 0] == []
 
 
+@pytest.mark.all
 def test_leases_that_end_during_the_switch(source: Server, mirror: Mirror) -> None:
     """Some are always in their last second, like the events of a Kubernetes API server; lockstep goes on."""
     over = threading.Event()

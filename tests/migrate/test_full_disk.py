@@ -101,10 +101,8 @@ def look(mirror: Mirror) -> dict[str, Any]:
         return {"state": "copying"}
 
 
-@pytest.mark.parametrize("one_in", [7, pytest.param(1, marks=pytest.mark.all)])
-def test_whichever_write_is_refused_a_switch_is_whole_or_undone(
-    source: Server, mirror: Mirror, disk: Disk, one_in: int
-) -> None:
+@pytest.mark.all
+def test_whichever_write_is_refused_a_switch_is_whole_or_undone(source: Server, mirror: Mirror, disk: Disk) -> None:
     """There, back and to the end, with the disk full from the first, second, third ... write of each on."""
     both = [source.endpoint, mirror.endpoint]
     writers = [Writer(f"w{n}", *both, seed=n) for n in range(2)]
@@ -116,7 +114,7 @@ def test_whichever_write_is_refused_a_switch_is_whole_or_undone(
         if verb == "stop":
             assert attempt(mirror, "cutover") == ""
             reached = "reversing"
-        for allowed in itertools.count(0, one_in):
+        for allowed in itertools.count():
             disk.fill(allowed)
             problem = attempt(mirror, verb)
             was_refused = disk.refused.exists()

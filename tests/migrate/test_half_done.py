@@ -95,6 +95,7 @@ def status(data_dir: Path) -> dict[str, Any]:
     return verb("status", data_dir)
 
 
+@pytest.mark.all
 @pytest.mark.parametrize("how", ["SIGTERM", "SIGINT", "SIGHUP", "stop"])
 def test_an_end_in_order_opens_the_source_and_tells_the_command(
     mirror: Mirror, gate: Gate, beside: ThreadPoolExecutor, how: str

@@ -86,6 +86,7 @@ def refused(mirror: Mirror, *named: str) -> None:
     assert all(word in last for word in named), last
 
 
+@pytest.mark.all
 def test_every_state_refuses_it_at_the_start(source: Server, bystander: Server, tmp_path: Path) -> None:
     """The same command with a mistyped address, from the first copy to the reverse mirror."""
     before = state_of(bystander)
@@ -237,6 +238,7 @@ def test_overwrite_takes_it(source: Server, twin: Server, tmp_path: Path) -> Non
 # -- the honest operator is not refused ----------------------------------------------------------------------------
 
 
+@pytest.mark.all
 def test_a_source_whose_keys_have_all_changed_is_recognised(source: Server, tmp_path: Path) -> None:
     """It compacts everything the mirror knows, but for one old key among many that are newer."""
     client = Client(source.endpoint)
@@ -264,6 +266,7 @@ def test_a_source_whose_keys_have_all_changed_is_recognised(source: Server, tmp_
         told.kill()
 
 
+@pytest.mark.all
 def test_the_old_cluster_out_of_lockstep_is_recognised(source: Server, twin: Server, tmp_path: Path) -> None:
     """Others write there and it compacts by itself; the migrator is killed and started again."""
     mirror = Mirror([source.endpoint], tmp_path / "mirror")

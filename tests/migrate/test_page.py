@@ -37,6 +37,7 @@ def press(browser: Browser, button: str, state: str) -> None:
         browser.wait(f"picture.action.ended > {before} || {STATE} === '{state}'")
 
 
+@pytest.mark.all
 def test_a_whole_migration_by_its_page(source: Server, browser: Browser, tmp_path: Path) -> None:
     port = next(free_ports)
     proxy = Proxy(source.endpoint)

@@ -6,6 +6,7 @@ import signal
 import subprocess
 from pathlib import Path
 
+import pytest
 from pyetcd.migrate.control_socket import NotRunning, ask
 
 from tests.migrate.migration_process import Mirror, official, verb
@@ -13,6 +14,7 @@ from tests.migrate.workload import Client, Writer, until
 from tests.peers import need
 
 
+@pytest.mark.all
 def test_a_copy_that_is_killed_goes_on(tmp_path: Path) -> None:
     need("etcd")
     source = official(tmp_path / "source")

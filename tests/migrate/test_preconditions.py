@@ -60,6 +60,7 @@ def refused(name: str, mirror: Mirror) -> str:
     return str(said["stderr"])
 
 
+@pytest.mark.all
 def test_a_full_cluster_is_no_way_there_and_none_back(source: Server, mirror: Mirror) -> None:
     alarm(source, ACTIVATE)
     assert "the source is full" in refused("cutover", mirror)

@@ -86,6 +86,7 @@ class Told:
         threading.Thread(target=self.path.write_text, args=(SECRET,), daemon=True).start()
 
 
+@pytest.mark.all
 def test_a_mirror_that_is_copied_anew_still_knows_the_password(source: Server, tmp_path: Path) -> None:
     """The process starts once more by itself, and nobody is there to say it again."""
     told = Told(tmp_path / "password")

@@ -106,6 +106,7 @@ def test_every_state_outlives_a_full_disk(source: Server, mirror: Mirror, disk: 
     assert until(lambda: mirror.has(there.put(b"k", b"rolled back")))
 
 
+@pytest.mark.all
 def test_a_copy_that_has_no_room_waits_for_it(source: Server, network: Proxy, mirror: Mirror, disk: SmallDisk) -> None:
     """The source has compacted what the mirror lacks, while the mirror's disk is full."""
     client = Client(source.endpoint)
@@ -120,6 +121,7 @@ def test_a_copy_that_has_no_room_waits_for_it(source: Server, network: Proxy, mi
     assert until(lambda: mirror.has(client.put(b"k", b"3")))
 
 
+@pytest.mark.all
 @pytest.mark.parametrize("disk", [600], indirect=True)
 def test_a_member_whose_log_found_no_room_starts_again(source: Server, mirror: Mirror, disk: SmallDisk) -> None:
     client = Client(source.endpoint)

@@ -73,6 +73,7 @@ def test_a_damaged_outcome_counts_as_no_verification(tmp_path: Path, text: str) 
     assert "the last verification counts as none" in troubles.last and "verify.json is damaged" in troubles.last
 
 
+@pytest.mark.all
 def test_verify_under_load_and_through_a_crash(tmp_path: Path) -> None:
     need("etcd")
     source = official(tmp_path / "source")

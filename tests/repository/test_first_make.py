@@ -39,6 +39,7 @@ def test_an_old_python_gets_one_sentence_and_leaves_nothing(tmp_path: Path) -> N
     assert not (tmp_path / ".venv").exists()
 
 
+@pytest.mark.all
 def test_a_newer_python_beside_an_old_one_is_taken(tmp_path: Path) -> None:
     done = make_environment(tmp_path, {"python3": OLD_PYTHON, "python3.12": THIS_PYTHON})
     assert done.returncode == 0, done.stderr

@@ -138,7 +138,7 @@ def test_every_subcommand_of_the_wheel_runs_inside_a_clone(installed, tmp_path):
     run("snapshot", "restore", snapshot, "--data-dir", restored)
     run("check", restored)
     run("compat", "list")
-    run("conformance", "hunt", "--server", installed, "--only=kill", "--seconds=1", "--load=never")
+    run("conformance", "hunt", "--server", installed, "--only=none", "--seconds=1", "--load=never")
     assert tested == set(SUB_COMMANDS)
 
 

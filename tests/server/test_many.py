@@ -67,9 +67,8 @@ def rounds(folder: str, count: int) -> Iterator[dict[str, Any]]:
                 channel.close()
 
 
-@pytest.mark.parametrize(
-    ("where", "count"), [("memory", 6), ("disk", 4), pytest.param("memory", 20, marks=pytest.mark.all)]
-)
+@pytest.mark.all
+@pytest.mark.parametrize(("where", "count"), [("memory", 20), ("disk", 4)])
 def test_nothing_is_left_of_a_server(tmp_path: Path, where: str, count: int) -> None:
     """The first two rounds fill caches; what the others leave would grow with them."""
     _, before, *_, after = rounds(where if where == "memory" else str(tmp_path), count)

@@ -29,6 +29,7 @@ def test_clusters_under_load_keep_all_guarantees_during_failovers(seeds: range) 
     assert not first_failure(failover_script, seeds)
 
 
+@pytest.mark.all
 def test_a_member_that_has_lost_a_part_of_its_log_stays_down() -> None:
     """It may have promised the others what it does not know any more."""
     assert not first_failure(damaged_script, range(1, 21))

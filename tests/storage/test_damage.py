@@ -94,6 +94,7 @@ def places(size: int) -> list[int]:
     return [*range(40, size - 3000, 32_000), *range(size - 2600, size, 130)]
 
 
+@pytest.mark.all
 @pytest.mark.parametrize("reader", READERS)
 def test_a_flipped_byte_is_met_or_does_not_matter(
     good: Path, answers: dict[str, Any], tmp_path: Path, reader: str

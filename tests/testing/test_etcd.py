@@ -123,6 +123,7 @@ def test_an_interrupted_test_ends_at_once(tmp_path: Path) -> None:
     assert "KeyboardInterrupt" in errors and process.returncode == -signal.SIGINT
 
 
+@pytest.mark.all
 def test_nothing_is_left_of_two_hundred() -> None:
     """Each starts and serves one client.  The first ones fill caches, and take the ports of this process."""
 

@@ -75,6 +75,7 @@ def test_a_fresh_one_for_each_test(tmp_path: Path) -> None:
     assert "2 passed" in run(tmp_path, TEST + TEST.replace("test_", "test_again_"))
 
 
+@pytest.mark.all
 def test_each_release(tmp_path: Path) -> None:
     said = run(tmp_path, "def test_it(etcd, etcd_release): print(etcd_release)", "--etcd-release=3.5,3.7", "-v")
     assert "test_it[3.5] PASSED" in said and "test_it[3.7] PASSED" in said
@@ -84,6 +85,7 @@ def test_a_process_that_tests_kill(tmp_path: Path) -> None:
     assert "2 passed" in run(tmp_path, KILL.format("one") + KILL.format("two"))
 
 
+@pytest.mark.all
 def test_servers_of_any_kind(tmp_path: Path) -> None:
     assert "1 passed" in run(tmp_path, FACTORY)
 
@@ -106,6 +108,7 @@ def test_an_etcd_that_is_there(tmp_path: Path) -> None:
         assert [item.key for item in client.items()] == ["colour"]
 
 
+@pytest.mark.all
 def test_a_proxy_of_the_environment_is_not_asked(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     for name in ("http_proxy", "https_proxy"):
         monkeypatch.setenv(name, f"http://127.0.0.1:{free_port()}")

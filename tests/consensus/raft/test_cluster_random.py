@@ -89,6 +89,7 @@ def test_the_promises_hold_whatever_happens(seed: int, size: int) -> None:
     live_through(Cluster(size, seed))
 
 
+@pytest.mark.all
 @pytest.mark.parametrize("officials", [(2,), (2, 3)])
 @pytest.mark.parametrize("seed", SEEDS)
 def test_they_hold_among_members_of_official_etcds_library(

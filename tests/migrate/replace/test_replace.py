@@ -29,7 +29,8 @@ def cluster_version(endpoint: str) -> str:
     return found
 
 
-@pytest.mark.parametrize("kinds", ["ooo", *(pytest.param(earlier, marks=pytest.mark.all) for earlier in "65")])
+@pytest.mark.all
+@pytest.mark.parametrize("kinds", ["ooo", "6", "5"])
 def test_there_and_back_killed_at_any_moment(kinds: str, tmp_path: Path) -> None:
     """Of each release: ours say they are of the same, so that its members may return.
 

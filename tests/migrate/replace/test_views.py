@@ -6,6 +6,7 @@ import shlex
 from pathlib import Path
 from typing import Any
 
+import pytest
 from pyetcd.migrate.replace.record import ReplaceRecord
 from pyetcd.migrate.replace.rows import ReplacementRows
 from pyetcd.migrate.replace.status import acts, summary
@@ -46,6 +47,7 @@ def test_a_terminal_shows_what_is_done_for_each_member() -> None:
     assert "…" not in shown(summary(record, None)), "nobody knows what is next"
 
 
+@pytest.mark.all
 def test_the_page_of_a_replacement(browser: Browser, tmp_path: Path) -> None:
     """The new member waits for a file, so that the page is seen in the middle."""
     may_start, port = tmp_path / "may-start", next(free_ports)
