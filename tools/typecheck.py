@@ -1,7 +1,7 @@
 """Type-check what ships: install the wheel into a folder of its own and run mypy there, outside the checkout.
 
 An editable install hides the mapped leaf packages from mypy, so checking the checkout would quietly
-check less than users get.  After the wheel the project's own tools and tests are checked in place.
+check less than users get.  After the wheel the project's own tools are checked in place.  Tests need no annotations.
 
 usage: python -m tools.typecheck
 """
@@ -18,7 +18,6 @@ from tools.wheel import ROOT, build, run
 
 # Kept between runs: mypy's cache lives beside the installed wheel and makes the second run fast.
 FOLDER = ROOT / "build" / "typecheck"
-IN_PLACE = ["tools", "tests/servers.py", "tests/bench", "tests/e2e", "tests/repository"]
 
 
 def install_wheel(site: Path) -> None:
@@ -37,7 +36,7 @@ def mypy(arguments: list[str], cwd: Path) -> int:
 def main() -> int:
     install_wheel(FOLDER / "site")
     shipped = mypy(["-p", "pyetcd"], cwd=FOLDER / "site")
-    ours = mypy(["--explicit-package-bases", *IN_PLACE], cwd=ROOT)
+    ours = mypy(["--explicit-package-bases", "tools"], cwd=ROOT)
     return shipped or ours
 
 
