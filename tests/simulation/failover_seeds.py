@@ -32,7 +32,7 @@ def failover_script(seed: int) -> list[str]:
 
 def _load(random: Random, size: int) -> list[str]:
     members = random.sample(range(1, size + 1), size)
-    steps = [f"holder 4 ttl=7 renewals=5 on={member}" for member in members[:2]]
+    steps = [f"holder 5 ttl=9 renewals=5 on={member}" for member in members[:2]]
     steps += [f"holder 0.8 renewals=2 on={member}" for member in members[1:3]]
     for member in members[:3]:
         steps += [f"watch a z on={member}", f"writer {random.choice((0.7, 2))} on={member}"]

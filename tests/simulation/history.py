@@ -11,6 +11,7 @@ from collections import Counter
 from collections.abc import Callable
 from dataclasses import replace
 from functools import partial
+from math import inf
 from operator import itemgetter
 from typing import TYPE_CHECKING, Any
 
@@ -41,6 +42,7 @@ class History:
         self.asked: Counter[Request] = Counter()
         self.denied: Counter[Request] = Counter()  # clients were told that these were not carried out
         self.outcomes: dict[Request, list[Outcome]] = {}
+        self._elected: dict[int, float] = {}  # when the leader of each term was elected
         self.leases = LeaseRules(complain)
         self._disks: dict[str, Durability] = {}  # by node
         self.model = Model()
@@ -110,6 +112,22 @@ class History:
 
     def leads(self, node: Node) -> None:
         self.rules.leads(node.name, node.member.engine.term)
+        self._elected.setdefault(node.member.engine.term, node.loop.now())
+
+    def check_leadership(self, node: Node) -> None:
+        """Check the invariants of a leader, which fail much more often than a client happens to observe the effect."""
+        member, term = node.member, node.member.engine.term
+        if not member.is_leader:
+            return
+        if member.applier.term == term and not member.lessor.primary:
+            self.complain(f"{node.name} has applied an entry of its own term and does not act as the leader")
+        replaced = min((moment for later, moment in self._elected.items() if later > term), default=inf)
+        overlap = member.leadership.confirmed_until - replaced
+        if overlap > member.limits.election_timeout:
+            self.complain(f"{node.name} would renew leases until {overlap:.3f} s after its successor was elected")
+        if replaced == inf:
+            for lease in member.lessor._leases.values():
+                self.leases.check_deadline(lease.id, lease.deadline)
 
     # -- the model --------------------------------------------------------------------------------------------------
 

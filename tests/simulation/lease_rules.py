@@ -37,6 +37,12 @@ class LeaseRules:
         self._ever_ended.add(lease)
         self._check_expiry(lease)
 
+    def check_deadline(self, lease: int, deadline: float) -> None:
+        """Check the time at which the current leader would let a lease expire."""
+        early = self._promised.get(lease, 0.0) - deadline
+        if early > 0 and lease not in self._released:
+            self.complain(f"lease {lease} would expire {early:.3f} s too early")
+
     # -- clients ----------------------------------------------------------------------------------------------------
 
     def release(self, lease: int) -> None:

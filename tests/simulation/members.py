@@ -21,7 +21,7 @@ from tests.simulation.network import STEPS, Network
 from tests.simulation.node import Node
 from tests.simulation.world import World
 
-CHECKPOINT_SECONDS = 0.7
+CHECKPOINT_SECONDS = 1.1  # a lease gets no checkpoint within the first second after a renewal
 ELECTED_SECONDS = 4.0
 SETTLE_SECONDS = 40.0
 REPLICATED = (Bucket.ALARM, Bucket.AUTH, Bucket.AUTH_USERS, Bucket.AUTH_ROLES, Bucket.LEASE)
@@ -118,14 +118,6 @@ class Members(World):
                 self._traffic.take(client, step)
             else:
                 CALLS[step.name](client, step)
-
-    def check(self) -> None:
-        for node in self.nodes.values():
-            if node.is_up and node.methods:
-                member = node.member
-                if member.is_leader and member.applier.term == member.engine.term and not member.lessor.primary:
-                    self.complain(f"{node.name} has applied an entry of its own term and does not act as the leader")
-        super().check()
 
     # -- roles ------------------------------------------------------------------------------------------------------
 

@@ -39,6 +39,7 @@ class Neighbours:
 
     def start(self) -> None:
         """Let time pass for raft, too."""
+        self.node.witness.check_leadership(self.node)
         self.member.tick()
         self.member.engine.compact(self.member.applied_index - self.node.kept_entries)
         self.node.loop.later(HEARTBEAT, self.start)
