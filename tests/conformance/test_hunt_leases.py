@@ -37,6 +37,8 @@ def recorded(name: str) -> LeaseHistory:
     [
         ("faulty_stall_leader_disk", ["lease_ttl", "lease_revoked", "lease_found"]),
         ("faulty_busy_leader", ["lease_revoked", "lease_found"]),
+        ("faulty_slow_first_commit", ["lease_expires"]),
+        ("faulty_refuse_leader_connections", ["lease_ttl"]),
         ("etcd_stall_leader_disk", []),
         ("etcd_pause_leader", []),
     ],
@@ -139,7 +141,7 @@ def test_early_expiry_is_not_also_reported_as_a_missing_lease() -> None:
     [
         pytest.param(Action.POLL, 250, 0.1, 250, ["lease_expires"], id="overdue"),
         pytest.param(Action.POLL, 220, 0.1, 250, [], id="not long enough"),
-        pytest.param(Action.POLL, 50, 2.0, 200, [], id="slow machine"),
+        pytest.param(Action.POLL, 20, 2.0, 200, [], id="slow machine"),
         pytest.param(Action.POLL, 600, 0.1, 150, [], id="leader changes"),
         pytest.param(Action.READ, 250, 0.1, 250, [], id="during faults"),
     ],

@@ -21,7 +21,7 @@ from .history import Action, LeaseCall, LeaseHistory
 
 TICK_SECONDS = 0.2
 """Elections are timed in ticks of 0.1 s, so a leader change can shorten a lease by one tick on each leader."""
-OVERDUE_SECONDS, OVERDUE_POLLS = 15.0, 100
+OVERDUE_SECONDS, OVERDUE_POLLS = 15.0, 30
 """A lease is overdue if one leader kept it this long beyond twice its TTL, and the cluster served this many reads.
 
 The second TTL covers the election timeout that a new leader adds, because the minimum TTL is longer than that timeout.
