@@ -197,13 +197,24 @@ class LogReplay:
         """Apply the rules that need all records.  Raises CorruptWal."""
         contents = self.contents
         for snapshot in contents.snapshots:
-            # Earlier versions of pyetcd imported discarded entries from etcd and wrote them after the snapshot record.
-            if snapshot.index == contents.base_index and contents.entries and contents.entries[0].term < snapshot.term:
+            if self._precedes_imported_leftovers(snapshot):
                 self._restart_at(snapshot)
         last = contents.base_index + len(contents.entries)
         if contents.last_index > last:
             raise CorruptWal(f"{contents.segments[-1].path}: entries {last + 1} to {contents.last_index} are missing")
         contents.hard_state = raise_term(contents.hard_state, contents.last_term)
+
+    def _precedes_imported_leftovers(self, snapshot: SnapshotRecord) -> bool:
+        """Tell whether all remaining entries are discarded entries that an earlier version imported from etcd.
+
+        Such entries are uncommitted and older than the snapshot.  Any other entry may have been acknowledged.
+        """
+        contents = self.contents
+        return (
+            bool(contents.entries)
+            and contents.hard_state.commit <= snapshot.index == contents.base_index
+            and contents.entries[-1].term < snapshot.term
+        )
 
     def _add_entry(self, data: bytes) -> None:
         """Add an entry.  Nearly every entry has the next index and the same term, which two comparisons decode."""

@@ -172,6 +172,16 @@ def test_discarded_entries_that_an_earlier_version_imported_stay_discarded(tmp_p
     assert (log.read(8).entries, log.read(8).last_index) == ([], 8)
 
 
+@pytest.mark.parametrize(("commit", "later"), [(6, []), (4, entries(3, 7, 8))])
+def test_checkpoint_with_a_later_term_than_its_entry_discards_nothing(commit, later, tmp_path):
+    log = open_log(tmp_path / "wal")
+    log.save(*entries(2, 1, 6), state=HardState(2, 0, 0))
+    log.save(*later, state=HardState(3, 0, commit))
+    record_snapshot(log, 4, 3)
+    log.close()
+    assert log.read(4).entries == [*entries(2, 5, 6), *later]
+
+
 def test_a_state_from_before_an_installed_snapshot_is_refused(tmp_path: Path) -> None:
     log = open_log(tmp_path / "wal")
     log.save(*entries(2, 1, 9), state=HardState(2, 0, 0))
