@@ -21,7 +21,7 @@ from tests.upgrades.versions import installed
 
 RECORDED = Path(__file__).with_name("recorded")
 ANSWERS = RECORDED / "answers.json"
-LANDED = ("8640cb0", "23369e8", "0e9b803", "ed6ae40", "64d4dd2", "afc8b6a", "4289078", "0b724d7")
+LANDED = ("8640cb0", "23369e8", "0e9b803", "ed6ae40", "64d4dd2", "afc8b6a", "4289078", "0b724d7", "6d66bbd")
 """The versions that anyone could have had, and those between two larger pieces of work."""
 AMONG_OTHERS = LANDED[LANDED.index("4289078") :]
 """Those of them that have clusters; the directory of one of three members is recorded, too."""
