@@ -73,8 +73,16 @@ def _slow_applies(random: Random) -> list[str]:
     target = f"target {random.choice(('leader', 'follower'))}"
     if random.random() < 0.7:
         return [target, f"slow-apply {random.choice((0.1, 0.5))} on=target", *_burst(random)]
-    slow = f"slow-apply {random.choice((0.5, 1, 2))} on=target"
-    return ["bulk-put k on=leader", "wait 0.2", target, slow, "delete k l on=leader"]
+    seconds = random.choice((0.5, 1, 2))
+    large_entry = [
+        "bulk-put k on=leader",
+        "wait 0.2",
+        target,
+        f"slow-apply {seconds} on=target",
+        "delete k l on=leader",
+    ]
+    # The member also falls behind in its log while it works on the entry.
+    return [*large_entry, "wait 0.2", "isolate target", f"wait {3.5 * seconds}", "mend", "wait 0.5"]
 
 
 def _slow_disk(random: Random) -> list[str]:
