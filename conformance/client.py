@@ -126,6 +126,7 @@ class Call:
             self.status = Status("OK", "")
         except grpc.RpcError as error:
             self.status = status_of(error)
+        self._requests.put(None)  # Ends the thread in which gRPC waits for the next request.
         self._answers.put(_END)
 
     def _pull_unary(self) -> None:
