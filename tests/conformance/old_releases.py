@@ -16,10 +16,10 @@ from typing import NamedTuple
 
 from pyetcd.conformance.hunt.plan import Plan
 from pyetcd.conformance.hunt.round import Round
-from pyetcd.conformance.hunt.site.namespaces import enter
 from pyetcd.conformance.hunt.site.places import Site
 from pyetcd.conformance.hunt.stage import Stage
 
+from tests.namespaces import enter
 from tests.peers import FOLDER
 
 STORE = ("durable", "linearizable", "log", "consistent")

@@ -26,7 +26,6 @@ from pathlib import Path
 
 from pyetcd.conformance.hunt.site.cluster import Cluster
 from pyetcd.conformance.hunt.site.disk import Disk
-from pyetcd.conformance.hunt.site.namespaces import enter
 from pyetcd.conformance.hunt.site.network import make_machines
 from pyetcd.conformance.hunt.site.node import SHORT_LOG, Node
 from pyetcd.conformance.hunt.site.places import NAMES, Place
@@ -36,6 +35,7 @@ from tests.clusters.cluster import eventually
 from tests.migrate.bystanders import go_its_own_way
 from tests.migrate.replace.replacing import PATIENCE, Load
 from tests.migrate.workload import Client, until
+from tests.namespaces import enter
 from tests.servers import OFFICIAL, Server, our_command
 
 MODULE = "tests.migrate.replace.faults"

@@ -1,0 +1,18 @@
+"""Run a module of the test suite in new namespaces."""
+
+import os
+
+from pyetcd.conformance.hunt.site import namespaces
+
+from tests.peers import ROOT
+
+
+def enter(module, arguments, *, network):
+    """Like ``namespaces.enter``, which does not import from the current directory, for a module under ``tests``.
+
+    The clone is on PYTHONPATH only until the module has restarted, so that servers still run the code under test.
+    """
+    others = [path for path in os.environ.get("PYTHONPATH", "").split(os.pathsep) if path not in ("", str(ROOT))]
+    os.environ["PYTHONPATH"] = os.pathsep.join([str(ROOT), *others])
+    namespaces.enter(module, arguments, network=network)
+    os.environ["PYTHONPATH"] = os.pathsep.join(others)
