@@ -4,6 +4,8 @@ RUN apt-get update && apt-get install -y --no-install-recommends cargo gcc libc6
 COPY . /source
 # 1 takes some minutes more, and the server a third less CPU: docker build --build-arg PYETCD_COMPILED=1
 ARG PYETCD_COMPILED=
+# The commit that `pyetcd version` prints: docker build --build-arg PYETCD_COMMIT=$(git rev-parse HEAD)
+ARG PYETCD_COMMIT=
 RUN PYETCD_ENGINE=required pip wheel --wheel-dir /wheels "/source[buckets]"
 
 FROM python:3.13-slim-trixie

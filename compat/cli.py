@@ -27,9 +27,9 @@ BUILT_OFFICIAL = Path(__file__).resolve().parent.parent / ".peers" / "bin" / "et
 
 def main(argv: Sequence[str]) -> int:
     """Run a command; ``argv`` is without the program name."""
-    arguments = _parser().parse_args(list(argv))
+    arguments = build_parser().parse_args(list(argv))
     try:
-        return _run(arguments) if arguments.command == "run" else _list(arguments)
+        return _run(arguments) if arguments.verb == "run" else _list(arguments)
     except BrokenPipeError:  # `| head`, which is no judgement
         raise
     except (NotRun, LookupError, OSError) as error:
@@ -40,22 +40,61 @@ def main(argv: Sequence[str]) -> int:
         return CANNOT_JUDGE
 
 
-def _parser() -> argparse.ArgumentParser:
+def build_parser() -> CommandParser:
+    """Return the parser of ``pyetcd compat``."""
     parser = CommandParser(
-        prog="pyetcd compat",
-        description="Run other people's clients on official etcd and on pyetcd, and compare what they saw.",
+        "pyetcd compat",
+        "Run third-party clients and applications against upstream etcd and pyetcd, and compare what they observe.",
+        """
+        pyetcd compat list
+        pyetcd compat run --only etcdctl
+        """,
     )
-    commands = parser.add_subparsers(required=True, metavar="COMMAND", dest="command")
-    run = commands.add_parser("run", help="print the matrix: client by feature, ours beside official")
-    run.add_argument("--official", metavar="COMMAND", help="official etcd (default: etcd of `make peers`, or on PATH)")
-    run.add_argument("--ours", metavar="COMMAND", help="the server beside it (default: this installation's pyetcd)")
-    run.add_argument("--json", metavar="FILE", help="write every cell as JSON; - is standard output")
-    run.add_argument("--html", metavar="FILE", help="write the matrix as a self-contained page")
-    for command in (run, commands.add_parser("list", help="the clients and their features")):
-        command.add_argument("--only", metavar="NAME", action="append", default=[], help="client or glob; repeatable")
-        command.add_argument("--skip", metavar="NAME", action="append", default=[], help="client or glob to leave out")
-        command.add_argument("--fast", action="store_true", help="only those that `make test` runs")
+    run = parser.add_command(
+        "run",
+        "Run the clients against both servers and compare the results",
+        """Run each client against upstream etcd and pyetcd, and print a table of the results by client and feature.
+
+        The exit status is 0 if the results match, 1 if they differ, and 2 if nothing could be tested.""",
+        """
+        pyetcd compat run --only etcdctl
+        pyetcd compat run --official /usr/bin/etcd --html report.html
+        """,
+        allow_abbrev=True,
+    )
+    add = run.add_argument
+    add(
+        "--official",
+        metavar="COMMAND",
+        help="Command that starts upstream etcd "
+        "(default: $PYETCD_COMPAT_OFFICIAL, the binary from 'make peers', or etcd in PATH).",
+    )
+    add("--ours", metavar="COMMAND", help="Command that starts the server under test (default: this pyetcd).")
+    add("--json", metavar="FILE", help="Write the results as JSON. Use - for standard output.")
+    add("--html", metavar="FILE", help="Write a self-contained HTML report.")
+    listing = parser.add_command(
+        "list",
+        "List the clients and the features that they test",
+        "List the clients that 'pyetcd compat run' supports, and the features that each client tests.",
+        "pyetcd compat list --fast",
+        allow_abbrev=True,
+    )
+    for command in (run, listing):
+        _add_selection(command)
     return parser
+
+
+def _add_selection(parser: argparse.ArgumentParser) -> None:
+    add = parser.add_argument
+    add(
+        "--only",
+        metavar="NAME",
+        action="append",
+        default=[],
+        help="Select only this client or glob. May be repeated (default: all clients).",
+    )
+    add("--skip", metavar="NAME", action="append", default=[], help="Skip this client or glob. May be repeated.")
+    add("--fast", action="store_true", help="Select only the fast clients, which 'make test' also runs.")
 
 
 def _run(arguments: argparse.Namespace) -> int:

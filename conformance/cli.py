@@ -16,22 +16,14 @@ from pyetcd.errors import sentence
 from pyetcd.passwords import add_login_flags
 
 SAME, DIFFERENT, CANNOT_JUDGE = 0, 1, 2
-STARTED = "start COMMAND with etcd's flags, or with its {port}, {peer} and {data} filled in"
-HUNT_DESCRIPTION = """\
-Start an etcd-compatible cluster, inject faults while clients use it, and check
-linearizability, durability, watches, leases and locks. The exit status is 0 if
-all guarantees held, 1 after a violation, and 2 if the test could not run."""
-HUNT_EXAMPLES = """\
-examples:
-  pyetcd conformance hunt --server etcd --members 3 --seconds 3600
-  pyetcd conformance hunt --server pyetcd --server etcd --members 3
-  pyetcd conformance hunt --server pyetcd --members 3 --only stall_leader_disk"""
-ALLOW_DIRTY_HELP = "delete all keys and leases before the run; users and roles are kept"
+EXIT_STATUS = "The exit status is 0 if the server passed, 1 if it failed, and 2 if it could not be tested."
+RUNNING_SERVER_WARNING = "Warning: On a running server, the tests can delete any key."
+ALLOW_DIRTY_HELP = "Delete all keys and leases of a running server before the test. Users and roles are kept."
 
 
 def main(argv: Sequence[str]) -> int:
     """Run a command; ``argv`` is without the program name."""
-    arguments = _parser().parse_args(list(argv), argparse.Namespace(words=list(argv)))
+    arguments = build_parser().parse_args(list(argv), argparse.Namespace(words=list(argv)))
     with suppress(ValueError):  # not the main thread: then signals are not ours
         _end_as_by_ctrl_c()
     from .commands import BadCertificate, CannotJudge, CaseError
@@ -59,78 +51,177 @@ def _end_as_by_ctrl_c() -> None:
             signal.signal(number, signal.default_int_handler)
 
 
-def _parser() -> argparse.ArgumentParser:
+def build_parser() -> CommandParser:
+    """Return the parser of ``pyetcd conformance``."""
     parser = CommandParser(
-        prog="pyetcd conformance",
-        description="Judge any etcd-compatible server against official etcd 3.7.1, byte by byte.",
+        "pyetcd conformance",
+        f"""Test any etcd-compatible server against the behavior of upstream etcd 3.7.1.
+
+        {EXIT_STATUS}""",
+        """
+        pyetcd conformance run --server pyetcd --html report.html
+        pyetcd conformance duel --reference etcd --endpoint pyetcd
+        pyetcd conformance hunt --server pyetcd --members 3
+        """,
     )
-    commands = parser.add_subparsers(required=True, metavar="COMMAND")
-    _add_run(commands.add_parser("run", help="replay the recorded cases"))
-    _add_record(commands.add_parser("record", help="record cases from official etcd 3.7.1"))
-    _add_duel(commands.add_parser("duel", help="random calls to two servers in lock-step"))
-    _add_stress(commands.add_parser("stress", help="concurrent traffic, and a judgement of its history"))
-    _add_hunt(commands.add_parser("hunt", help="inject faults and check consistency guarantees"))
+    for add in (_add_run, _add_duel, _add_stress, _add_hunt, _add_record):
+        add(parser)
     return parser
 
 
-def _add_run(parser: argparse.ArgumentParser) -> None:
-    parser.set_defaults(handler=lambda arguments: _command("run")(arguments))
-    where = parser.add_mutually_exclusive_group(required=True)
-    where.add_argument("--endpoint", metavar="URL", help="judge a server that is running; its store must be empty")
-    where.add_argument("--server", metavar="COMMAND", help=f"{STARTED}; a fresh one for every case")
-    parser.add_argument("--allow-dirty", action="store_true", help=ALLOW_DIRTY_HELP)
-    _add_selection(parser)
-    _add_reports(parser)
-    parser.add_argument("--kubernetes", action="store_true", help="judge only what an API server asks and reads")
-    parser.add_argument("--any-release", action="store_true", help="judge also an endpoint whose version is not 3.7")
-    _add_reach(parser)
+def _add_command(group: CommandParser, name: str, summary: str, description: str, examples: str) -> CommandParser:
+    parser = group.add_command(name, summary, description, examples, allow_abbrev=True)
+    parser.set_defaults(handler=lambda arguments: _command(name)(arguments))
+    return parser
 
 
-def _add_record(parser: argparse.ArgumentParser) -> None:
-    parser.set_defaults(handler=lambda arguments: _command("record")(arguments))
-    parser.add_argument("--server", metavar="COMMAND", required=True, help="official etcd 3.7.1")
-    parser.add_argument("--missing", action="store_true", help="only cases with steps that were never recorded")
-    _add_selection(parser)
+def _add_run(group: CommandParser) -> None:
+    parser = _add_command(
+        group,
+        "run",
+        "Replay recorded requests and compare the responses with etcd's",
+        f"""Replay requests that were recorded from etcd 3.7.1, and compare the responses byte by byte. {EXIT_STATUS}
 
-
-def _add_duel(parser: argparse.ArgumentParser) -> None:
-    parser.set_defaults(handler=lambda arguments: _command("duel")(arguments))
-    for name, text in (("reference", "the server that is right"), ("endpoint", "the server to judge")):
-        parser.add_argument(
-            f"--{name}", metavar="URL|COMMAND", required=True, help=f"{text}: running, or to be started"
-        )
-    parser.add_argument("--seed", type=int, default=1, metavar="N", help="first seed (default 1)")
-    parser.add_argument("--seeds", type=int, default=1, metavar="N", help="how many seeds, one after the other")
-    parser.add_argument("--steps", type=int, default=2000, metavar="N", help="steps for each seed (default 2000)")
-    parser.add_argument("--members", type=int, default=1, metavar="N", help="members on either side (default 1)")
-    parser.add_argument("--cases", metavar="NAME", action="append", help="play these recorded cases, not random calls")
-    parser.add_argument("--only", metavar="GROUP", action="append", help="group of calls; may be repeated")
-    parser.add_argument("--shrink", type=int, default=80, metavar="N", help="replays spent on shrinking (default 80)")
-    parser.add_argument("--save", metavar="DIR", help="write the shrunk script there as a case")
-    parser.add_argument("--keep-going", action="store_true", help="go on with the next seed after a difference")
-    parser.add_argument("--allow-dirty", action="store_true", help=ALLOW_DIRTY_HELP)
-    _add_reach(parser)
-
-
-def _add_stress(parser: argparse.ArgumentParser) -> None:
-    parser.set_defaults(handler=lambda arguments: _command("stress")(arguments))
+        {RUNNING_SERVER_WARNING}""",
+        """
+        pyetcd conformance run --server pyetcd --only kv/compact
+        pyetcd conformance run --endpoint http://127.0.0.1:2379 --html report.html
+        """,
+    )
     where = parser.add_mutually_exclusive_group(required=True)
     where.add_argument(
-        "--endpoint", metavar="URL[,URL...]", help="a server that is running, or all members; the store must be empty"
+        "--endpoint", metavar="URL", help="Test a running server. It must have no keys, leases or alarms."
     )
-    where.add_argument("--server", metavar="COMMAND", help="start COMMAND with etcd's flags")
-    parser.add_argument("--seconds", type=float, default=10.0, metavar="N", help="how long (default 10)")
-    _add_callers(parser)
-    parser.add_argument("--pause", type=float, default=0.002, metavar="S", help="mean pause of a caller")
-    parser.add_argument("--seed", type=int, default=1, metavar="N")
-    parser.add_argument("--allow-dirty", action="store_true", help=ALLOW_DIRTY_HELP)
+    where.add_argument(
+        "--server",
+        metavar="COMMAND",
+        help="Start a new server with COMMAND for each case. It gets etcd's flags, unless it has the placeholders "
+        "{port}, {peer} and {data}.",
+    )
+    add = parser.add_argument
+    add("--allow-dirty", action="store_true", help=ALLOW_DIRTY_HELP)
+    _add_selection(parser)
+    _add_reports(parser)
+    add("--kubernetes", action="store_true", help="Check only the requests and fields that Kubernetes uses.")
+    add("--any-release", action="store_true", help="Test a running server even if it does not report version 3.7.")
     _add_reach(parser)
 
 
-def _add_hunt(parser: argparse.ArgumentParser) -> None:
-    parser.set_defaults(handler=lambda arguments: _command("hunt")(arguments))
-    parser.description, parser.epilog = HUNT_DESCRIPTION, HUNT_EXAMPLES
-    parser.formatter_class = argparse.RawDescriptionHelpFormatter
+def _add_record(group: CommandParser) -> None:
+    parser = _add_command(
+        group,
+        "record",
+        "Record the expected responses for test cases from etcd 3.7.1",
+        """Run test cases on etcd 3.7.1, and write its responses into the case files. If the responses of a case are not
+        repeatable, the case is not written and the exit status is 1.""",
+        "pyetcd conformance record --server etcd --cases my-cases --missing",
+    )
+    add = parser.add_argument
+    add("--server", metavar="COMMAND", required=True, help="Command that starts etcd 3.7.1.")
+    add("--missing", action="store_true", help="Record only the cases that have unrecorded steps.")
+    _add_selection(parser)
+
+
+def _add_duel(group: CommandParser) -> None:
+    parser = _add_command(
+        group,
+        "duel",
+        "Compare two servers with random requests (differential testing)",
+        f"""Send the same random requests to two servers, and compare the responses. At the first difference, the
+        command minimizes the requests to a short script that reproduces the difference. {EXIT_STATUS}
+
+        {RUNNING_SERVER_WARNING}""",
+        """
+        pyetcd conformance duel --reference etcd --endpoint pyetcd --seeds 5
+        pyetcd conformance duel --reference etcd --endpoint pyetcd --members 3
+        """,
+    )
+    add = parser.add_argument
+    for name, role in (("reference", "The server whose responses are expected"), ("endpoint", "The server under test")):
+        add(f"--{name}", metavar="URL|COMMAND", required=True, help=f"{role}: its URL, or a command that starts it.")
+    add("--seed", type=int, default=1, metavar="N", help="First random seed (default: %(default)s).")
+    add("--seeds", type=int, default=1, metavar="N", help="Number of consecutive seeds to run (default: %(default)s).")
+    add("--steps", type=int, default=2000, metavar="N", help="Number of steps for each seed (default: %(default)s).")
+    add(
+        "--members",
+        type=int,
+        default=1,
+        metavar="N",
+        help="Number of members on each side (default: %(default)s). For more than 1, both sides must be commands.",
+    )
+    add(
+        "--cases",
+        metavar="NAME",
+        action="append",
+        help="Replay this group, case or glob of recorded cases instead of random requests. May be repeated.",
+    )
+    add(
+        "--only",
+        metavar="GROUP",
+        action="append",
+        help="Send only this group of requests. May be repeated (default: all).",
+    )
+    add(
+        "--shrink",
+        type=int,
+        default=80,
+        metavar="N",
+        help="Maximum number of replays to minimize a difference (default: %(default)s).",
+    )
+    add("--save", metavar="DIR", help="Save each minimized script in DIR as a test case.")
+    add("--keep-going", action="store_true", help="Continue with the next seed after a difference.")
+    add("--allow-dirty", action="store_true", help=ALLOW_DIRTY_HELP)
+    _add_reach(parser)
+
+
+def _add_stress(group: CommandParser) -> None:
+    parser = _add_command(
+        group,
+        "stress",
+        "Run concurrent clients and check linearizability",
+        f"""Run concurrent clients and watchers, and check linearizability and the watch guarantees. {EXIT_STATUS}
+
+        {RUNNING_SERVER_WARNING}""",
+        "pyetcd conformance stress --server pyetcd --seconds 60",
+    )
+    where = parser.add_mutually_exclusive_group(required=True)
+    where.add_argument(
+        "--endpoint",
+        metavar="URL[,URL...]",
+        help="Test a running server or cluster, with the URL of each member. It must have no keys, leases or alarms.",
+    )
+    where.add_argument("--server", metavar="COMMAND", help="Start the server with COMMAND, which gets etcd's flags.")
+    add = parser.add_argument
+    add(
+        "--seconds", type=float, default=10.0, metavar="N", help="Run the clients for N seconds (default: %(default)g)."
+    )
+    _add_callers(parser)
+    add(
+        "--pause",
+        type=float,
+        default=0.002,
+        metavar="SECONDS",
+        help="Average time that a client waits between requests, in seconds (default: %(default)g).",
+    )
+    add("--seed", type=int, default=1, metavar="N", help="Random seed for the requests (default: %(default)s).")
+    add("--allow-dirty", action="store_true", help=ALLOW_DIRTY_HELP)
+    _add_reach(parser)
+
+
+def _add_hunt(group: CommandParser) -> None:
+    parser = _add_command(
+        group,
+        "hunt",
+        "Inject faults and check consistency guarantees",
+        """Start an etcd-compatible cluster, inject faults while clients use it, and check linearizability, durability,
+        watches, leases and locks. The exit status is 0 if all guarantees held, 1 after a violation, and 2 if the test
+        could not run.""",
+        """
+        pyetcd conformance hunt --server etcd --members 3 --seconds 3600
+        pyetcd conformance hunt --server pyetcd --server etcd --members 3
+        pyetcd conformance hunt --server pyetcd --members 3 --only stall_leader_disk
+        """,
+    )
     add = parser.add_argument
     add(
         "--server",
@@ -143,16 +234,41 @@ def _add_hunt(parser: argparse.ArgumentParser) -> None:
     add("--members", type=int, metavar="N", help="Run N members: 1, or 3 to 7 (default: one for each --server).")
     add("--seconds", type=float, default=300.0, metavar="N", help="Start no new round after N seconds (default: 300).")
     add("--seed", type=int, default=1, metavar="N", help="Seed the choice and the order of faults (default: 1).")
-    add("--only", metavar="FAULT", action="append", default=[], help="Inject only this fault. May be repeated.")
-    add("--known", metavar="FILE", default="", help="Accept the violations in FILE, one 'GUARANTEE [FAULT]' per line.")
     add(
+        "--only",
+        metavar="FAULT",
+        action="append",
+        default=[],
+        help="Inject only this fault. May be repeated (default: all).",
+    )
+    add(
+        "--known-violations",
+        "--known",
+        dest="known",
+        metavar="FILE",
+        default="",
+        help="Accept the violations in FILE, one 'GUARANTEE [FAULT]' per line.",
+    )
+    add(
+        "--repro-attempts",
         "--again",
+        dest="again",
         type=int,
         default=5,
         metavar="N",
         help="Try N times to reproduce each violation (default: 5). 0 also disables minimization.",
     )
-    add("--keep", metavar="DIR", default="", help="Save the members' logs and data in DIR after each violation.")
+    add(
+        "--artifacts-dir",
+        "--keep",
+        dest="keep",
+        metavar="DIR",
+        default="",
+        help="Save the members' logs and data in DIR after each violation.",
+    )
+    # These abbreviations of --again and --known must keep working, but they also match the longer option names.
+    add("--a", dest="again", type=int, default=argparse.SUPPRESS, help=argparse.SUPPRESS)
+    add("--kn", "--kno", "--know", dest="known", default=argparse.SUPPRESS, help=argparse.SUPPRESS)
     add("--outages", action="store_true", help="Print the longest time without a successful write for each fault.")
     _add_hunt_traffic(parser)
     _add_reports(parser)
@@ -184,24 +300,28 @@ def _add_reports(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--json", metavar="FILE", help="Write the result as JSON. Use - for standard output.")
     parser.add_argument("--junit", metavar="FILE", help="Write the result as JUnit XML.")
     parser.add_argument("--html", metavar="FILE", help="Write a self-contained HTML report.")
-    parser.add_argument("--title", default="", help="Use this name for the server in reports.")
+    parser.add_argument("--title", default="", help="Name of the server in reports (default: its command or URL).")
 
 
 def _add_selection(parser: argparse.ArgumentParser) -> None:
-    parser.add_argument("--only", metavar="NAME", action="append", help="group, case or glob; may be repeated")
-    parser.add_argument(
-        "--skip", metavar="NAME", action="append", default=[], help="leave out; takes what --only takes"
+    add = parser.add_argument
+    add(
+        "--only",
+        metavar="NAME",
+        action="append",
+        help="Run only this group (kv), case (kv/compact) or glob (traps/1*). May be repeated (default: all cases).",
     )
-    parser.add_argument("--cases", metavar="DIR", help="case files, instead of the ones that come with this tool")
-    parser.add_argument("--jobs", type=int, default=2, metavar="N", help="servers at a time (with --server; default 2)")
+    add("--skip", metavar="NAME", action="append", default=[], help="Skip this group, case or glob. May be repeated.")
+    add("--cases", metavar="DIR", help="Directory of case files (default: the cases that come with pyetcd).")
+    add("--jobs", type=int, default=2, metavar="N", help="With --server, run N cases at a time (default: %(default)s).")
 
 
 def _add_reach(parser: argparse.ArgumentParser) -> None:
-    """Add the flags by which a running server is reached: names and variables are etcdctl's."""
-    parser.add_argument("--cacert", metavar="FILE")
-    parser.add_argument("--cert", metavar="FILE")
-    parser.add_argument("--key", metavar="FILE")
-    add_login_flags(parser, whose="a user with the role root, where authentication is on")
+    """Add the TLS and authentication options for a running server. They have the same names as in etcdctl."""
+    parser.add_argument("--cacert", metavar="FILE", help="CA certificates that are used to verify a running server.")
+    parser.add_argument("--cert", metavar="FILE", help="Client certificate for mutual TLS with a running server.")
+    parser.add_argument("--key", metavar="FILE", help="Private key for --cert.")
+    add_login_flags(parser, whose="User with the root role, if the server requires authentication")
 
 
 def _command(name: str) -> Callable[[argparse.Namespace], int]:

@@ -1,35 +1,148 @@
-"""argparse for the commands of pyetcd: a mistake is answered with its usage and one plain last line."""
+"""The argument parser that all pyetcd commands share.
+
+Every parser has a description and examples. A usage error prints the usage, followed by one line that names the mistake
+and suggests a similar command, option or value.
+"""
 
 from __future__ import annotations
 
 import argparse
 import re
 import sys
-from collections.abc import Iterable
+import textwrap
+from collections.abc import Iterable, Sequence
 from difflib import get_close_matches
-from typing import NoReturn
+from typing import Any, NoReturn
 
-_BAD_CHOICE = re.compile(r"invalid choice: '(?P<word>.*)' \(choose from (?P<choices>.*)\)$")
-_UNKNOWN = re.compile(r"unrecognized arguments: (?P<word>\S+)")
+USAGE_ERROR = 2
+TEXT_WIDTH = 79
+_INVALID_CHOICE = re.compile(
+    r"argument (?P<name>\S+): invalid choice: '(?P<value>.*)' \(choose from (?P<choices>.*)\)$"
+)
 
 
 class CommandParser(argparse.ArgumentParser):
-    """A parser whose last words name the mistake and, where a known word is near, what was probably meant."""
+    """The parser of one command, which can have subcommands.
+
+    The name of the selected subcommand is stored in the ``verb`` attribute of the result.
+
+    Args:
+        prog: The command as the user types it, such as ``pyetcd backup``.
+        description: Paragraphs that are separated by blank lines. The parser wraps each paragraph.
+        examples: Shell commands and ``#`` comments. The parser keeps their line breaks.
+        allow_abbrev: Whether an unambiguous prefix of an option is accepted.
+
+    Attributes:
+        commands: The parser of each subcommand, by its name and by each of its aliases.
+        summaries: The one-line summary of each subcommand, by its name only.
+    """
+
+    def __init__(self, prog: str, description: str, examples: str, *, allow_abbrev: bool = True) -> None:
+        self.examples = textwrap.dedent(examples).strip()
+        super().__init__(
+            prog=prog,
+            description="\n\n".join(map(wrap, description.split("\n\n"))),
+            epilog=f"examples:\n{textwrap.indent(self.examples, '  ')}",
+            formatter_class=_Formatter,
+            allow_abbrev=allow_abbrev,
+            add_help=False,
+        )
+        self.add_argument("-h", "--help", action="help", help="Show this help and exit.")
+        self.commands: dict[str, CommandParser] = {}
+        self.summaries: dict[str, str] = {}
+        self._command_action: Any = None
+
+    def add_command(
+        self,
+        name: str,
+        summary: str,
+        description: str,
+        examples: str,
+        *,
+        aliases: Sequence[str] = (),
+        allow_abbrev: bool = False,
+    ) -> CommandParser:
+        """Add a subcommand and return its parser. The summary appears in this parser's list of commands."""
+        parser = CommandParser(f"{self.prog} {name}", description, examples, allow_abbrev=allow_abbrev)
+        self.attach(name, summary, parser, aliases)
+        return parser
+
+    def attach(self, name: str, summary: str, parser: CommandParser, aliases: Sequence[str] = ()) -> None:
+        """Add an existing parser as a subcommand."""
+        if self._command_action is None:
+            # argparse calls `parser_class` to create each subparser, so a function can supply an existing parser.
+            factory: Any = lambda existing, **_: existing  # noqa: E731
+            self._command_action = self.add_subparsers(
+                title="commands", dest="verb", metavar="COMMAND", required=True, parser_class=factory
+            )
+            self.epilog = f"{self.epilog}\n\nRun '{self.prog} COMMAND --help' for details."
+        self._command_action.add_parser(name, help=summary, aliases=aliases, existing=parser)
+        self.commands |= dict.fromkeys([name, *aliases], parser)
+        self.summaries[name] = summary
+
+    def selected_by(self, arguments: Sequence[str]) -> CommandParser:
+        """Return the parser of the innermost subcommand that the leading arguments name."""
+        if arguments and arguments[0] in self.commands:
+            return self.commands[arguments[0]].selected_by(arguments[1:])
+        return self
+
+    def parse_known_args(self, args: Any = None, namespace: Any = None) -> Any:
+        """Parse as argparse does. A command with subcommands also accepts ``help [COMMAND]``."""
+        arguments = list(sys.argv[1:] if args is None else args)
+        if self.commands and not arguments:
+            self.print_help(sys.stderr)
+            self.exit(USAGE_ERROR, f"\n{self.prog}: missing command; choose from {', '.join(self.summaries)}\n")
+        if self.commands and arguments[0] == "help" and "help" not in self.commands:
+            arguments = [*arguments[1:], "--help"]
+        return super().parse_known_args(arguments, namespace)
+
+    def parse_args(self, args: Any = None, namespace: Any = None) -> Any:
+        """Parse as argparse does, but report an unknown argument with the usage of the selected subcommand."""
+        arguments = list(sys.argv[1:] if args is None else args)
+        parsed, unknown = self.parse_known_args(arguments, namespace)
+        if unknown:
+            command = self.selected_by(arguments)
+            command.error(command.describe_unknown(unknown[0]))
+        return parsed
+
+    def describe_unknown(self, argument: str) -> str:
+        """Return the message for an unknown argument. A value after ``=`` is omitted, because it can be a secret."""
+        name = argument.partition("=")[0]
+        visible = [action for action in self._actions if action.help != argparse.SUPPRESS]
+        options = [option[2:] for action in visible for option in action.option_strings if option.startswith("--")]
+        return f"unknown argument {name}{did_you_mean(name.lstrip('-'), options, '--') if name[:1] == '-' else ''}"
+
+    def describe_unknown_command(self, name: str) -> str:
+        """Return the message for a name that is not one of the subcommands."""
+        advice = did_you_mean(name, self.commands) or f"; choose from {', '.join(self.summaries)}"
+        return f'"{name}" is not a command{advice}'
 
     def error(self, message: str) -> NoReturn:
+        """Print the usage and the message to standard error, and exit with status 2."""
+        if found := _INVALID_CHOICE.search(message):
+            message = self._describe_invalid_choice(found["name"], found["value"], found["choices"].replace("'", ""))
         self.print_usage(sys.stderr)
-        self.exit(2, f"{self.prog}: {self._plain(message)}\n")
+        self.exit(USAGE_ERROR, f"{self.prog}: {message}\n")
 
-    def _plain(self, message: str) -> str:
-        if found := _BAD_CHOICE.search(message):
-            choices = [each.strip("'") for each in found["choices"].split(", ")]
-            return f'"{found["word"]}" is none of {", ".join(choices)}{did_you_mean(found["word"], choices)}'
-        if found := _UNKNOWN.search(message):
-            return f"unknown argument {found['word'].partition('=')[0]}"
-        return message
+    def _describe_invalid_choice(self, name: str, value: str, choices: str) -> str:
+        if self.commands and name == "COMMAND":
+            return self.describe_unknown_command(value)
+        return f'invalid value "{value}" for {name} (choose from {choices}){did_you_mean(value, choices.split(", "))}'
+
+
+class _Formatter(argparse.RawDescriptionHelpFormatter):
+    """Wraps the help of an option without splitting the names of other options at their hyphens."""
+
+    def _split_lines(self, text: str, width: int) -> list[str]:
+        return wrap(text, width).splitlines()
+
+
+def wrap(paragraph: str, width: int = TEXT_WIDTH) -> str:
+    """Return the paragraph wrapped to ``width`` columns. Lines break only at spaces."""
+    return textwrap.fill(" ".join(paragraph.split()), width, break_long_words=False, break_on_hyphens=False)
 
 
 def did_you_mean(word: str, known: Iterable[str], prefix: str = "") -> str:
-    """Return "; did you mean X?" for the known word that is nearest to a mistyped one, or nothing."""
+    """Return "; did you mean X?" for the known name that is most similar to ``word``, or "" if no name is similar."""
     near = get_close_matches(word, list(known), n=1, cutoff=0.6)
     return f"; did you mean {prefix}{near[0]}?" if near else ""

@@ -26,17 +26,29 @@ class UserLogin(NamedTuple):
     password: str = ""
 
 
-def add_login_flags(parser: ArgumentParser, prefix: str = "", whose: str = "who logs in") -> None:
-    """Add --user, --password and --password-file; ``prefix`` stands before their names, such as "to-"."""
+def add_login_flags(parser: ArgumentParser, prefix: str = "", whose: str = "User to authenticate as") -> None:
+    """Add ``--user``, ``--password`` and ``--password-file`` to a parser.
+
+    Args:
+        parser: The parser of the command.
+        prefix: Text that is prepended to the option names, such as ``to-``.
+        whose: The first sentence of the help for ``--user``, without the period.
+    """
     add = parser.add_argument
+    user_default, password_default = ("none", "none") if prefix else (f"${USER}", f"${PASSWORD}")
     add(
         f"--{prefix}user",
         default="",
         metavar="NAME[:PASSWORD]",
-        help=f"{whose}; the terminal asks for a password that is given nowhere",
+        help=f"{whose} (default: {user_default}). If you provide no password, the command prompts for it.",
     )
-    add(f"--{prefix}password", default="", metavar="PASSWORD", help=f"of --{prefix}user, whose name is all of it then")
-    add(f"--{prefix}password-file", default="", metavar="FILE", help="where the password stands, in one line")
+    add(
+        f"--{prefix}password",
+        default="",
+        metavar="PASSWORD",
+        help=f'Password for --{prefix}user (default: {password_default}). If set, --{prefix}user is not split at ":".',
+    )
+    add(f"--{prefix}password-file", default="", metavar="FILE", help="Read the password from FILE, which has one line.")
 
 
 def login_of(given: Namespace, prefix: str = "", environ: Mapping[str, str] = os.environ) -> UserLogin:

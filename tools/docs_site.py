@@ -6,22 +6,16 @@ which are generated from the help texts, and the pages that are stored outside `
 
 from __future__ import annotations
 
-import argparse
 import os
 import posixpath
 import re
-from collections.abc import Iterator, Sequence
-from contextlib import redirect_stdout, suppress
-from io import StringIO
-from itertools import groupby
 from pathlib import Path
 from typing import Any
 from unittest.mock import patch
 
-from pyetcd.cli.main import main
-from pyetcd.cli.sub_commands import SUB_COMMANDS
-from pyetcd.cli.texts import _shown as shown_default
-from pyetcd.operations.config.flags import FLAGS, Flag, Support
+from pyetcd.cli.command_tree import command_tree, walk_commands
+from pyetcd.cli.texts import flag_description, flag_groups, shown_default
+from pyetcd.operations.config.flags import Flag
 
 ROOT = Path(__file__).resolve().parent.parent
 PROJECT_PAGES = {
@@ -70,45 +64,17 @@ def with_site_links(markdown: str, page: str) -> str:
 
 def command_reference() -> str:
     """Return a Markdown section with the help text of each command and subcommand."""
-    return "\n".join(section for name in sorted(SUB_COMMANDS) for section in _command_sections([name]))
-
-
-def _command_sections(command: Sequence[str]) -> Iterator[str]:
-    text, parser = _help(command)
-    yield f"{'#' * (len(command) + 2)} pyetcd {' '.join(command)}\n\n```text\n{text}```\n"
-    for name in _subcommands(parser):
-        yield from _command_sections([*command, name])
-
-
-def _help(command: Sequence[str]) -> tuple[str, argparse.ArgumentParser]:
-    """Run a command with ``--help``, and return its output and the parser that printed the output."""
-    output = StringIO()
-    original = argparse.ArgumentParser.print_help
-    with (
-        patch.object(argparse.ArgumentParser, "print_help", autospec=True, side_effect=original) as print_help,
-        patch.dict(os.environ, COLUMNS="100", NO_COLOR="1"),
-        redirect_stdout(output),
-        suppress(SystemExit),
-    ):
-        main([*command, "--help"])
-    return output.getvalue(), print_help.call_args.args[0]
-
-
-def _subcommands(parser: argparse.ArgumentParser) -> list[str]:
-    """Return the names of a parser's subcommands, without their aliases."""
-    names: dict[argparse.ArgumentParser, str] = {}
-    for action in parser._actions:
-        if isinstance(action, argparse._SubParsersAction):
-            for name, subparser in action.choices.items():
-                names.setdefault(subparser, name)
-    return list(names.values())
+    with patch.dict(os.environ, COLUMNS="100", NO_COLOR="1"):
+        return "\n".join(
+            f"{'#' * (len(parser.prog.split()) + 1)} {parser.prog}\n\n```text\n{parser.format_help()}```\n"
+            for parser in walk_commands(command_tree())
+        )
 
 
 def flag_reference() -> str:
     """Return a Markdown table for each group of server flags."""
     lines = []
-    flags = [flag for flag in FLAGS.values() if flag.status is not Support.IGNORED]
-    for group, members in groupby(flags, key=lambda flag: flag.group):
+    for group, members in flag_groups().items():
         lines += [f"## {group}", "", "| Flag | Default | Description |", "| --- | --- | --- |"]
         lines += [*map(_flag_row, members), ""]
     return "\n".join(lines)
@@ -116,6 +82,5 @@ def flag_reference() -> str:
 
 def _flag_row(flag: Flag) -> str:
     default = shown_default(flag)
-    note = " Accepted for compatibility, with no effect." if flag.status is Support.ACCEPTED else ""
-    description = flag.help.replace("|", "\\|").replace("<", "&lt;")
-    return f"| `--{flag.name}` | {f'`{default}`' if default else 'None'} | {description}{note} |"
+    description = flag_description(flag).replace("|", "\\|").replace("<", "&lt;")
+    return f"| `--{flag.name}` | {f'`{default}`' if default else 'None'} | {description} |"

@@ -20,6 +20,8 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
+from pyetcd.cli.commit import find_commit
+
 ROOT = Path(__file__).resolve().parent.parent
 NOT_SOURCE = ("build", "dist", "target", "*.egg-info", "__pycache__", "*.etcd")
 HIDDEN_SOURCE = {".ci", ".github", ".dockerignore", ".gitignore"}
@@ -74,7 +76,8 @@ def build_wheel(source: Path, folder: Path, options: list[str], parts: dict[str,
 
 def run(command: list[str], cwd: Path | None = None, parts: dict[str, str] | None = None) -> str:
     plain = {"PYETCD_ENGINE": "without", "PYETCD_COMPILED": "", "CARGO_TARGET_DIR": str(ROOT / "raftcore" / "target")}
-    environment = os.environ | plain | (parts or {})
+    commit = {"PYETCD_COMMIT": find_commit()}  # The copy of the source has no Git metadata.
+    environment = commit | os.environ | plain | (parts or {})
     done = subprocess.run(command, cwd=cwd, env=environment, capture_output=True, text=True)
     if done.returncode != 0:
         raise SystemExit(f"{' '.join(command)} failed:\n{done.stdout}{done.stderr}")

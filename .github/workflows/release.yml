@@ -87,7 +87,7 @@ jobs:
         with:
           persist-credentials: false
       - name: Build
-        run: docker build --build-arg PYETCD_COMPILED=1 --tag pyetcd .
+        run: docker build --build-arg PYETCD_COMPILED=1 --build-arg PYETCD_COMMIT="$GITHUB_SHA" --tag pyetcd .
       - name: Try
         run: docker run --rm --volume "$PWD/tools:/tools:ro" --entrypoint python pyetcd -P /tools/installed.py client judge migration
       - name: Push

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import argparse
 import json
 import sys
 import time
@@ -20,7 +19,7 @@ _PROGRESS_SECONDS = 0.2
 def main(arguments: Sequence[str]) -> int:
     """Run the sub-command; the result is the exit status."""
     try:
-        given = _parser().parse_args(arguments)
+        given = build_parser().parse_args(arguments)
     except SystemExit as ending:
         return NOT_CHECKED if ending.code else 0
     bar = _Bar()
@@ -35,16 +34,32 @@ def main(arguments: Sequence[str]) -> int:
     return CONSISTENT if report.consistent else INCONSISTENT
 
 
-def _parser() -> argparse.ArgumentParser:
+def build_parser() -> CommandParser:
+    """Return the parser of ``pyetcd check``."""
     parser = CommandParser(
-        prog="pyetcd check",
+        "pyetcd check",
+        """Check a data directory of pyetcd or upstream etcd for corruption. Stop the server first. The command does not
+        modify the directory.
+
+        The exit status is 0 if the directory is consistent, 1 if it is not, and 2 if it could not be checked.""",
+        """
+        pyetcd check /var/lib/pyetcd
+        pyetcd check /var/lib/etcd --wal-dir /mnt/wal --json
+        """,
         allow_abbrev=False,
-        description="Prove that a data directory is consistent. Exit status: 0 it is, 1 it is not, 2 not checked.",
     )
-    parser.add_argument("directory", metavar="DIR", help="what --data-dir names; nothing in it is changed")
-    parser.add_argument("--wal-dir", default="", help="where the log is, when it is not in DIR")
-    parser.add_argument("--original", action="store_true", help="check what official etcd left in an imported DIR")
-    parser.add_argument("--json", action="store_true", help="the report as JSON")
+    add = parser.add_argument
+    add("directory", metavar="DIR", help="The data directory, as passed to the server's --data-dir.")
+    add(
+        "--wal-dir",
+        default="",
+        metavar="DIR",
+        help="Directory of the write-ahead log (default: in the data directory).",
+    )
+    add(
+        "--original", action="store_true", help="Check the original etcd files in a directory that pyetcd has imported."
+    )
+    add("--json", action="store_true", help="Print the report as JSON.")
     return parser
 
 

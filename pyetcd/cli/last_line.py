@@ -36,11 +36,22 @@ def of_usage(problem: UsageError) -> str:
     return f"there is no flag --{problem.unknown}{did_you_mean(problem.unknown, FLAGS, '--')}"
 
 
-def of_word(word: str) -> str:
-    """Return what to say of a word that is neither a flag nor one of the commands."""
+def is_mistyped_command(word: str) -> bool:
+    """Return whether to report a leading argument as an unknown command, instead of with etcd's JSON log lines.
+
+    Programs still get etcd's output, unless the argument resembles one of pyetcd's own commands.
+    """
     from pyetcd.command_parser import did_you_mean
 
-    return f'"{word}" is not a command{did_you_mean(word, SUB_COMMANDS) or "; pyetcd alone starts the server"}'
+    return sys.stderr.isatty() or bool(did_you_mean(word, SUB_COMMANDS))
+
+
+def of_word(word: str) -> str:
+    """Return the message for an argument that is neither a flag nor a command."""
+    from pyetcd.command_parser import did_you_mean
+
+    advice = "; pyetcd alone starts the server, and 'pyetcd help' lists the commands"
+    return f'"{word}" is not a command{did_you_mean(word, SUB_COMMANDS) or advice}'
 
 
 def end_with_failure(error: Exception) -> None:

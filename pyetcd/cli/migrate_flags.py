@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import argparse
 from collections.abc import Sequence
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 from pyetcd.command_parser import CommandParser
 from pyetcd.passwords import NoLogin, add_login_flags, login_of
@@ -13,48 +13,244 @@ from pyetcd.secret_words import without_url_passwords
 if TYPE_CHECKING:
     from pyetcd.source.client import Access
 
-VERBS = ("plan", "start", "status", "verify", "cutover", "rollback", "stop", "export", "replace")
+UI_HELP = "Serve a web UI and Prometheus metrics at this address. Without HOST, listen on localhost (default: off)."
 
 
-def parser_of_verbs() -> argparse.ArgumentParser:
-    """Return the parser, whose result has the verb as ``verb``."""
+def parser_of_verbs() -> CommandParser:
+    """Return the parser of ``pyetcd migrate``, without the ``replace`` subcommand."""
     parser = CommandParser(
-        prog="pyetcd migrate", description="Move a live etcd cluster into this member without losing a revision."
+        "pyetcd migrate",
+        """Migrate a running etcd cluster to pyetcd, and keep its revisions, leases and users.
+
+        'start' runs a new pyetcd member, called the mirror, that copies the source cluster and replicates its changes.
+        'cutover' makes the mirror the primary, and 'rollback' reverses the cutover. If you pass options without a
+        command, the command is 'start'.
+
+        As an alternative, 'replace' replaces the members of the existing cluster one at a time.""",
+        """
+        # Start the mirror on another machine, and leave it running.
+        pyetcd migrate start --from http://10.0.0.1:2379 --data-dir new.etcd
+
+        # In a second terminal, verify the copy and cut over.
+        pyetcd migrate verify --data-dir new.etcd
+        pyetcd migrate cutover --data-dir new.etcd
+        pyetcd migrate stop --complete --data-dir new.etcd
+        """,
     )
-    verbs = parser.add_subparsers(required=True, dest="verb", metavar="|".join(VERBS))
-    plan = verbs.add_parser(
-        "plan", allow_abbrev=False, help="look at both sides, change nothing; give it the flags that start will get"
-    )
-    _source_flags(plan)
-    plan.add_argument("--json", action="store_true", help="print for programs")
-    start = verbs.add_parser(
-        "start",
-        allow_abbrev=False,
-        help="copy the source and follow it until told otherwise; all flags of the server may be added",
-    )
-    _start_flags(start)
-    status = _running_verb(verbs, "status", "what the migration is doing")
-    status.add_argument("--watch", action="store_true", help="go on showing it, until Ctrl-C")
-    verify = _running_verb(verbs, "verify", "compare the mirror with the source, all of it")
-    verify.add_argument("--restart", action="store_true", help="do not go on with one that was cut short")
-    _export_flags(verbs.add_parser("export", allow_abbrev=False, help="keep an official cluster current with a source"))
-    _cutover_flags(_running_verb(verbs, "cutover", "let this member take the writes"))
-    rollback = _running_verb(verbs, "rollback", "let the old cluster take the writes again")
-    rollback.add_argument("--dry-run", action="store_true", help="what stands in the way")
-    _switch_limits(rollback)
-    stop = _running_verb(verbs, "stop", "end the process; start goes on where it was")
-    stop.add_argument("--complete", action="store_true", help="after cutover: end the migration, go on serving")
-    stop.add_argument("--unfence", action="store_true", help="with --complete: let writers into the old cluster again")
-    verbs.add_parser("replace", add_help=False, help="new members join the cluster itself, the old ones leave")
+    for add in (_add_plan, _add_start, _add_status, _add_verify, _add_cutover, _add_rollback, _add_stop, _add_export):
+        add(parser)
     return parser
 
 
+def _add_plan(group: CommandParser) -> None:
+    parser = group.add_command(
+        "plan",
+        "Check that a migration is possible, without changing anything",
+        """Check the source cluster and the data directory, and report anything that would block a migration. Pass the
+        server flags that you intend to pass to 'start'. The exit status is 1 if the migration is not possible.""",
+        "pyetcd migrate plan --from http://10.0.0.1:2379 --data-dir new.etcd",
+    )
+    _source_flags(parser)
+    parser.add_argument("--json", action="store_true", help="Print the plan as JSON.")
+
+
+def _add_start(group: CommandParser) -> None:
+    parser = group.add_command(
+        "start",
+        "Copy a cluster and replicate its changes; run it again to resume",
+        """Start the mirror: a pyetcd member that copies the source cluster and then replicates its changes. The mirror
+        logs "mirror follows" when the copy is complete. Until the cutover, the mirror serves reads and rejects writes.
+
+        The command runs until you stop it, and it resumes when you run it again. You can add server flags, which
+        'pyetcd --help' lists.""",
+        """
+        pyetcd migrate start --from http://10.0.0.1:2379 --data-dir new.etcd --ui :8080
+
+        # Use other ports, because the source runs on the same machine.
+        pyetcd migrate start --from http://127.0.0.1:2379 --data-dir new.etcd \\
+          --listen-client-urls http://127.0.0.1:4379 \\
+          --advertise-client-urls http://127.0.0.1:4379 \\
+          --listen-peer-urls http://127.0.0.1:4380
+        """,
+    )
+    _source_flags(parser)
+    add = parser.add_argument
+    add(
+        "--copy",
+        choices=("auto", "snapshot", "range"),
+        default="auto",
+        help="Method for the initial copy (default: %(default)s). 'range' copies no history and no password hashes. "
+        "'auto' uses a snapshot if the source supports snapshots.",
+    )
+    add(
+        "--forward-writes",
+        action="store_true",
+        help="Accept writes before the cutover, and forward them to the source.",
+    )
+    add(
+        "--overwrite",
+        action="store_true",
+        help="Accept a source that is a different cluster than before. Before the cutover, the mirror is replaced with "
+        "a copy of that cluster. After the cutover, the keys in that cluster are replaced with the mirror's keys.",
+    )
+    add("--ui", default="", metavar="[HOST]:PORT", help=UI_HELP)
+
+
+def _add_status(group: CommandParser) -> None:
+    parser = group.add_command(
+        "status",
+        "Show the progress of a migration",
+        """Show the state of a migration or an export, its replication lag, and anything that is stalled. If the process
+        is not running, the command shows the last saved state.""",
+        "pyetcd migrate status --data-dir new.etcd --watch",
+    )
+    _control_flags(parser)
+    parser.add_argument("--watch", action="store_true", help="Update the status continuously until Ctrl-C.")
+
+
+def _add_verify(group: CommandParser) -> None:
+    parser = group.add_command(
+        "verify",
+        "Compare the mirror with the source",
+        """Compare the hashes, keys, leases, users, roles and permissions of the mirror and the source while both serve
+        traffic. The exit status is 1 if they differ. A cutover requires a recent successful comparison.""",
+        "pyetcd migrate verify --data-dir new.etcd",
+    )
+    _control_flags(parser)
+    parser.add_argument(
+        "--restart", action="store_true", help="Start over instead of resuming an interrupted comparison."
+    )
+
+
+def _add_cutover(group: CommandParser) -> None:
+    parser = group.add_command(
+        "cutover",
+        "Make the mirror the primary",
+        """Block writes to the source with a fence, wait for the mirror to catch up, and make the mirror the primary.
+        The mirror then replicates its writes to the old cluster, so that you can roll back. If a step fails, the
+        cutover is undone. Run 'pyetcd migrate verify' first.""",
+        """
+        pyetcd migrate cutover --data-dir new.etcd --dry-run
+        pyetcd migrate cutover --data-dir new.etcd
+
+        # Skip the fence, because all clients already write through the mirror.
+        pyetcd migrate cutover --data-dir new.etcd --fence none
+        """,
+    )
+    _control_flags(parser)
+    add = parser.add_argument
+    add("--dry-run", action="store_true", help="List the steps and the preconditions, and change nothing.")
+    add(
+        "--fence",
+        choices=("auth", "nospace", "corrupt", "command", "none"),
+        default="auth",
+        help="How to block writes to the source (default: %(default)s). 'auth' revokes write permissions, and enables "
+        "authentication if necessary. 'nospace' and 'corrupt' raise that alarm. 'command' runs --fence-command.",
+    )
+    add("--fence-command", dest="command", default="", metavar="COMMAND", help="Command to run for --fence command.")
+    add("--unfence-command", dest="undo", default="", metavar="COMMAND", help="Command that reverses --fence-command.")
+    _switch_limits(parser)
+    _limit(parser, "--max-lag-seconds", 5.0, "SECONDS", "Fail if the replication lag is more than this many seconds")
+    _limit(parser, "--verify-age", 3600.0, "SECONDS", "Fail unless 'verify' has passed within this many seconds")
+
+
+def _add_rollback(group: CommandParser) -> None:
+    parser = group.add_command(
+        "rollback",
+        "Make the old cluster the primary again",
+        """Reverse a cutover. The command blocks writes to the new member, waits for the old cluster to catch up, and
+        makes the old cluster the primary. The new member becomes a mirror again, so you can repeat the cutover.""",
+        "pyetcd migrate rollback --data-dir new.etcd",
+    )
+    _control_flags(parser)
+    parser.add_argument("--dry-run", action="store_true", help="Check the preconditions, and change nothing.")
+    _switch_limits(parser)
+
+
+def _add_stop(group: CommandParser) -> None:
+    parser = group.add_command(
+        "stop",
+        "Pause a migration, or complete it after the cutover",
+        """Stop the migration process, including its member. To resume, run 'pyetcd migrate start' again.
+
+        With --complete, the migration ends permanently and the member keeps running. You can then no longer roll
+        back.""",
+        """
+        pyetcd migrate stop --data-dir new.etcd
+        pyetcd migrate stop --data-dir new.etcd --complete
+        """,
+    )
+    _control_flags(parser)
+    add = parser.add_argument
+    add(
+        "--complete", action="store_true", help="Complete the migration after the cutover, and keep the member running."
+    )
+    add("--unfence", action="store_true", help="With --complete, allow writes to the old cluster again.")
+
+
+def _add_export(group: CommandParser) -> None:
+    parser = group.add_command(
+        "export",
+        "Replicate a cluster continuously to another running cluster",
+        """Replicate the keys and leases of a pyetcd or etcd cluster to another running cluster, until you press Ctrl-C.
+        The command writes to the target as an ordinary client, and it resumes when you run it again. Users and roles
+        are not exported.""",
+        """
+        pyetcd migrate export --from http://10.0.0.1:2379 --to http://10.0.0.2:2379 \\
+          --data-dir export-state
+        """,
+    )
+    add = parser.add_argument
+    add("--from", dest="source", required=True, metavar="URL[,URL]", help="Client URLs of the source cluster.")
+    add("--to", required=True, metavar="URL[,URL]", help="Client URLs of the target cluster.")
+    add("--data-dir", required=True, metavar="DIR", help="Directory in which the export saves its progress.")
+    add("--overwrite", action="store_true", help="Replace any other keys that the target contains.")
+    access_flags(parser, "", "the source")
+    access_flags(parser, "to-", "the target")
+
+
+def _source_flags(parser: argparse.ArgumentParser) -> None:
+    add = parser.add_argument
+    add("--from", dest="source", required=True, metavar="URL[,URL]", help="Client URLs of the source cluster.")
+    add("--data-dir", required=True, metavar="DIR", help="Data directory of the new member.")
+    access_flags(parser, "", "the source")
+    add(
+        "--max-rate",
+        type=float,
+        default=0.0,
+        metavar="BYTES",
+        help="Maximum speed of the initial copy, in bytes per second (default: unlimited).",
+    )
+
+
+def _control_flags(parser: argparse.ArgumentParser) -> None:
+    """Add the options of a subcommand that controls an existing migration."""
+    parser.add_argument("--data-dir", required=True, metavar="DIR", help="Data directory of the migration.")
+    parser.add_argument("--json", action="store_true", help="Print the output as JSON.")
+
+
+def _switch_limits(parser: argparse.ArgumentParser) -> None:
+    _limit(parser, "--max-pause", 10.0, "SECONDS", "Undo the operation if writes pause for more than this many seconds")
+    _limit(parser, "--max-lag", 1000, "REVISIONS", "Fail if the replication lag is more than this many revisions")
+
+
+def _limit(parser: argparse.ArgumentParser, flag: str, default: float, unit: str, text: str) -> None:
+    parser.add_argument(flag, type=type(default), default=default, metavar=unit, help=f"{text} (default: {default:g}).")
+
+
 def access_flags(parser: argparse.ArgumentParser, prefix: str, cluster: str) -> None:
-    """Add the flags for TLS and the login at a cluster; ``prefix`` stands before their names, such as "to-"."""
-    add_login_flags(parser, prefix, f"a user with the role root, if {cluster} asks for one")
-    parser.add_argument(f"--{prefix}cacert", default="", metavar="FILE", help=f"certificate authority of {cluster}")
-    parser.add_argument(f"--{prefix}cert", default="", metavar="FILE", help=f"client certificate for {cluster}")
-    parser.add_argument(f"--{prefix}key", default="", metavar="FILE", help="its key")
+    """Add the TLS and authentication options for a cluster.
+
+    Args:
+        parser: The parser of the command.
+        prefix: Text that is prepended to the option names, such as ``to-``.
+        cluster: What the help calls the cluster, such as "the source".
+    """
+    add_login_flags(parser, prefix, f"User with the root role, if {cluster} requires authentication")
+    add = parser.add_argument
+    add(f"--{prefix}cacert", default="", metavar="FILE", help=f"CA certificates that are used to verify {cluster}.")
+    add(f"--{prefix}cert", default="", metavar="FILE", help=f"Client certificate for mutual TLS with {cluster}.")
+    add(f"--{prefix}key", default="", metavar="FILE", help=f"Private key for --{prefix}cert.")
 
 
 def access_of(given: argparse.Namespace, prefix: str = "") -> Access:
@@ -73,71 +269,6 @@ def access_of(given: argparse.Namespace, prefix: str = "") -> Access:
 def endpoints_in(text: str) -> list[str]:
     """Split what --from names; a password in a URL is not used, and not remembered."""
     return [each for part in without_url_passwords(text).split(",") if (each := part.strip())]
-
-
-def _start_flags(parser: argparse.ArgumentParser) -> None:
-    _source_flags(parser)
-    add = parser.add_argument
-    add("--copy", choices=("auto", "snapshot", "range"), default="auto", help="how the base is copied")
-    add("--forward-writes", action="store_true", help="take writes to the source while it is followed")
-    add(
-        "--overwrite",
-        action="store_true",
-        help="another cluster may take the place of the one that is known: before the cutover the mirror becomes its "
-        "copy, after it this member's keys replace those it holds",
-    )
-    add("--ui", default="", metavar="[HOST]:PORT", help="a web page and /metrics, here or at HOST")
-
-
-def _export_flags(parser: argparse.ArgumentParser) -> None:
-    add = parser.add_argument
-    add("--from", dest="source", required=True, metavar="URL[,URL]", help="endpoints of the source, pyetcd or official")
-    add("--to", required=True, metavar="URL[,URL]", help="endpoints of the target, written to as a client is")
-    add("--data-dir", required=True, metavar="DIR", help="where it remembers how far it is")
-    access_flags(parser, "", "the source")
-    access_flags(parser, "to-", "the target")
-    add("--overwrite", action="store_true", help="the target may hold other keys: they are replaced")
-
-
-def _cutover_flags(parser: argparse.ArgumentParser) -> None:
-    add = parser.add_argument
-    add("--dry-run", action="store_true", help="the steps, and what stands in the way")
-    add(
-        "--fence",
-        choices=("auth", "nospace", "corrupt", "command", "none"),
-        default="auth",
-        help="how writers are kept away",
-    )
-    add("--fence-command", dest="command", default="", metavar="COMMAND", help="for --fence command")
-    add("--unfence-command", dest="undo", default="", metavar="COMMAND", help="its way back")
-    _switch_limits(parser)
-    _limit(parser, "--max-lag-seconds", 5.0, "SECONDS", "refuse when the follower is further behind")
-    _limit(parser, "--verify-age", 3600.0, "SECONDS", "refuse when the last verify that passed is older")
-
-
-def _switch_limits(parser: argparse.ArgumentParser) -> None:
-    _limit(parser, "--max-pause", 10.0, "SECONDS", "undo all when the pause takes longer")
-    _limit(parser, "--max-lag", 1000, "REVISIONS", "refuse when the follower is further behind")
-
-
-def _limit(parser: argparse.ArgumentParser, flag: str, default: float, unit: str, text: str) -> None:
-    parser.add_argument(flag, type=type(default), default=default, metavar=unit, help=f"{text} (default: {default:g})")
-
-
-def _running_verb(verbs: Any, name: str, text: str) -> argparse.ArgumentParser:
-    """Add a verb for the process that runs on a data directory, and return its parser."""
-    parser: argparse.ArgumentParser = verbs.add_parser(name, allow_abbrev=False, help=text)
-    parser.add_argument("--data-dir", required=True, help="the one that start was given")
-    parser.add_argument("--json", action="store_true", help="print for programs")
-    return parser
-
-
-def _source_flags(parser: argparse.ArgumentParser) -> None:
-    add = parser.add_argument
-    add("--from", dest="source", required=True, metavar="URL[,URL]", help="endpoints of the source")
-    add("--data-dir", required=True, help="directory of the new member")
-    access_flags(parser, "", "the source")
-    add("--max-rate", type=float, default=0.0, metavar="BYTES", help="bytes a second of the copy (default: no limit)")
 
 
 def with_login(words: Sequence[str], access: Access) -> list[str]:

@@ -41,9 +41,11 @@ def replace_members(arguments: Sequence[str]) -> int:
 
     if arguments[:1] == ["restart"]:  # for complete: its words are a command line of a member
         return restart(arguments[1:])
-    given, rest = parser_of_replace().parse_known_args(list(arguments))
+    parser = parser_of_replace()
+    given, rest = parser.parse_known_args(list(arguments))
     if rest and (given.verb in ("status", "stop") or not rest[0].startswith("--")):
-        print(f"pyetcd migrate replace {given.verb}: unknown argument {rest[0].partition('=')[0]}", file=sys.stderr)
+        command = parser.selected_by(arguments)
+        print(f"{command.prog}: {command.describe_unknown(rest[0])}", file=sys.stderr)
         return FAILED
     try:
         return RUN[given.verb](given, rest)

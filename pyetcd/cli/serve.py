@@ -7,8 +7,8 @@ import os
 import sys
 from collections.abc import Sequence
 
-from pyetcd.cli.last_line import end_as, end_with, end_with_failure, of_usage, of_word
-from pyetcd.cli.texts import USAGE, help_text, version_text
+from pyetcd.cli.last_line import end_as, end_with, end_with_failure, is_mistyped_command, of_usage, of_word
+from pyetcd.cli.texts import USAGE, help_text, overview_text, version_text
 from pyetcd.operations.config.command_line import HelpWanted, UsageError, parse_command_line
 from pyetcd.operations.config.settings import FatalExit, Settings
 from pyetcd.release import RELEASES
@@ -20,7 +20,7 @@ def run_server(program: str, arguments: Sequence[str]) -> int:
         settings = parse_command_line(arguments)
     except HelpWanted:
         sys.stderr.write(USAGE + "\n")
-        sys.stdout.write(help_text() + "\n")
+        sys.stdout.write(overview_text() + help_text())
         return 0
     except UsageError as error:
         sys.stderr.write(f"{error}\n{USAGE}\n")
@@ -29,6 +29,9 @@ def run_server(program: str, arguments: Sequence[str]) -> int:
     if settings.on("version") and not settings.positional:
         sys.stdout.write(version_text(RELEASES[settings.text("compat-release")].version))
         return 0
+    if settings.positional and settings.positional[0] == arguments[0] and is_mistyped_command(arguments[0]):
+        print(f"pyetcd: {of_word(arguments[0])}", file=sys.stderr)
+        return 1
     try:
         return _start([program, *arguments], settings)
     except FatalExit as ending:

@@ -27,7 +27,7 @@ DEFAULT_NAME, DEFAULT_PEER_URL = "default", "http://localhost:2380"
 
 def main(arguments: Sequence[str]) -> int:
     """Run the sub-command; the result is the exit status, etcdutl's."""
-    parser = _parser()
+    parser = build_parser()
     try:
         given = parser.parse_args(_plain_switches(arguments))
     except SystemExit as ending:
@@ -57,34 +57,89 @@ def _plain_switches(arguments: Sequence[str]) -> list[str]:
     return words
 
 
-def _parser() -> argparse.ArgumentParser:
-    parser = CommandParser(prog="pyetcd snapshot", description="Look at snapshot files, and start from them.")
-    commands = parser.add_subparsers(required=True, metavar="restore|status")
-    status = commands.add_parser("status", allow_abbrev=False, help="check a file and say what is in it")
-    status.add_argument("filename")
-    status.add_argument("-w", "--write-out", choices=sorted(_PRINTERS), default="simple")
-    status.set_defaults(run=_status)
-    _add_restore(
-        commands.add_parser("restore", allow_abbrev=False, help="make the data directory of a new member from a file")
+def build_parser() -> CommandParser:
+    """Return the parser of ``pyetcd snapshot``."""
+    parser = CommandParser(
+        "pyetcd snapshot",
+        """Inspect or restore a snapshot file from 'etcdctl snapshot save' or 'pyetcd backup restore'. The options and
+        the output match those of 'etcdutl snapshot'.""",
+        """
+        pyetcd snapshot status snapshot.db
+        pyetcd snapshot restore snapshot.db --data-dir restored.etcd
+        """,
     )
+    _add_status(parser)
+    _add_restore(parser)
     return parser
 
 
-def _add_restore(parser: argparse.ArgumentParser) -> None:
+def _add_status(group: CommandParser) -> None:
+    parser = group.add_command(
+        "status",
+        "Verify a snapshot file and print its revision and size",
+        "Verify a snapshot file, and print its hash, revision, number of keys, size and storage version.",
+        "pyetcd snapshot status snapshot.db --write-out table",
+    )
     add = parser.add_argument
-    add("filename")
-    add("--data-dir", default="", help="the directory to make (default: NAME.etcd)")
-    add("--wal-dir", default="", help="where the log goes instead of into the data directory")
-    add("--name", default=DEFAULT_NAME, help="of this member")
-    add("--initial-cluster", default=initial_cluster_of(DEFAULT_NAME, [parse_url(DEFAULT_PEER_URL)]))
-    add("--initial-cluster-token", default="etcd-cluster")
-    add("--initial-advertise-peer-urls", default=DEFAULT_PEER_URL)
-    add("--skip-hash-check", action="store_true", help="the file is a copy of a database, without a digest behind it")
-    add("--bump-revision", type=_number, default=0, help="how far the revision is moved on, for clients that saw more")
+    add("filename", metavar="FILE", help="The snapshot file.")
+    add("-w", "--write-out", choices=sorted(_PRINTERS), default="simple", help="Output format (default: %(default)s).")
+    parser.set_defaults(run=_status)
+
+
+def _add_restore(group: CommandParser) -> None:
+    parser = group.add_command(
+        "restore",
+        "Create a data directory from a snapshot file",
+        """Create the data directory for a member of a new cluster from a snapshot file. For a multi-node cluster,
+        restore the same file on every member, with the same --initial-cluster and --initial-cluster-token.""",
+        """
+        pyetcd snapshot restore snapshot.db --data-dir restored.etcd
+
+        # Make Kubernetes and other clients that cache data read it again.
+        pyetcd snapshot restore snapshot.db --data-dir restored.etcd \\
+          --bump-revision 1000000000 --mark-compacted
+        """,
+    )
+    add = parser.add_argument
+    add("filename", metavar="FILE", help="The snapshot file.")
+    add("--data-dir", default="", metavar="DIR", help="Data directory to create (default: NAME.etcd).")
+    add("--wal-dir", default="", metavar="DIR", help="Directory for the write-ahead log (default: in --data-dir).")
+    add("--name", default=DEFAULT_NAME, help="Name of the restored member (default: %(default)s).")
+    add(
+        "--initial-cluster",
+        default=initial_cluster_of(DEFAULT_NAME, [parse_url(DEFAULT_PEER_URL)]),
+        metavar="NAME=URL[,NAME=URL]",
+        help="Names and peer URLs of all members of the new cluster (default: %(default)s).",
+    )
+    add(
+        "--initial-cluster-token",
+        default="etcd-cluster",
+        metavar="TOKEN",
+        help="Text that distinguishes the new cluster from others with the same members (default: %(default)s).",
+    )
+    add(
+        "--initial-advertise-peer-urls",
+        default=DEFAULT_PEER_URL,
+        metavar="URL[,URL]",
+        help="Peer URLs of the restored member (default: %(default)s).",
+    )
+    add(
+        "--skip-hash-check",
+        action="store_true",
+        help="Do not verify the checksum. Required for a database file that was copied from a data directory.",
+    )
+    add(
+        "--bump-revision",
+        type=_number,
+        default=0,
+        metavar="N",
+        help="Increase the revision by N, so that clients never see it decrease (default: %(default)s). "
+        "Requires --mark-compacted.",
+    )
     add(
         "--mark-compacted",
         action="store_true",
-        help="with --bump-revision: watchers of older revisions are told to start anew",
+        help="Mark earlier revisions as compacted, so that watchers read the data again. Requires --bump-revision.",
     )
     parser.set_defaults(run=_restore)
 

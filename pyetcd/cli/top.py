@@ -22,7 +22,7 @@ UNSEEN = "Changes only: a watch sees neither reads nor who the clients are."
 
 def main(arguments: Sequence[str]) -> int:
     """Print a table now and then until Ctrl-C, or so many; the result is the exit status."""
-    given = _parser().parse_args(arguments)
+    given = build_parser().parse_args(arguments)
     from pyetcd.backup.churn import ChurnCounter, ChurnMetrics
     from pyetcd.backup.errors import BackupError
     from pyetcd.backup.metrics_port import metrics_at
@@ -51,15 +51,44 @@ def _show(counter: ChurnCounter, given: argparse.Namespace) -> None:
         given.count -= 1
 
 
-def _parser() -> argparse.ArgumentParser:
-    parser = CommandParser(prog="pyetcd top", allow_abbrev=False, description="See which keys are written.")
+def build_parser() -> CommandParser:
+    """Return the parser of ``pyetcd top``."""
+    parser = CommandParser(
+        "pyetcd top",
+        """Show the write activity of a running etcd or pyetcd cluster by key prefix. The command prints a new table
+        after each interval, until you press Ctrl-C.
+
+        The command uses a watch, so it cannot show reads or identify clients.""",
+        """
+        pyetcd top http://127.0.0.1:2379
+
+        # Print one summary of the next minute.
+        pyetcd top http://127.0.0.1:2379 --interval 60 --count 1
+        """,
+        allow_abbrev=False,
+    )
     add = parser.add_argument
-    add("source", metavar="URL[,URL]", help="endpoints of the cluster")
+    add("source", metavar="URL[,URL]", help="Client URLs of the cluster.")
+    add(
+        "--interval",
+        "--every",
+        dest="every",
+        type=float,
+        default=2.0,
+        metavar="SECONDS",
+        help="Time that each table covers, in seconds (default: %(default)g).",
+    )
+    add("--count", type=int, default=-1, metavar="N", help="Exit after N tables (default: run until Ctrl-C).")
+    add(
+        "--lines", type=int, default=20, metavar="N", help="Show up to N prefixes in each table (default: %(default)s)."
+    )
+    add(
+        "--metrics",
+        default="",
+        metavar="[HOST]:PORT",
+        help="Also serve the counts as Prometheus metrics at this address (default: off).",
+    )
     access_flags(parser, "", "the cluster")
-    add("--every", type=float, default=2.0, metavar="SECONDS", help="between two tables (default: 2)")
-    add("--count", type=int, default=-1, metavar="N", help="end after so many tables")
-    add("--lines", type=int, default=20, metavar="N", help="places in a table (default: 20)")
-    add("--metrics", default="", metavar="[HOST]:PORT", help="serve the counts to Prometheus, too")
     return parser
 
 

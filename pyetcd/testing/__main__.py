@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import argparse
 import sys
 from functools import partial
 from http.server import HTTPServer
@@ -21,7 +20,7 @@ COMMAND = "python -m pyetcd.testing"
 
 def main() -> None:
     """Serve until the process ends; all is in memory, so that any end will do."""
-    given, flags = _parser().parse_known_args()
+    given, flags = build_parser().parse_known_args()
     try:
         port = given.port or free_port()
         etcd = partial(Etcd, port=port, release=given.release, flags=[*closed_to_web_sites(port, flags), *flags])
@@ -32,15 +31,36 @@ def main() -> None:
         """The usual end."""
 
 
-def _parser() -> argparse.ArgumentParser:
+def build_parser() -> CommandParser:
+    """Return the parser of ``python -m pyetcd.testing``."""
     parser = CommandParser(
-        prog=COMMAND,
-        description="Run an in-memory test server on 127.0.0.1, with an HTTP API for fault injection.",
-        epilog="Any flag of etcd may follow.",
+        COMMAND,
+        """Run an in-memory test server on 127.0.0.1, with an HTTP API for fault injection. The command prints both URLs
+        when the server is ready.
+
+        You can add server flags, which 'pyetcd --help' lists.""",
+        f"""
+        {COMMAND} --port 2379 --control 2380
+
+        # Choose free ports, and emulate etcd 3.6.
+        {COMMAND} --port 0 --control 0 --release 3.6
+        """,
     )
-    parser.add_argument("--port", type=int, default=2379, help="for clients of etcd; 0: a free one (default: 2379)")
-    parser.add_argument("--control", type=int, default=2380, help="for the tests; 0: a free one (default: 2380)")
-    parser.add_argument("--release", default="3.7", help="of etcd, whose behaviour it shows: 3.5, 3.6 or 3.7")
+    add = parser.add_argument
+    add("--port", type=int, default=2379, help="Port for etcd clients, or 0 for a free port (default: %(default)s).")
+    add(
+        "--control",
+        type=int,
+        default=2380,
+        metavar="PORT",
+        help="Port for the HTTP control API, or 0 for a free port (default: %(default)s).",
+    )
+    add(
+        "--release",
+        default="3.7",
+        metavar="VERSION",
+        help="etcd version to emulate: 3.5, 3.6 or 3.7 (default: %(default)s).",
+    )
     return parser
 
 

@@ -15,6 +15,7 @@ from pathlib import Path
 import pytest
 from docker.utils.build import exclude_paths
 
+from pyetcd.cli.commit import find_commit
 from pyetcd.cli.sub_commands import SUB_COMMANDS
 from pyetcd.client import Client
 from pyetcd.launch.etcd_process import EtcdProcess
@@ -124,6 +125,7 @@ def test_every_subcommand_of_the_wheel_runs_inside_a_clone(installed, tmp_path):
         done = subprocess.run([installed, *map(str, words)], cwd=ROOT, capture_output=True, text=True)
         assert done.returncode == 0, done.stdout + done.stderr
         tested.add(words[0])
+        return done.stdout
 
     archive, snapshot, restored = tmp_path / "archive", tmp_path / "snapshot.db", tmp_path / "restored"
     with EtcdProcess([installed], tmp_path / "server") as server, Client(server.endpoint, timeout=120) as client:
@@ -139,6 +141,9 @@ def test_every_subcommand_of_the_wheel_runs_inside_a_clone(installed, tmp_path):
     run("check", restored)
     run("compat", "list")
     run("conformance", "hunt", "--server", installed, "--only=none", "--seconds=1", "--load=never")
+    assert "usage: pyetcd backup restore" in run("help", "backup", "restore")
+    assert "--listen-client-urls" in run("completion", "bash")
+    assert f"Commit: {find_commit() or 'unknown'}\n" in run("version")
     assert tested == set(SUB_COMMANDS)
 
 

@@ -108,7 +108,9 @@ def test_the_commands_of_the_workflow(tmp_path: Path) -> None:
     shutil.copytree(ROOT / "tools", tmp_path / "tools", ignore=shutil.ignore_patterns("__pycache__"))
     for name in ("pyproject.toml", "setup.py", "MANIFEST.in", "README.md", "LICENSE"):
         shutil.copy(ROOT / name, tmp_path)
-    (tmp_path / "pyetcd").mkdir()
+    (tmp_path / "pyetcd" / "cli").mkdir(parents=True)
+    for name in ("pyetcd/__init__.py", "pyetcd/cli/__init__.py", "pyetcd/cli/commit.py"):
+        shutil.copy(ROOT / name, tmp_path / name)
     shutil.copytree(ROOT / "twisted", tmp_path / "twisted", ignore=shutil.ignore_patterns("__pycache__"))
     version = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]["version"]
     (tmp_path / "CHANGELOG.md").write_text(CHANGELOG.replace("1.2.3", version))

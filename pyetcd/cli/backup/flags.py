@@ -1,0 +1,242 @@
+"""The subcommands and options of ``pyetcd backup``."""
+
+from __future__ import annotations
+
+import argparse
+import shutil
+
+from pyetcd.cli.migrate_flags import access_flags
+from pyetcd.command_parser import CommandParser
+
+SPOOL_BYTES = 1 << 30
+SERVED = "http://127.0.0.1:2399"
+
+
+def parser_of_backup() -> CommandParser:
+    """Return the parser of ``pyetcd backup``, without the functions that run the subcommands."""
+    parser = CommandParser(
+        "pyetcd backup",
+        """Continuous backup and point-in-time recovery for etcd 3.4 to 3.7 and pyetcd.
+
+        The backup saves a snapshot and every later change to an archive, which is a local directory or an object
+        storage bucket. You can restore any revision in the archive, or any time with a precision of about a second.""",
+        """
+        pyetcd backup run --from http://127.0.0.1:2379 --retention 30d etcd-backup
+        pyetcd backup restore etcd-backup --at "10 minutes ago" --output snapshot.db
+        """,
+    )
+    for add in (_add_run, _add_list, _add_restore, _add_serve, _add_ui, _add_history, _add_check):
+        add(parser)
+    return parser
+
+
+def _add_run(group: CommandParser) -> None:
+    parser = group.add_command(
+        "run",
+        "Back up a cluster continuously; resumes after a restart",
+        """Take a snapshot of a running cluster, and then save every change to the archive until you press Ctrl-C. The
+        command creates the archive if necessary. It prints "safe until", followed by the latest restorable time.
+
+        After a restart, the backup resumes where it stopped, unless the cluster has compacted the missed revisions.""",
+        """
+        pyetcd backup run --from http://127.0.0.1:2379 etcd-backup
+
+        # Keep 30 days of encrypted history in a bucket.
+        pyetcd backup run --from http://127.0.0.1:2379 --retention 30d \\
+          --encryption-key-file backup.key s3://backups/etcd
+        """,
+    )
+    add = parser.add_argument
+    add(
+        "--from", dest="source", required=True, metavar="URL[,URL]", help="Client URLs of the cluster's voting members."
+    )
+    add(
+        "--retention",
+        "--keep",
+        dest="keep",
+        default="",
+        metavar="DURATION",
+        help="Delete history that is older than DURATION, such as 30d, 12h or 90min (default: keep everything).",
+    )
+    _archive_flags(parser)
+    add("--metrics", default="", metavar="[HOST]:PORT", help="Serve Prometheus metrics at this address (default: off).")
+    add(
+        "--spool",
+        default="",
+        metavar="DIR",
+        help="Directory for files that are queued for upload or encryption "
+        "(default: under $XDG_STATE_HOME/pyetcd/backup or ~/.local/state/pyetcd/backup).",
+    )
+    add(
+        "--spool-bytes",
+        type=int,
+        default=SPOOL_BYTES,
+        metavar="N",
+        help="Maximum size of queued changes, and separately of queued snapshots, in bytes (default: 1 GiB).",
+    )
+    access_flags(parser, "", "the cluster")
+
+
+def _add_list(group: CommandParser) -> None:
+    parser = group.add_command(
+        "list",
+        "List restorable time ranges and gaps",
+        "List the time ranges and revisions that can be restored from an archive, and the gaps between them.",
+        "pyetcd backup list etcd-backup",
+    )
+    _archive_flags(parser)
+    parser.add_argument("--json", action="store_true", help="Print the list as JSON.")
+
+
+def _add_restore(group: CommandParser) -> None:
+    parser = group.add_command(
+        "restore",
+        "Write a snapshot file for a given time or revision",
+        """Write a snapshot file with the data from a given time or revision. To create a data directory from the file,
+        use 'pyetcd snapshot restore' or 'etcdutl snapshot restore'.""",
+        """
+        pyetcd backup restore etcd-backup --at 10:31:05 --output before.db
+        pyetcd backup restore etcd-backup --revision 48210 --output before.db
+        """,
+    )
+    _restore_point_flags(parser)
+    parser.add_argument("--output", required=True, metavar="FILE", help="Snapshot file to write. It must not exist.")
+    _archive_flags(parser)
+
+
+def _add_serve(group: CommandParser) -> None:
+    parser = group.add_command(
+        "serve",
+        "Start a temporary server with the data from a given time",
+        """Start an in-memory server with the data from a given time or revision, and run it until you press Ctrl-C. The
+        server accepts writes but does not save them. Its leases never expire, and it has no authentication.
+
+        You can add server flags, which 'pyetcd --help' lists. To serve a snapshot file, pass the file as ARCHIVE and
+        use --at latest.""",
+        """
+        pyetcd backup serve etcd-backup --at "10 minutes ago"
+
+        # Inspect yesterday's Kubernetes objects with kubectl.
+        pyetcd backup serve etcd-backup --at "yesterday 17:00" \\
+          --kube-apiserver ./kube-apiserver
+        """,
+    )
+    _restore_point_flags(parser)
+    parser.add_argument(
+        "--listen-client-urls",
+        default=SERVED,
+        metavar="URL[,URL]",
+        help="URLs to listen on for clients (default: %(default)s).",
+    )
+    _archive_flags(parser)
+    _kubernetes_flags(parser, "Start this kube-apiserver binary on the data, and print the path of its kubeconfig.")
+
+
+def _add_ui(group: CommandParser) -> None:
+    parser = group.add_command(
+        "ui",
+        "Browse an archive in a web UI",
+        """Serve a read-only web UI until you press Ctrl-C. The UI shows the keys at any time, the history of a key, and
+        the differences between two points in time. Open the printed URL, which contains the access token.""",
+        """
+        pyetcd backup ui etcd-backup
+        pyetcd backup ui etcd-backup --ui :8080
+        """,
+        aliases=["page"],
+    )
+    parser.add_argument(
+        "--ui", default=":0", metavar="[HOST]:PORT", help="Address to listen on (default: a free port on localhost)."
+    )
+    _archive_flags(parser)
+
+
+def _add_history(group: CommandParser) -> None:
+    parser = group.add_command(
+        "history",
+        "Show all changes to a key, including deletions",
+        """Print every archived change to a key, even if the key was deleted. For JSON values and Kubernetes objects,
+        the command shows only the fields that changed. The exit status is 1 if no change matches.""",
+        """
+        pyetcd backup history etcd-backup /shop/apples
+        pyetcd backup history etcd-backup /shop/ --prefix --since "2 hours ago"
+        """,
+    )
+    _archive_flags(parser)
+    add = parser.add_argument
+    add("key", metavar="KEY", help="The etcd key, or a key prefix with --prefix.")
+    add("--prefix", action="store_true", help="Include all keys that begin with KEY.")
+    add(
+        "--since",
+        default="",
+        metavar="TIME",
+        help='Omit changes before TIME, such as "10:31" or "2 hours ago" (default: the start of the archive).',
+    )
+    add("--until", default="", metavar="TIME", help="Omit changes after TIME (default: the end of the archive).")
+    add("--show-secrets", action="store_true", help="Show the values of Kubernetes Secrets instead of hiding them.")
+    add("--json", action="store_true", help="Print one JSON object per change, with the key and value in base64.")
+
+
+def _add_check(group: CommandParser) -> None:
+    parser = group.add_command(
+        "check",
+        "Verify an archive or snapshot file by restoring it",
+        """Read every file of an archive, restore several revisions in memory, and compare their hashes with the hashes
+        that the cluster reported. You can also pass a snapshot file as ARCHIVE.
+
+        If the backup is intact, the last line is "whole". The exit status is 1 if a file is corrupt or the latest
+        revision cannot be restored. Gaps do not cause a failure.""",
+        """
+        pyetcd backup check etcd-backup
+        pyetcd backup check snapshot.db --kube-apiserver ./kube-apiserver
+        """,
+    )
+    _archive_flags(parser)
+    _kubernetes_flags(parser, "Also start this kube-apiserver binary on the latest revision, and list its objects.")
+
+
+def _archive_flags(parser: argparse.ArgumentParser) -> None:
+    add = parser.add_argument
+    add(
+        "archive",
+        metavar="ARCHIVE",
+        help="The archive: a directory, s3://BUCKET/PREFIX, gs://BUCKET/PREFIX or az://CONTAINER/PREFIX.",
+    )
+    add(
+        "--encryption-key-file",
+        "--key-file",
+        dest="key_file",
+        metavar="FILE",
+        help="File with the archive's encryption key, from 'openssl rand -hex 32' (default: no encryption).",
+    )
+
+
+def _restore_point_flags(parser: argparse.ArgumentParser) -> None:
+    add = parser.add_mutually_exclusive_group(required=True).add_argument
+    add(
+        "--at",
+        metavar="TIME",
+        help='Point in time, such as "2026-12-23 10:31:05", "10:31", "10 minutes ago" or "latest". '
+        "The time is local unless it ends with UTC or an offset such as +01:00.",
+    )
+    add(
+        "--revision", type=int, metavar="N", help="Revision number, as in mod_revision or a Kubernetes resourceVersion."
+    )
+
+
+def _kubernetes_flags(parser: argparse.ArgumentParser, purpose: str) -> None:
+    add = parser.add_argument
+    add("--kube-apiserver", type=_program, metavar="PATH", help=purpose)
+    add(
+        "--kube-flag",
+        dest="kube_flags",
+        action="append",
+        default=[],
+        metavar="FLAG",
+        help="Pass FLAG to the API server, as in --kube-flag=--etcd-prefix=/custom. May be repeated.",
+    )
+
+
+def _program(name: str) -> str:
+    if shutil.which(name) is None:
+        raise argparse.ArgumentTypeError(f"there is no program {name}")
+    return name

@@ -1,0 +1,29 @@
+"""Joins the parsers of the commands into one tree, for help, shell completion and the documentation.
+
+The tree does not parse real command lines. The server reads its flags with etcd's syntax, and ``main`` imports only the
+command that it runs.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator
+from importlib import import_module
+
+from pyetcd.cli.sub_commands import SUB_COMMANDS, SUMMARIES
+from pyetcd.cli.texts import DESCRIPTION, EXAMPLES
+from pyetcd.command_parser import CommandParser
+
+
+def command_tree(names: Iterable[str] = SUB_COMMANDS) -> CommandParser:
+    """Import the named top-level commands, and return a parser for ``pyetcd`` that has them as subcommands."""
+    root = CommandParser("pyetcd", DESCRIPTION, EXAMPLES, allow_abbrev=False)
+    for name in names:
+        root.attach(name, SUMMARIES[name], import_module(SUB_COMMANDS[name]).build_parser())
+    return root
+
+
+def walk_commands(parser: CommandParser) -> Iterator[CommandParser]:
+    """Yield all subcommands of a parser at every depth, each before its own subcommands. Aliases are skipped."""
+    for name in parser.summaries:
+        yield parser.commands[name]
+        yield from walk_commands(parser.commands[name])

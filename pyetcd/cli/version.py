@@ -1,0 +1,34 @@
+"""The ``pyetcd version`` command."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from pyetcd.cli.commit import find_commit
+from pyetcd.command_parser import CommandParser
+from pyetcd.operations.config.flags import FLAGS
+from pyetcd.release import RELEASES
+from pyetcd.version import PYETCD_VERSION, go_arch, go_os, runtime
+
+
+def main(arguments: Sequence[str]) -> int:
+    """Print the package version, the commit, the emulated etcd version and the platform."""
+    build_parser().parse_args(arguments)
+    print(f"pyetcd {PYETCD_VERSION}")
+    print(f"Commit: {find_commit() or 'unknown'}")
+    print(f"Compatible with: etcd {RELEASES[str(FLAGS['compat-release'].default)].version}")
+    print(f"Python: {runtime()}")
+    print(f"Platform: {go_os()}/{go_arch()}")
+    return 0
+
+
+def build_parser() -> CommandParser:
+    """Return the parser of ``pyetcd version``."""
+    return CommandParser(
+        "pyetcd version",
+        """Print the version of pyetcd and the Git commit that it was built from. The commit ends with "-dirty" if the
+        source had uncommitted changes. The commit is "unknown" if the source had no Git metadata.
+
+        For tools that expect the output of etcd, use 'pyetcd --version' instead.""",
+        "pyetcd version",
+    )

@@ -1,0 +1,192 @@
+"""The help of every command, the aliases of old names, suggestions for typos, and shell completion."""
+
+from __future__ import annotations
+
+import argparse
+import re
+import shlex
+import subprocess
+from collections.abc import Iterator
+
+import pytest
+
+from pyetcd.cli.command_tree import command_tree, walk_commands
+from pyetcd.cli.main import main
+from pyetcd.cli.sub_commands import SUB_COMMANDS, SUMMARIES
+from pyetcd.cli.texts import EXAMPLES
+from pyetcd.command_parser import CommandParser
+from pyetcd.operations.config.command_line import parse_command_line
+from pyetcd.operations.config.flags import FLAGS, Support
+from pyetcd.testing.__main__ import build_parser
+
+ROOT = command_tree()
+TEST_SERVER = build_parser()
+PARSERS = [*walk_commands(ROOT), TEST_SERVER]
+ACCEPT_SERVER_FLAGS = {"pyetcd migrate plan", "pyetcd migrate start", "pyetcd backup serve", TEST_SERVER.prog}
+EXAMPLE = re.compile(r"^ *((?:pyetcd|python) [^>\n]*)", re.MULTILINE)
+
+
+def commands_in(examples: str) -> Iterator[list[str]]:
+    """Yield the words of each example, without a redirection of its output."""
+    return map(shlex.split, EXAMPLE.findall(examples.replace("\\\n", "")))
+
+
+def run(line: str, capsys: pytest.CaptureFixture[str]) -> tuple[object, str, str]:
+    """Run ``pyetcd`` in this process, and return its exit status, standard output and standard error."""
+    try:
+        status = main(line.split())
+    except SystemExit as exiting:
+        status = exiting.code
+    return status, *capsys.readouterr()
+
+
+@pytest.mark.parametrize("parser", PARSERS, ids=lambda parser: parser.prog)
+def test_command_has_description_working_examples_and_help_for_every_option(
+    parser: CommandParser, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("shutil.which", lambda name: name)  # --kube-apiserver checks that its program exists.
+    assert parser.description.endswith(".")
+    assert parser.description in parser.format_help()
+
+    examples = list(commands_in(parser.examples))
+    assert examples
+    for words in examples:
+        assert shlex.join(words).startswith(parser.prog)
+        top, arguments = (TEST_SERVER, words[3:]) if parser is TEST_SERVER else (ROOT, words[1:])
+        _, server_flags = top.parse_known_args(arguments)
+        assert not server_flags or top.selected_by(arguments).prog in ACCEPT_SERVER_FLAGS
+        assert not parse_command_line(server_flags).positional
+
+    for action in parser._actions:
+        if action.help != argparse.SUPPRESS and not isinstance(action, argparse._SubParsersAction):
+            assert action.help and action.help.endswith("."), action.dest
+            has_default = action.nargs != 0 and action.default not in (None, "", [])
+            assert not has_default or "(default: " in action.help, action.dest
+
+
+def test_every_command_has_a_one_line_summary() -> None:
+    assert list(SUMMARIES) == list(SUB_COMMANDS)
+    for parser in (ROOT, *PARSERS):
+        for name, summary in parser.summaries.items():
+            assert summary[0].isupper() and len(summary) <= 66 and "\n" not in summary, name
+            assert parser.commands[name].prog == f"{parser.prog} {name}"
+
+
+def test_top_level_examples_parse() -> None:
+    server, command = commands_in(EXAMPLES)
+    assert not parse_command_line(server[1:]).positional
+    ROOT.parse_args(command[1:])
+
+
+@pytest.mark.parametrize("line", ["--help", "help"])
+def test_top_level_help_lists_commands_before_all_server_flags(line: str, capsys: pytest.CaptureFixture[str]) -> None:
+    status, out, _ = run(line, capsys)
+    commands, _, flags = out.partition("\nServer flags:\n")
+    assert status == 0
+    assert [name for name in SUB_COMMANDS if f"\n  {name} " not in commands] == []
+    documented = [flag for flag in FLAGS.values() if flag.status is not Support.IGNORED]
+    assert [flag.name for flag in documented if f"\n  --{flag.name} '" not in flags] == []
+    assert [flag.name for flag in documented if not flag.help.endswith(".")] == []
+
+
+@pytest.mark.parametrize(
+    ("line", "command"),
+    [
+        ("help top", "top"),
+        ("help backup page", "backup ui"),
+        ("help migrate replace start", "migrate replace start"),
+        ("migrate help replace start", "migrate replace start"),
+        ("snapshot help", "snapshot"),
+    ],
+)
+def test_help_command_prints_the_same_text_as_the_help_option(
+    line: str, command: str, capsys: pytest.CaptureFixture[str]
+) -> None:
+    status, out, err = run(line, capsys)
+    assert (status, out, err) == run(f"{command} --help", capsys)
+    assert status == 0 and out.startswith(f"usage: pyetcd {command} ")
+
+
+@pytest.mark.parametrize(
+    ("line", "status", "message"),
+    [
+        ("bakup run", 1, 'pyetcd: "bakup" is not a command; did you mean backup?'),
+        ("help bakup", 2, 'pyetcd help: "bakup" is not a command; did you mean backup?'),
+        ("help backup restor", 2, 'pyetcd backup: "restor" is not a command; did you mean restore?'),
+        ("migrate replace stat", 2, 'pyetcd migrate replace: "stat" is not a command; did you mean start?'),
+        ("compat xyz", 2, 'pyetcd compat: "xyz" is not a command; choose from run, list'),
+        ("compat", 2, "pyetcd compat: missing command; choose from run, list"),
+        ("backup list a --jsn", 2, "pyetcd backup list: unknown argument --jsn; did you mean --json?"),
+        ("top a --pasword=secret", 2, "pyetcd top: unknown argument --pasword; did you mean --password?"),
+        (
+            "migrate status --data-dir d --wach",
+            1,
+            "pyetcd migrate status: unknown argument --wach; did you mean --watch?",
+        ),
+        (
+            "completion bsh",
+            2,
+            'pyetcd completion: invalid value "bsh" for shell (choose from bash, zsh, fish); did you mean bash?',
+        ),
+    ],
+)
+def test_usage_error_ends_with_a_suggestion(
+    line: str, status: int, message: str, capsys: pytest.CaptureFixture[str]
+) -> None:
+    found, out, err = run(line, capsys)
+    assert (found, out, err.splitlines()[-1]) == (status, "", message)
+
+
+@pytest.mark.parametrize(
+    ("command", "spellings", "attribute", "value"),
+    [
+        ("backup run --from x a", "--retention --keep", "keep", "30d"),
+        ("backup list a", "--encryption-key-file --key-file", "key_file", "key"),
+        ("top x", "--interval --every", "every", 7),
+        ("conformance hunt --server x", "--repro-attempts --again --ag --a", "again", 7),
+        ("conformance hunt --server x", "--artifacts-dir --keep --kee", "keep", "logs"),
+        ("conformance hunt --server x", "--known-violations --known --know --kno --kn", "known", "file"),
+    ],
+)
+def test_old_option_names_and_abbreviations_set_the_same_value(
+    command: str, spellings: str, attribute: str, value: object
+) -> None:
+    for option in spellings.split():
+        for arguments in ([option, str(value)], [f"{option}={value}"]):
+            assert getattr(ROOT.parse_args([*command.split(), *arguments]), attribute) == value
+
+
+def test_backup_page_is_an_alias_of_backup_ui() -> None:
+    assert ROOT.parse_args(["backup", "page", "a"]).run is ROOT.parse_args(["backup", "ui", "a"]).run
+
+
+@pytest.mark.parametrize(
+    ("typed", "expected"),
+    [
+        ("ba", "backup"),
+        ("--data-d", "--data-dir"),
+        ("help mig", "migrate"),
+        ("migrate replace roll", "rollback"),
+        ("backup run --ret", "--retention"),
+        ("migrate cutover --fence cor", "corrupt"),
+    ],
+)
+def test_bash_completes_commands_options_and_choices(
+    typed: str, expected: str, capsys: pytest.CaptureFixture[str]
+) -> None:
+    _, script, _ = run("completion bash", capsys)
+    script += f"""
+        COMP_WORDS=(pyetcd {typed}) COMP_CWORD={len(typed.split())}
+        $(complete -p pyetcd | sed 's/.*-F //; s/ .*//')
+        echo "${{COMPREPLY[@]}}"
+    """
+    done = subprocess.run(["bash"], input=script, capture_output=True, text=True, check=True)
+    assert done.stdout.split() == [expected]
+
+
+@pytest.mark.parametrize("shell", ["zsh", "fish"])
+def test_completion_script_names_nested_options_and_server_flags(
+    shell: str, capsys: pytest.CaptureFixture[str]
+) -> None:
+    status, script, _ = run(f"completion {shell}", capsys)
+    assert status == 0 and "retention" in script and "listen-peer-urls" in script
