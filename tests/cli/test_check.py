@@ -1,4 +1,4 @@
-"""``pyetcd check``: directories of both kinds, whole and damaged in every part."""
+"""``pyetcd check`` on intact and corrupt data directories of pyetcd and upstream etcd."""
 
 from __future__ import annotations
 
@@ -38,7 +38,7 @@ Edit = Callable[[RocksBackend], object]
 
 @pytest.fixture(scope="module")
 def ours(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    """A directory of ours with a key of every kind, made from a snapshot."""
+    """Return a pyetcd data directory, restored from a snapshot with current, deleted and leased keys."""
     folder = tmp_path_factory.mktemp("ours")
     data = rows()
     data[Bucket.LEASE] = [((7).to_bytes(8, "big"), leasepb.Lease(ID=7, TTL=60).SerializeToString())]
@@ -56,14 +56,14 @@ def data_dir(ours: Path, tmp_path: Path) -> Path:
 
 
 def problems(data_dir: Path, capsys: pytest.CaptureFixture[str]) -> str:
-    """Everything the check complains about; it must have said which part that is in."""
+    """Run a check that must fail, and return its problems, each prefixed with the name of its part."""
     assert main([str(data_dir), "--json"]) == INCONSISTENT
     report = json.loads(capsys.readouterr().out)
     assert not report["consistent"]
     return "\n".join(f"{part['name']}: {text}" for part in report["parts"] for text in part["problems"])
 
 
-def test_a_whole_directory(data_dir: Path, capsys: pytest.CaptureFixture[str]) -> None:
+def test_intact_directory_is_reported_as_consistent(data_dir: Path, capsys: pytest.CaptureFixture[str]) -> None:
     before = fingerprint(data_dir / "member" / "wal")
     assert main([str(data_dir)]) == CONSISTENT
     told = capsys.readouterr().out
@@ -81,10 +81,10 @@ STEPS = (
 
 
 @pytest.mark.parametrize("program", ["etcd", "pyetcd"])
-def test_the_usual_steps_to_switch_authentication_on_leave_a_consistent_directory(
+def test_directory_is_consistent_after_each_authentication_change(
     program: str, tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    """Nobody makes the role root: a user may be granted it all the same."""
+    """The steps never create the ``root`` role, because a user can be granted that role without it."""
     need("etcdctl")
     command = our_command() if program == "pyetcd" else (str(need("etcd")),)
     server = Server(command, tmp_path, FLAGS)
@@ -98,11 +98,11 @@ def test_the_usual_steps_to_switch_authentication_on_leave_a_consistent_director
         server.stop()
         assert main([str(server.data_dir)]) == CONSISTENT, capsys.readouterr().out
     server.start()
-    server.kill()  # what it applied is in the log alone
+    server.kill()  # The applied entries are now only in the WAL.
     assert main([str(server.data_dir)]) == CONSISTENT
 
 
-def test_a_member_that_ended_before_its_state_reached_the_disk_is_consistent(tmp_path: Path) -> None:
+def test_directory_is_consistent_if_member_is_killed_before_first_flush(tmp_path: Path) -> None:
     server = Server(our_command(), tmp_path)
     server.start()
     server.kill()
@@ -110,7 +110,7 @@ def test_a_member_that_ended_before_its_state_reached_the_disk_is_consistent(tmp
 
 
 def everything_of(folder: Path) -> list[tuple[str, int, int, bytes]]:
-    """Names, modes, times and contents of a folder and all in it."""
+    """Return the name, mode, modification time and contents of a directory and of everything in it."""
     return [
         (str(path), path.stat().st_mode, path.stat().st_mtime_ns, path.read_bytes() if path.is_file() else b"")
         for path in sorted((folder, *folder.rglob("*")))
@@ -141,7 +141,9 @@ def test_a_directory_on_a_read_only_mount_is_checked(data_dir: Path) -> None:
     assert done.returncode == CONSISTENT, done.stdout + done.stderr
 
 
-def test_no_directory_no_answer(tmp_path: Path, data_dir: Path, capsys: pytest.CaptureFixture[str]) -> None:
+def test_missing_or_locked_directory_is_not_checked(
+    tmp_path: Path, data_dir: Path, capsys: pytest.CaptureFixture[str]
+) -> None:
     assert main([str(tmp_path)]) == main([str(tmp_path / "none")]) == main([]) == NOT_CHECKED
     assert "is no data directory" in capsys.readouterr().err
     running = DataDirectory(str(data_dir))
@@ -199,7 +201,7 @@ EDITS: dict[str, tuple[Edit, str]] = {
 
 
 @pytest.mark.parametrize("edit", EDITS)
-def test_what_does_not_hold_is_named(data_dir: Path, capsys: pytest.CaptureFixture[str], edit: str) -> None:
+def test_each_database_inconsistency_is_reported(data_dir: Path, capsys: pytest.CaptureFixture[str], edit: str) -> None:
     backend = RocksBackend(str(data_dir / "member/snap/rocks"))
     change, words = EDITS[edit]
     change(backend)
@@ -207,8 +209,8 @@ def test_what_does_not_hold_is_named(data_dir: Path, capsys: pytest.CaptureFixtu
     assert words in problems(data_dir, capsys)
 
 
-def test_damaged_files_are_named(data_dir: Path, capsys: pytest.CaptureFixture[str]) -> None:
-    """One byte in the log, one in a snapshot file, one in a table."""
+def test_corrupt_files_are_reported_by_path(data_dir: Path, capsys: pytest.CaptureFixture[str]) -> None:
+    """Corrupt one byte each in the WAL, a snapshot file and a RocksDB table."""
     (segment,) = (data_dir / "member/wal").glob("*.wal")
     (snap,) = (data_dir / "member/snap").glob("*.snap")
     tables = sorted((data_dir / "member/snap/rocks").glob("*.sst"))
@@ -222,7 +224,7 @@ def test_damaged_files_are_named(data_dir: Path, capsys: pytest.CaptureFixture[s
 
 @pytest.fixture(scope="module")
 def official(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    """Of official etcd, killed in the middle of its life."""
+    """Return the data directory of an upstream etcd server that was killed while it was running."""
     server = Server((str(need("etcd")),), tmp_path_factory.mktemp("official"), FLAGS)
     server.start()
     try:
@@ -232,7 +234,7 @@ def official(tmp_path_factory: pytest.TempPathFactory) -> Path:
     return without_reserve(server.data_dir)
 
 
-def test_official_directories_imports_and_what_is_left_of_them(
+def test_etcd_directory_is_consistent_before_and_after_import(
     official: Path, tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
     shutil.copytree(official, tmp_path / "data")
@@ -254,7 +256,7 @@ def test_official_directories_imports_and_what_is_left_of_them(
 
 
 @pytest.mark.parametrize(("name", "words"), [("snap/db", "state: "), ("wal", "log: ")])
-def test_damaged_official_files_are_named(
+def test_corrupt_etcd_files_are_reported_by_path(
     official: Path, tmp_path: Path, capsys: pytest.CaptureFixture[str], name: str, words: str
 ) -> None:
     shutil.copytree(official, tmp_path / "data")
@@ -268,8 +270,8 @@ def test_damaged_official_files_are_named(
     assert words in told and str(path) in told
 
 
-def test_the_gap_a_received_snapshot_leaves_is_none(tmp_path: Path) -> None:
-    """Of a member that was behind: its leader sent the state at entry 10."""
+def test_wal_gap_covered_by_received_snapshot_is_not_an_error(tmp_path: Path) -> None:
+    """The WAL belongs to a follower that fell behind and received a snapshot at entry 10."""
     files, wal = Files(), str(tmp_path / "wal")
     create_wal(wal, b"", files)
     log = OfflineWal(read_wal(wal), files)

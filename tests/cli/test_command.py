@@ -1,4 +1,4 @@
-"""The command around the server: version, sub-commands, fast start, signals, readiness."""
+"""The top-level command: version output, dispatch to subcommands, startup imports, signals and systemd readiness."""
 
 from __future__ import annotations
 
@@ -28,13 +28,13 @@ def test_version_is_four_lines(capfd: pytest.CaptureFixture[str]) -> None:
 
 
 @pytest.mark.parametrize("word", ["-h", "--help", "-help", "--h"])
-def test_help(word: str, capfd: pytest.CaptureFixture[str]) -> None:
+def test_help_option_prints_usage_and_server_flags(word: str, capfd: pytest.CaptureFixture[str]) -> None:
     assert run_server("pyetcd", ["--name=x", word, "--nonsense"]) == 0
     out, err = capfd.readouterr()
     assert err.startswith("Usage:\n") and "--listen-client-urls 'http://localhost:2379'" in out
 
 
-def test_a_sub_command_that_is_not_installed(
+def test_missing_subcommand_module_is_reported(
     monkeypatch: pytest.MonkeyPatch, capfd: pytest.CaptureFixture[str]
 ) -> None:
     monkeypatch.setitem(command.SUB_COMMANDS, "migrate", "pyetcd.no_such_package.cli")
@@ -49,7 +49,7 @@ def test_a_sub_command_gets_its_arguments(monkeypatch: pytest.MonkeyPatch, tmp_p
     assert command.main(["check", "a", "b", "c"]) == 3
 
 
-def test_data_directories_that_are_none(tmp_path: Path, capfd: pytest.CaptureFixture[str]) -> None:
+def test_server_fails_on_invalid_data_directory(tmp_path: Path, capfd: pytest.CaptureFixture[str]) -> None:
     file = tmp_path / "file"
     file.write_text("")
     assert run_server("pyetcd", [f"--data-dir={file}/x"]) == 1
@@ -60,8 +60,8 @@ def test_data_directories_that_are_none(tmp_path: Path, capfd: pytest.CaptureFix
     assert "invalid datadir; both member and proxy directories exist" in capfd.readouterr().err
 
 
-def test_version_needs_nothing_heavy() -> None:
-    """Test frameworks ask for the version before every start."""
+def test_version_option_imports_no_large_libraries() -> None:
+    """Test frameworks run ``--version`` before they start each server."""
     script = """
         import sys
         from pyetcd.cli.main import main
@@ -110,7 +110,7 @@ def test_readiness_is_told_to_whoever_asked(tmp_path: Path) -> None:
 
 @pytest.mark.parametrize("loop", ["uvloop", "asyncio"])
 def test_a_signal_wakes_the_loop(loop: str) -> None:
-    """The way the server uses it: a loop without handlers of its own, idle when the signal comes."""
+    """As in the server, the event loop has no signal handlers of its own and is idle when the signal arrives."""
     script = """
         import sys
         from pyetcd.server.process.signals import end_by_signal, on_stop_signals

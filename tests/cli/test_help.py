@@ -7,6 +7,8 @@ import re
 import shlex
 import subprocess
 from collections.abc import Iterator
+from contextlib import redirect_stdout
+from io import StringIO
 
 import pytest
 
@@ -160,6 +162,13 @@ def test_backup_page_is_an_alias_of_backup_ui() -> None:
     assert ROOT.parse_args(["backup", "page", "a"]).run is ROOT.parse_args(["backup", "ui", "a"]).run
 
 
+@pytest.fixture(scope="module")
+def bash_script() -> str:
+    with redirect_stdout(StringIO()) as output:
+        assert main(["completion", "bash"]) == 0
+    return output.getvalue()
+
+
 @pytest.mark.parametrize(
     ("typed", "expected"),
     [
@@ -171,11 +180,8 @@ def test_backup_page_is_an_alias_of_backup_ui() -> None:
         ("migrate cutover --fence cor", "corrupt"),
     ],
 )
-def test_bash_completes_commands_options_and_choices(
-    typed: str, expected: str, capsys: pytest.CaptureFixture[str]
-) -> None:
-    _, script, _ = run("completion bash", capsys)
-    script += f"""
+def test_bash_completes_commands_options_and_choices(typed: str, expected: str, bash_script: str) -> None:
+    script = f"""{bash_script}
         COMP_WORDS=(pyetcd {typed}) COMP_CWORD={len(typed.split())}
         $(complete -p pyetcd | sed 's/.*-F //; s/ .*//')
         echo "${{COMPREPLY[@]}}"

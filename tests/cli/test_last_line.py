@@ -1,4 +1,4 @@
-"""The last line of a command that does not start is for the person at the terminal; programs read etcd's words only."""
+"""A failed startup ends with a plain explanation on a terminal. Programs get only etcd's output."""
 
 from __future__ import annotations
 
@@ -31,12 +31,12 @@ LAST_LINES = [
 
 
 def on_a_terminal(words: list[str], folder: Path) -> tuple[int, str]:
-    """The exit status of our command, and all that it writes to its terminal."""
+    """Run ``pyetcd`` on a pseudo-terminal, and return its exit status and all of its output."""
     ours, theirs = pty.openpty()
     command = subprocess.Popen([*our_command(), *words], cwd=folder, stdin=theirs, stdout=theirs, stderr=theirs)
     os.close(theirs)
     said = b""
-    with suppress(OSError):  # as Linux ends what a closed terminal still has to say
+    with suppress(OSError):  # Linux reports the end of a closed terminal's output as an error.
         while piece := os.read(ours, 65536):
             said += piece
     os.close(ours)
@@ -44,13 +44,13 @@ def on_a_terminal(words: list[str], folder: Path) -> tuple[int, str]:
 
 
 @pytest.mark.parametrize(("words", "status", "text"), LAST_LINES, ids=[each[0] for each in LAST_LINES])
-def test_the_last_line_says_what_was_wrong(words: str, status: int, text: str, tmp_path: Path) -> None:
+def test_last_line_on_terminal_explains_the_error(words: str, status: int, text: str, tmp_path: Path) -> None:
     found, said = on_a_terminal(words.split(), tmp_path)
     assert found == status
     assert text in said.splitlines()[-1]
 
 
-def test_a_taken_port_names_the_flag_that_chooses_another(tmp_path: Path) -> None:
+def test_address_in_use_error_names_the_flag_to_change(tmp_path: Path) -> None:
     port = next(free_ports)
     flags = [f"--listen-peer-urls=http://127.0.0.1:{port}", f"--listen-client-urls=http://127.0.0.1:{port}"]
     status, said = on_a_terminal([*flags, f"--advertise-client-urls=http://127.0.0.1:{port}"], tmp_path)
@@ -59,6 +59,6 @@ def test_a_taken_port_names_the_flag_that_chooses_another(tmp_path: Path) -> Non
     assert "--listen-client-urls" in said.splitlines()[-1]
 
 
-def test_programs_read_what_etcd_writes(tmp_path: Path) -> None:
+def test_extra_argument_without_terminal_prints_only_json_logs(tmp_path: Path) -> None:
     done = subprocess.run([*our_command(), "start"], cwd=tmp_path, capture_output=True, text=True)
     assert all(line.startswith("{") for line in done.stderr.splitlines())

@@ -1,4 +1,4 @@
-"""What a running server shows of its command line to everybody: the system, its debug pages and its log."""
+"""A running server hides the secrets in its command line from ``ps``, its debug endpoints and its log."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ SECRET = "geheim"
 
 
 def shown_by(server: Server) -> dict[str, str]:
-    """Every place that has the command line, by name."""
+    """Return the contents of each source that could reveal the command line, by name."""
     assert server.process is not None
     pages = {
         name: urllib.request.urlopen(f"http://{server.endpoint}/debug/{name}").read().decode()
@@ -53,7 +53,7 @@ def test_a_server_shows_its_command_line_without_the_secret(tmp_path: Path, flag
 
 @pytest.mark.parametrize("name", ["ETCD_DISCOVERY_PASSWORD", "ETCD_ROOT_PASSWORD"])
 def test_a_variable_with_a_password_is_not_repeated_in_the_log(tmp_path: Path, name: str) -> None:
-    """Whether etcd knows it or not."""
+    """The value is hidden for both recognized and unrecognized variables."""
     server = Server(our_command(), tmp_path, environment={**os.environ, name: SECRET})
     server.start()
     server.stop()
@@ -71,7 +71,7 @@ PROGRAM = "import json, sys; from pyetcd.cli.own_words import own_words; print(j
         ([], []),
     ],
 )
-def test_the_program_knows_what_it_was_given(tmp_path: Path, words: list[str], shown: list[str]) -> None:
+def test_original_arguments_survive_redaction(tmp_path: Path, words: list[str], shown: list[str]) -> None:
     (tmp_path / "program.py").write_text(PROGRAM)
     done = subprocess.run([sys.executable, str(tmp_path / "program.py"), *words], capture_output=True, check=True)
     assert json.loads(done.stdout) == [words, shown]

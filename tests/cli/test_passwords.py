@@ -1,4 +1,4 @@
-"""Where commands take a password from: as etcdctl does, or out of a file."""
+"""Commands read credentials from options, environment variables, a file or a prompt."""
 
 from __future__ import annotations
 
@@ -45,35 +45,35 @@ def test_flags_and_environment_name_the_user_as_for_etcdctl(
     assert given(*words, environ=environ) == login
 
 
-def test_the_environment_is_about_the_source_only() -> None:
+def test_environment_does_not_apply_to_prefixed_options() -> None:
     assert given("--to-user=root:there", environ=FROM_THE_ENVIRONMENT, prefix="to-") == ("root", "there")
     assert given(environ=FROM_THE_ENVIRONMENT, prefix="to-") == ("", "")
 
 
 @pytest.mark.parametrize("content", [b"word", b"word\n", b"word\r\n", b"\xef\xbb\xbfword\r\n", b"word\n\n"])
-def test_what_editors_add_to_a_file_is_not_part_of_the_password(tmp_path: Path, content: bytes) -> None:
+def test_password_file_ignores_byte_order_mark_and_trailing_newlines(tmp_path: Path, content: bytes) -> None:
     (tmp_path / "password").write_bytes(content)
     assert given("--user=root", f"--password-file={tmp_path / 'password'}") == ("root", "word")
 
 
 @pytest.mark.parametrize("content", [b"", b"\n", b"one\ntwo\n", "word".encode("utf-16")])
-def test_a_file_without_a_password_is_named(tmp_path: Path, content: bytes) -> None:
+def test_invalid_password_file_is_reported_by_path(tmp_path: Path, content: bytes) -> None:
     (tmp_path / "password").write_bytes(content)
     with pytest.raises(NoLogin, match=str(tmp_path / "password")):
         given("--user=root", f"--password-file={tmp_path / 'password'}")
 
 
-def test_blanks_belong_to_a_password(tmp_path: Path) -> None:
+def test_password_file_keeps_spaces(tmp_path: Path) -> None:
     (tmp_path / "password").write_text(" a b \n")
     assert given("--user=root", f"--password-file={tmp_path / 'password'}").password == " a b "
 
 
-def test_two_passwords_are_refused(tmp_path: Path) -> None:
+def test_password_and_password_file_together_are_rejected(tmp_path: Path) -> None:
     with pytest.raises(NoLogin, match="one is enough"):
         given("--user=root", "--password=word", f"--password-file={tmp_path}")
 
 
-def test_without_a_terminal_a_sentence_says_how_to_give_a_password(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_missing_password_without_terminal_suggests_file_or_variable(monkeypatch: pytest.MonkeyPatch) -> None:
     with open(os.devnull) as nothing:
         monkeypatch.setattr(sys, "stdin", nothing)
         with pytest.raises(NoLogin, match="--password-file or ETCDCTL_PASSWORD"):
@@ -87,7 +87,7 @@ print("got", login_of(Namespace(user="root", password="", password_file=""), env
 """
 
 
-def test_a_terminal_is_asked_and_does_not_show_the_password() -> None:
+def test_password_prompt_does_not_echo() -> None:
     terminal, end = pty.openpty()
     ask = (sys.executable, "-c", QUESTION)
     with subprocess.Popen(ask, stdin=end, stdout=end, stderr=end, start_new_session=True) as process:

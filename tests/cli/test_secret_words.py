@@ -1,4 +1,4 @@
-"""What a command line shows of the secrets in it: nothing, whichever flag has them."""
+"""Secrets are redacted from a command line, whichever flag contains them."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ def test_a_secret_is_hidden(word: str, shown: str) -> None:
         ["--name", "user:x", "--initial-cluster=a=http://127.0.0.1:2380", "--listen-client-urls", "unix://a@b:1"],
     ],
 )
-def test_everything_else_stays(words: list[str]) -> None:
+def test_arguments_without_secrets_are_unchanged(words: list[str]) -> None:
     assert without_secrets(words) == words
 
 
@@ -47,5 +47,5 @@ def test_everything_else_stays(words: list[str]) -> None:
         ("PASSWORD=word", "***"),
     ],
 )
-def test_an_operators_command_is_known_by_its_program(command: str, shown: str) -> None:
+def test_user_supplied_command_is_shown_as_program_name_only(command: str, shown: str) -> None:
     assert shown_command(command) == shown

@@ -1,4 +1,4 @@
-"""Whatever a person types ends in an answer or in one sentence, with the right exit status; never in a traceback."""
+"""A command that fails prints one line instead of a traceback, and exits with the documented status."""
 
 from __future__ import annotations
 
@@ -29,14 +29,14 @@ SENTENCES = [
 
 
 @pytest.mark.parametrize(("words", "status", "text"), SENTENCES, ids=[each[0] for each in SENTENCES])
-def test_one_sentence(words: str, status: int, text: str) -> None:
+def test_failure_prints_one_line(words: str, status: int, text: str) -> None:
     done = subprocess.run([*our_command(), *words.split()], capture_output=True, text=True)
     assert done.returncode == status
     assert text in done.stderr and len(done.stderr.splitlines()) == 1
 
 
-def test_a_reader_that_has_seen_enough() -> None:
-    """``pyetcd compat list | head``."""
+def test_closed_output_pipe_exits_silently_with_status_141() -> None:
+    """This simulates ``pyetcd compat list | head``."""
     reading, writing = os.pipe()
     os.close(reading)
     done = subprocess.run([*our_command(), "compat", "list"], stdout=writing, stderr=subprocess.PIPE, text=True)

@@ -1,4 +1,4 @@
-"""``make serve``: four lines for a person, once the server is ready, and nothing else on a quiet day."""
+"""``make serve`` prints four lines when the server is ready, and nothing else unless there is a problem."""
 
 from __future__ import annotations
 
@@ -19,13 +19,13 @@ from tools.serve import first_put
 
 @pytest.fixture
 def etcdctl(tmp_path: Path) -> str:
-    """A folder with an etcdctl in it, for PATH."""
+    """Return a directory for PATH that contains a placeholder ``etcdctl``."""
     (tmp_path / "bin").mkdir()
     (tmp_path / "bin" / "etcdctl").touch(0o755)
     return str(tmp_path / "bin")
 
 
-def test_it_says_where_it_is_and_what_to_try(tmp_path: Path, etcdctl: str) -> None:
+def test_ready_server_prints_url_data_directory_and_next_steps(tmp_path: Path, etcdctl: str) -> None:
     client, peer = next(free_ports), next(free_ports)
     flags = [
         f"--data-dir={tmp_path}/data",
@@ -48,7 +48,7 @@ def test_it_says_where_it_is_and_what_to_try(tmp_path: Path, etcdctl: str) -> No
     assert rest == ""
 
 
-def test_what_it_tells_to_try_without_etcdctl_stores_a_key(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_suggested_command_stores_a_key_without_etcdctl(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("PATH", "")
     with Etcd() as etcd:
         _, url, _, body = shlex.split(first_put(etcd.url))

@@ -1,4 +1,4 @@
-"""``pyetcd snapshot``: what is refused and leaves nothing behind, and the same output as official etcdutl."""
+"""``pyetcd snapshot``: its output matches etcdutl's, and a failed restore leaves no files behind."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ ME = ["--name=m1", "--initial-cluster=m1=http://10.0.0.1:2380", "--initial-adver
 
 
 def rows() -> dict[str, list[Row]]:
-    """Two live keys, one deleted, of a cluster with other members."""
+    """Return a database with two current keys and one deleted key, from a cluster with different members."""
     found: dict[str, list[Row]] = {bucket: [] for bucket in Bucket}
     found[Bucket.KEY] = [
         (main_key(2), encode_first_version(b"a", 2, b"1", 0)),
@@ -70,7 +70,7 @@ def state(target: Path) -> dict[Bucket, list[Row]]:
         backend.close()
 
 
-def test_the_state_is_copied_and_the_members_are_new(snapshot: Path, tmp_path: Path) -> None:
+def test_restore_copies_data_and_replaces_members(snapshot: Path, tmp_path: Path) -> None:
     target = tmp_path / "data"
     assert restore(snapshot, target) == 0
     found = state(target)
@@ -86,8 +86,8 @@ def test_the_state_is_copied_and_the_members_are_new(snapshot: Path, tmp_path: P
     assert meta[b"storageVersion"] == b"3.7.0"
 
 
-def test_a_restore_that_was_killed_leaves_nothing_to_start_on(snapshot: Path, tmp_path: Path) -> None:
-    """Killed when all rows were copied, and before the new members and the log were there."""
+def test_server_does_not_start_on_interrupted_restore(snapshot: Path, tmp_path: Path) -> None:
+    """The restore is killed after it copies the rows, and before it writes the new members and the WAL."""
     ending = "import os, sys, pyetcd.server.datadir.restore as r; r._join = lambda *_: os._exit(9); "
     program = ending + "from pyetcd.cli.snapshot import main; main(sys.argv[1:])"
     server = Server(our_command(), tmp_path)
@@ -97,8 +97,10 @@ def test_a_restore_that_was_killed_leaves_nothing_to_start_on(snapshot: Path, tm
         server.start()
 
 
-def test_somebody_else_is_there(snapshot: Path, tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
-    """Another restore that has only begun: it is not cleaned away."""
+def test_restore_fails_and_keeps_directory_locked_by_another_process(
+    snapshot: Path, tmp_path: Path, capsys: pytest.CaptureFixture[str]
+) -> None:
+    """The directory belongs to another restore that has just started, so it must not be removed."""
     held = lock_directory(str(tmp_path / "data"))
     assert restore(snapshot, tmp_path / "data", f"--wal-dir={tmp_path / 'log'}") == FAILED
     assert "is in use by process" in capsys.readouterr().err
@@ -107,7 +109,7 @@ def test_somebody_else_is_there(snapshot: Path, tmp_path: Path, capsys: pytest.C
     assert restore(snapshot, tmp_path / "data") == 0
 
 
-def test_another_token_is_another_cluster(snapshot: Path, tmp_path: Path) -> None:
+def test_different_cluster_tokens_produce_different_ids(snapshot: Path, tmp_path: Path) -> None:
     found = set()
     for token in ("one", "two"):
         assert restore(snapshot, tmp_path / token, f"--initial-cluster-token={token}") == 0
@@ -115,7 +117,7 @@ def test_another_token_is_another_cluster(snapshot: Path, tmp_path: Path) -> Non
     assert len(found) == 2
 
 
-def test_the_log_of_three_members(snapshot: Path, tmp_path: Path) -> None:
+def test_three_restored_members_share_cluster_id_and_raft_log(snapshot: Path, tmp_path: Path) -> None:
     urls = {name: f"http://10.0.0.{name[1]}:2380" for name in ("m1", "m2", "m3")}
     cluster = "--initial-cluster=" + ",".join(f"{name}={url}" for name, url in urls.items())
     logs = {}
@@ -131,13 +133,13 @@ def test_the_log_of_three_members(snapshot: Path, tmp_path: Path) -> None:
     assert len({tuple(entry.data for entry in log.entries) for log in logs.values()}) == 1
 
 
-def test_the_log_elsewhere(snapshot: Path, tmp_path: Path) -> None:
+def test_restore_writes_wal_to_wal_dir(snapshot: Path, tmp_path: Path) -> None:
     assert restore(snapshot, tmp_path / "data", f"--wal-dir={tmp_path / 'log'}") == 0
     assert read_wal(str(tmp_path / "log")).last_index == 1
     assert not (tmp_path / "data/member/wal").exists()
 
 
-def test_a_copied_database_needs_the_switch(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+def test_file_without_checksum_requires_skip_hash_check(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     path = tmp_path / "db"
     path.write_bytes(image())
     assert restore(path, tmp_path / "data") == FAILED
@@ -146,7 +148,7 @@ def test_a_copied_database_needs_the_switch(tmp_path: Path, capsys: pytest.Captu
     assert restore(path, tmp_path / "data", "--skip-hash-check") == 0
 
 
-def test_a_higher_revision(snapshot: Path, tmp_path: Path) -> None:
+def test_bump_revision_raises_revision_and_marks_it_compacted(snapshot: Path, tmp_path: Path) -> None:
     assert restore(snapshot, tmp_path / "data", "--bump-revision=100", "--mark-compacted") == 0
     found = state(tmp_path / "data")
     assert found[Bucket.KEY][-1] == (main_key(105), b"")
@@ -154,7 +156,7 @@ def test_a_higher_revision(snapshot: Path, tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("flags", [["--bump-revision=5"], ["--mark-compacted"], ["--bump-revision=-1"], ["--unknown"]])
-def test_flags_that_do_not_fit(snapshot: Path, tmp_path: Path, flags: list[str]) -> None:
+def test_invalid_options_fail_without_creating_directory(snapshot: Path, tmp_path: Path, flags: list[str]) -> None:
     assert restore(snapshot, tmp_path / "data", *flags) == BAD_ARGUMENTS
     assert not (tmp_path / "data").exists()
 
@@ -167,7 +169,7 @@ def test_flags_that_do_not_fit(snapshot: Path, tmp_path: Path, flags: list[str])
         ("--initial-advertise-peer-urls=10.0.0.1", "URL scheme must be http"),
     ],
 )
-def test_a_member_that_is_not_of_its_cluster(
+def test_restore_fails_if_member_does_not_match_initial_cluster(
     snapshot: Path, tmp_path: Path, capsys: pytest.CaptureFixture[str], flag: str, words: str
 ) -> None:
     assert restore(snapshot, tmp_path / "data", flag) == FAILED
@@ -175,7 +177,9 @@ def test_a_member_that_is_not_of_its_cluster(
     assert not (tmp_path / "data").exists()
 
 
-def test_targets_that_are_taken(snapshot: Path, tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+def test_restore_fails_and_keeps_nonempty_target_directories(
+    snapshot: Path, tmp_path: Path, capsys: pytest.CaptureFixture[str]
+) -> None:
     target = tmp_path / "data"
     target.mkdir()
     (target / "precious").write_text("mine")
@@ -187,7 +191,7 @@ def test_targets_that_are_taken(snapshot: Path, tmp_path: Path, capsys: pytest.C
 
 
 @pytest.mark.parametrize("place", [0, 70, PAGE_SIZE * 3, -1])
-def test_any_changed_byte_is_refused_by_the_digest(
+def test_changed_byte_fails_checksum(
     snapshot: Path, tmp_path: Path, capsys: pytest.CaptureFixture[str], place: int
 ) -> None:
     data = bytearray(snapshot.read_bytes())
@@ -198,7 +202,7 @@ def test_any_changed_byte_is_refused_by_the_digest(
     assert not (tmp_path / "data").exists()
 
 
-def test_damage_is_found_without_a_digest(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+def test_corrupt_page_is_detected_without_checksum(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     path = tmp_path / "db"
     data = image()
     path.write_bytes(data[: 2 * PAGE_SIZE] + bytes(PAGE_SIZE) + data[3 * PAGE_SIZE :])
@@ -208,7 +212,7 @@ def test_damage_is_found_without_a_digest(tmp_path: Path, capsys: pytest.Capture
 
 
 @pytest.mark.parametrize("raw", [b"short", b"17 bytes of noise", to_key(pack(2, 0)) + b"x"])
-def test_what_is_no_revision_is_found(tmp_path: Path, capsys: pytest.CaptureFixture[str], raw: bytes) -> None:
+def test_status_rejects_invalid_revision_key(tmp_path: Path, capsys: pytest.CaptureFixture[str], raw: bytes) -> None:
     data: dict[str, list[Row]] = {bucket: [] for bucket in Bucket}
     data[Bucket.KEY] = [(raw, b"\x0a\x01k")]
     made = Image(data, data.__getitem__)
@@ -219,13 +223,13 @@ def test_what_is_no_revision_is_found(tmp_path: Path, capsys: pytest.CaptureFixt
     assert f"bucket key: {raw.hex()} is no revision of a key" in capsys.readouterr().err
 
 
-def test_no_such_file(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+def test_missing_file_fails_status_and_restore(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     assert main(["status", str(tmp_path / "none")]) == FAILED == restore(tmp_path / "none", tmp_path / "data")
     assert "No such file" in capsys.readouterr().err
 
 
 @pytest.mark.parametrize("form", ["simple", "json", "fields", "table"])
-def test_status_says_what_etcdutl_says(snapshot: Path, capsys: pytest.CaptureFixture[str], form: str) -> None:
+def test_status_output_matches_etcdutl(snapshot: Path, capsys: pytest.CaptureFixture[str], form: str) -> None:
     official = subprocess.run(
         [str(need("etcdutl")), "snapshot", "status", str(snapshot), "-w", form], capture_output=True, text=True
     )
@@ -233,8 +237,8 @@ def test_status_says_what_etcdutl_says(snapshot: Path, capsys: pytest.CaptureFix
     assert official.returncode == 0 and capsys.readouterr().out == official.stdout
 
 
-def test_official_etcdutl_restores_the_same_file(snapshot: Path, tmp_path: Path) -> None:
-    """What it makes of the members and of the log's position is what we make of them."""
+def test_restore_result_matches_etcdutl(snapshot: Path, tmp_path: Path) -> None:
+    """Both tools must produce the same members and the same position in the Raft log."""
     done = subprocess.run(
         [str(need("etcdutl")), "snapshot", "restore", str(snapshot), f"--data-dir={tmp_path / 'official'}", *ME],
         capture_output=True,
@@ -254,5 +258,5 @@ def test_official_etcdutl_restores_the_same_file(snapshot: Path, tmp_path: Path)
     ("size", "text"),
     [(0, "0 B"), (9, "9 B"), (20, "20 B"), (999, "999 B"), (20480, "20 kB"), (1_050_000, "1.1 MB"), (10**10, "10 GB")],
 )
-def test_human_sizes(size: int, text: str) -> None:
+def test_sizes_are_formatted_in_decimal_units(size: int, text: str) -> None:
     assert human_bytes(size) == text
