@@ -1,6 +1,6 @@
-"""Parse ``pyetcd compat``: run and list.
+"""The ``pyetcd compat`` command and its subcommands.
 
-Exit codes: 0 the same, 1 different, 2 nothing could be judged.
+The exit status is 0 if the results match, 1 if they differ, and 2 if nothing could be tested.
 """
 
 from __future__ import annotations
@@ -26,11 +26,11 @@ BUILT_OFFICIAL = Path(__file__).resolve().parent.parent / ".peers" / "bin" / "et
 
 
 def main(argv: Sequence[str]) -> int:
-    """Run a command; ``argv`` is without the program name."""
+    """Run a subcommand and return the exit status. ``argv`` does not include the program name."""
     arguments = build_parser().parse_args(list(argv))
     try:
         return _run(arguments) if arguments.verb == "run" else _list(arguments)
-    except BrokenPipeError:  # `| head`, which is no judgement
+    except BrokenPipeError:  # A closed pipe is not a test result. cli/main.py handles it.
         raise
     except (NotRun, LookupError, OSError) as error:
         print(f"pyetcd compat: {sentence(error)}", file=sys.stderr)
@@ -105,11 +105,11 @@ def _run(arguments: argparse.Namespace) -> int:
     from .runner import Commands, run_client
     from .server import version_of
 
-    os.environ.update(exceptions(os.environ))  # for the clients of every language
+    os.environ.update(exceptions(os.environ))  # The clients inherit these proxy exceptions.
     clients = select(arguments.only, arguments.skip, fast=arguments.fast)
     for path in (arguments.html, arguments.json):
         if path and path != "-":
-            open(path, "a").close()  # found out before the run, not behind it
+            open(path, "a").close()  # Fail before the run if the report cannot be written.
     official, ours = arguments.official or _official(), arguments.ours or _ours()
     versions = version_of(official), version_of(ours)
     console = Console(stderr=True, highlight=False, markup=False, emoji=False, soft_wrap=True)
@@ -135,7 +135,7 @@ def _list(arguments: argparse.Namespace) -> int:
 
 
 def _official() -> str:
-    """Return the command of official etcd.  Raises NotRun when there is none."""
+    """Return the command that starts upstream etcd. Raises NotRun if etcd is not found."""
     if named := os.environ.get("PYETCD_COMPAT_OFFICIAL"):
         return named
     for path in (str(BUILT_OFFICIAL), "etcd"):

@@ -1,6 +1,6 @@
-"""Parse ``pyetcd conformance``: run, record, duel, stress, hunt.
+"""The ``pyetcd conformance`` command and its subcommands.
 
-Exit codes: 0 the same, 1 different, 2 could not judge.
+The exit status is 0 if the server passed, 1 if it failed, and 2 if it could not be tested.
 """
 
 from __future__ import annotations
@@ -22,16 +22,16 @@ ALLOW_DIRTY_HELP = "Delete all keys and leases of a running server before the te
 
 
 def main(argv: Sequence[str]) -> int:
-    """Run a command; ``argv`` is without the program name."""
+    """Run a subcommand and return the exit status. ``argv`` does not include the program name."""
     arguments = build_parser().parse_args(list(argv), argparse.Namespace(words=list(argv)))
-    with suppress(ValueError):  # not the main thread: then signals are not ours
+    with suppress(ValueError):  # Only the main thread can install signal handlers.
         _end_as_by_ctrl_c()
     from .commands import BadCertificate, CannotJudge, CaseError
 
     handler: Callable[[argparse.Namespace], int] = arguments.handler
     try:
         return handler(arguments)
-    except BrokenPipeError:  # `| head`, which is no judgement
+    except BrokenPipeError:  # A closed pipe is not a test result. cli/main.py handles it.
         raise
     except (CannotJudge, CaseError, BadCertificate, LookupError, OSError) as error:
         print(f"pyetcd conformance: {sentence(error)}", file=sys.stderr)
@@ -42,9 +42,9 @@ def main(argv: Sequence[str]) -> int:
 
 
 def _end_as_by_ctrl_c() -> None:
-    """Treat SIGTERM and SIGHUP as Ctrl-C, so that a judged server is left as it was; `nohup` goes on.
+    """Handle SIGTERM and SIGHUP like Ctrl-C, so that the server under test is restored to its original state.
 
-    Raises ValueError.
+    An ignored signal stays ignored, as under ``nohup``. Raises ValueError outside the main thread.
     """
     for number in (signal.SIGTERM, signal.SIGHUP):
         if signal.getsignal(number) != signal.SIG_IGN:
@@ -325,7 +325,7 @@ def _add_reach(parser: argparse.ArgumentParser) -> None:
 
 
 def _command(name: str) -> Callable[[argparse.Namespace], int]:
-    """Return a command, imported when it is called: `--help` needs no grpcio."""
+    """Import and return the function of a subcommand. The late import keeps grpcio out of ``--help``."""
     from . import commands
 
     handler: Callable[[argparse.Namespace], int] = getattr(commands, name)

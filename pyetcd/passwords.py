@@ -1,6 +1,6 @@
-"""The login at an etcd: a user and a password, as etcdctl asks for them, or out of a file.
+"""Reads etcd credentials from options, environment variables, a file or a prompt, following etcdctl's conventions.
 
-For commands that use argparse: ``add_login_flags`` adds the flags, ``login_of`` returns the login they give.
+A command calls ``add_login_flags`` on its parser, and then ``login_of`` on the parsed arguments.
 """
 
 from __future__ import annotations
@@ -16,11 +16,11 @@ USER, PASSWORD = "ETCDCTL_USER", "ETCDCTL_PASSWORD"
 
 
 class NoLogin(ValueError):
-    """There is no password; the text says why, and which ways there are to give one."""
+    """The password could not be determined. The message gives the reason."""
 
 
 class UserLogin(NamedTuple):
-    """A user's name and password, both "" for no login."""
+    """A user name and a password. Both are empty if the command does not authenticate."""
 
     user: str = ""
     password: str = ""
@@ -52,9 +52,10 @@ def add_login_flags(parser: ArgumentParser, prefix: str = "", whose: str = "User
 
 
 def login_of(given: Namespace, prefix: str = "", environ: Mapping[str, str] = os.environ) -> UserLogin:
-    """Return the login that ``add_login_flags`` has read; without a prefix the environment may name it too.
+    """Return the credentials from the options of ``add_login_flags``, prompting for a missing password.
 
-    Raises NoLogin, and OSError for a file that cannot be read.
+    Environment variables apply only if there is no ``prefix``. Raises NoLogin, or OSError if the password file cannot
+    be read.
     """
     user, password, file = (
         getattr(given, f"{prefix}{name}".replace("-", "_")) for name in ("user", "password", "password-file")
@@ -71,16 +72,16 @@ def login_of(given: Namespace, prefix: str = "", environ: Mapping[str, str] = os
 
 
 def _with_environment(user: str, password: str, environ: Mapping[str, str]) -> tuple[str, str]:
-    """Fill in what no flag says.  NAME:PASSWORD on the command line is whole."""
+    """Fill in missing values from the environment. ``--user NAME:PASSWORD`` overrides the password variable."""
     if password or ":" in user:
         return user or environ.get(USER, ""), password
     return user or environ.get(USER, ""), environ.get(PASSWORD, "")
 
 
 def read_password(path: str) -> str:
-    """Return the password in a file, without the line's end and the byte order mark that editors add.
+    """Return the password in a file, without the trailing newlines or the byte order mark that editors add.
 
-    Raises NoLogin, OSError.
+    Raises NoLogin or OSError.
     """
     with open(path, "rb") as file:
         content = file.read()
@@ -94,7 +95,7 @@ def read_password(path: str) -> str:
 
 
 def _asked(user: str, prefix: str) -> str:
-    """Ask at the terminal."""
+    """Prompt for the password. Raises NoLogin if there is no terminal or no input."""
     if sys.stdin is None or not sys.stdin.isatty():
         ways = f"give --{prefix}password-file" + ("" if prefix else f" or {PASSWORD}")
         raise NoLogin(f"the password of {user} is needed, and there is no terminal to ask at: {ways}")

@@ -1,1 +1,1 @@
-"""The command ``pyetcd``: the server with etcd's own flags, and sub-commands that are imported when asked for."""
+"""The ``pyetcd`` command: the server, which accepts etcd's flags, and the subcommands, which are imported on demand."""

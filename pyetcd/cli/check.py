@@ -1,4 +1,4 @@
-"""``pyetcd check DIR``: is a data directory consistent?  Ours, or one of official etcd; no server may run on it."""
+"""The ``pyetcd check`` command, which checks the data directory of a stopped pyetcd or etcd server for corruption."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ _PROGRESS_SECONDS = 0.2
 
 
 def main(arguments: Sequence[str]) -> int:
-    """Run the sub-command; the result is the exit status."""
+    """Check the directory, print the report, and return the exit status."""
     try:
         given = build_parser().parse_args(arguments)
     except SystemExit as ending:
@@ -97,7 +97,7 @@ def _plain(report: Report) -> dict[str, object]:
 
 
 class _Bar:
-    """A line on a terminal that shows the progress; nothing anywhere else."""
+    """Shows a progress line if standard error is a terminal."""
 
     def __init__(self) -> None:
         self._on = sys.stderr.isatty()

@@ -1,4 +1,8 @@
-"""The end of a migration's process: in order once it serves, and never forgotten while it starts again."""
+"""Signal handling for the shutdown of a migration or backup process.
+
+A member that is serving shuts down gracefully. A signal that arrives while a migration restarts its process is not
+lost.
+"""
 
 from __future__ import annotations
 
@@ -12,9 +16,9 @@ ENDING = (signal.SIGTERM, signal.SIGINT, signal.SIGHUP)
 
 
 def on_end(told: Callable[[], object]) -> None:
-    """Call ``told`` at each signal that ends the member, and have a closed terminal end it in order, too.
+    """Call ``told`` for each shutdown signal, and make SIGHUP from a closed terminal shut down gracefully.
 
-    For the main thread, once the member's own handler is there (server/process/signals.py).
+    Call this function on the main thread, after server/process/signals.py has installed the member's own handler.
     """
     in_order = signal.getsignal(signal.SIGTERM)
 
@@ -24,23 +28,29 @@ def on_end(told: Callable[[], object]) -> None:
             in_order(signal.SIGTERM if number == signal.SIGHUP else number, frame)
 
     for number in ENDING:
-        if signal.getsignal(number) is not signal.SIG_IGN:  # as under nohup
+        if signal.getsignal(number) is not signal.SIG_IGN:  # An ignored signal stays ignored, as under nohup.
             signal.signal(number, end)
 
 
 def end_at_once_from_now_on() -> None:
-    """Let the next signal end the process where it stands; one that has come has been told by now."""
+    """Make the next shutdown signal terminate the process immediately.
+
+    Any earlier signal has already been reported to the callback of ``on_end``.
+    """
     for number in ENDING:
         if signal.getsignal(number) is not signal.SIG_IGN:
             signal.signal(number, signal.SIG_DFL if os.getpid() != 1 else lambda *_: os._exit(0))
 
 
 def end_copying(close: Callable[[], object]) -> None:
-    """End a process whose member may not serve yet, once ``close`` has seen to it that all answers are out."""
+    """Terminate a process whose member might not be serving yet.
+
+    A background thread first calls ``close``, which waits until all pending responses have been sent.
+    """
 
     def end() -> None:
         close()
-        if os.getpid() == 1:  # which the kernel spares
+        if os.getpid() == 1:  # The kernel does not apply the default signal action to PID 1.
             os._exit(0)
         os.kill(os.getpid(), signal.SIGTERM)
 

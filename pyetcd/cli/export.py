@@ -1,4 +1,4 @@
-"""``pyetcd migrate export``: keeps an official cluster current with a source."""
+"""The ``pyetcd migrate export`` command, which continuously replicates one cluster to another."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from pyetcd.cli.migrate_flags import access_of, endpoints_in
 
 
 def export(given: argparse.Namespace, _: list[str]) -> int:
-    """Run until a signal ends it."""
+    """Run the export until the process receives SIGINT or SIGTERM."""
     import signal
 
     from pyetcd.cli.mirror import claim_for
@@ -23,7 +23,7 @@ def export(given: argparse.Namespace, _: list[str]) -> int:
     source = ClusterClient(endpoints_in(given.source), access_of(given))
     target = ClusterClient(endpoints_in(given.to), access_of(given, "to-"))
     data_dir = Path(given.data_dir)
-    claim_for(given.data_dir, EXPORTED)  # until the process ends
+    claim_for(given.data_dir, EXPORTED)  # The directory stays locked until the process exits.
     running = Export(source, target, Journal(data_dir), Logger(), overwrite=given.overwrite)
     for number in (signal.SIGINT, signal.SIGTERM):
         signal.signal(number, lambda *_: running.stop())

@@ -1,4 +1,4 @@
-"""The last line of a start that failed: on a terminal one plain sentence, below what etcd writes for programs."""
+"""Explains a failed startup in one final line. The line follows etcd's log output, and appears only on a terminal."""
 
 from __future__ import annotations
 
@@ -15,20 +15,20 @@ _IN_USE = re.compile(r"listen tcp (?P<address>\S+): (bind|listen): address alrea
 
 
 def end_with(text: str) -> None:
-    """Write the sentence as the command's last line if standard error is a terminal."""
+    """Print the message as the last line of output if standard error is a terminal."""
     if text and sys.stderr.isatty():
         print(f"\npyetcd: {text}", file=sys.stderr, flush=True)
 
 
 def end_as(ending: FatalExit, reason: str = "") -> int:
-    """Write why the command ends, and return its exit status; ``reason`` replaces the one that came with it."""
+    """Print the output of a fatal error, and return its exit status. ``reason`` overrides the error's own last line."""
     sys.stderr.write(ending.text)
     end_with(reason or ending.reason)
     return ending.code
 
 
 def of_usage(problem: UsageError) -> str:
-    """Return what is wrong with a flag, and which one was probably meant."""
+    """Return the message for an invalid flag. For an unknown flag, the message suggests a similar name."""
     from pyetcd.command_parser import did_you_mean
 
     if not problem.unknown:
@@ -55,7 +55,7 @@ def of_word(word: str) -> str:
 
 
 def end_with_failure(error: Exception) -> None:
-    """Write why a server did not start, and for a taken address the flags that choose another."""
+    """Print why the server did not start. If an address is in use, name the flags that select another address."""
     found, flags = _IN_USE.search(str(error)), getattr(error, "flags", "")
     if found and flags:
         end_with(f"{found['address']} is in use by another program; choose another address with {flags}")

@@ -1,7 +1,7 @@
-"""Where the command starts.
+"""The entry point of the ``pyetcd`` command.
 
-``pyetcd [flags]`` is the server; ``pyetcd conformance …`` and the others hand over to their own package.  Nothing heavy
-is imported here: test frameworks run ``etcd --version`` before every server they start.
+``pyetcd [FLAGS]`` starts the server, and ``pyetcd COMMAND`` runs the module of that command. This module must import
+quickly, because test frameworks run ``etcd --version`` before they start each server.
 """
 
 from __future__ import annotations
@@ -15,11 +15,11 @@ from pyetcd.cli.own_words import own_words
 from pyetcd.cli.sub_commands import SUB_COMMANDS
 
 FAILED = 1
-INTERRUPTED, BROKEN_PIPE = 130, 141  # what a shell says of programs that SIGINT and SIGPIPE have ended
+INTERRUPTED, BROKEN_PIPE = 130, 141  # The statuses that a shell reports after SIGINT and SIGPIPE.
 
 
 def main(arguments: Sequence[str] | None = None) -> int:
-    """Run the command; the result is its exit status."""
+    """Run the server or a subcommand, and return the exit status."""
     words = own_words() if arguments is None else list(arguments)
     if words and words[0] in SUB_COMMANDS:
         return _sub_command(words[0], words[1:])
@@ -29,7 +29,7 @@ def main(arguments: Sequence[str] | None = None) -> int:
 
 
 def _sub_command(name: str, arguments: list[str]) -> int:
-    """Run the command; every mistake on the command line is answered with one sentence, never with a traceback."""
+    """Import and run a subcommand. An ``OSError`` is reported in one line instead of with a traceback."""
     module = SUB_COMMANDS[name]
     if not _installed(module):
         print(f"pyetcd: the sub-command {name} is not part of this installation", file=sys.stderr)
@@ -39,8 +39,9 @@ def _sub_command(name: str, arguments: list[str]) -> int:
         status = run(arguments) or 0
         sys.stdout.flush()
         return status
-    except BrokenPipeError:  # `| head` has seen enough
-        os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())  # else Python complains while it ends
+    except BrokenPipeError:  # The reader, such as `head`, has closed the pipe.
+        # Without this redirection, Python prints another error when it flushes standard output at exit.
+        os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())
         return BROKEN_PIPE
     except KeyboardInterrupt:
         return INTERRUPTED
@@ -56,7 +57,7 @@ def _installed(module: str) -> bool:
 
     try:
         return find_spec(module) is not None
-    except ModuleNotFoundError:  # the package around it is missing
+    except ModuleNotFoundError:  # The parent package is missing.
         return False
 
 

@@ -1,4 +1,4 @@
-"""The words ``pyetcd migrate`` understands."""
+"""The subcommands and options of ``pyetcd migrate``, and the connection options that other commands share."""
 
 from __future__ import annotations
 
@@ -254,7 +254,7 @@ def access_flags(parser: argparse.ArgumentParser, prefix: str, cluster: str) -> 
 
 
 def access_of(given: argparse.Namespace, prefix: str = "") -> Access:
-    """Return how to get into the cluster that is named.  Raises MigrateError, OSError."""
+    """Return the credentials and TLS files from the options of ``access_flags``. Raises MigrateError or OSError."""
     from pyetcd.migrate.errors import MigrateError
     from pyetcd.source.client import Access
 
@@ -267,12 +267,12 @@ def access_of(given: argparse.Namespace, prefix: str = "") -> Access:
 
 
 def endpoints_in(text: str) -> list[str]:
-    """Split what --from names; a password in a URL is not used, and not remembered."""
+    """Split a comma-separated list of URLs. A password in a URL is redacted, so it is neither used nor saved."""
     return [each for part in without_url_passwords(text).split(",") if (each := part.strip())]
 
 
 def with_login(words: Sequence[str], access: Access) -> list[str]:
-    """Return a command line that names the login, so that a second start need not ask for it again."""
+    """Return the arguments with the credentials appended, so that a restarted process does not prompt again."""
     if not access.password:
         return list(words)
     login = [f"--user={access.user}", f"--password={access.password}", "--password-file="]

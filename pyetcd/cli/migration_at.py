@@ -1,4 +1,4 @@
-"""The migration on a data directory, as the commands find it: running, between two of its lives, or killed."""
+"""Contacts the migration in a data directory, whose process can be running, restarting or killed."""
 
 from __future__ import annotations
 
@@ -15,21 +15,21 @@ from pyetcd.migrate.journal import Journal
 from pyetcd.migrate.states import State
 from pyetcd.migrate.switch.left_closed import left_closed, open_again
 
-START_SECONDS = 60.0  # until a process that has the directory answers
+START_SECONDS = 60.0  # The maximum wait for a response from the process that holds the directory.
 PAUSE_SECONDS = 0.05
 Question = Callable[[], dict[str, Any]]
 
 
 def asked(data_dir: Path, verb: str, timeout: float | None = None, **arguments: Any) -> dict[str, Any]:
-    """Return the answer to a verb.  Raises as ``answer_of``."""
+    """Send a request to the migration process, and return its response. Raises the same errors as ``answer_of``."""
     once = verb in ("cutover", "rollback") or "complete" in arguments
     return answer_of(data_dir, lambda: ask(data_dir, verb, timeout, **arguments), once=once)
 
 
 def answer_of(data_dir: Path, question: Question, *, once: bool = False) -> dict[str, Any]:
-    """Return the migration's answer, also while its process starts again on a new copy, which takes a moment.
+    """Call ``question`` and return its result. Retry while the migration process restarts on a new copy.
 
-    ``once``: a question that was cut short is not asked again.  Raises NotRunning when nobody will answer.
+    If ``once`` is true, an interrupted request is not repeated. Raises NotRunning if no process is going to respond.
     """
     give_up = time.monotonic() + START_SECONDS
     while True:
@@ -42,7 +42,7 @@ def answer_of(data_dir: Path, question: Question, *, once: bool = False) -> dict
 
 
 def _is_starting(data_dir: Path) -> bool:
-    """Return whether a process has the directory that will answer; one without a migration under way will not."""
+    """Return whether another process holds the directory of a migration in progress, and will therefore respond."""
     from pyetcd.storage.directory import lock_holder
 
     try:
@@ -53,11 +53,14 @@ def _is_starting(data_dir: Path) -> bool:
 
 
 def open_what_was_left_closed(data_dir: Path) -> None:
-    """Say on standard error what a killed switch has left closed, and open it; a running migration does so itself."""
+    """Remove a fence that a killed cutover or rollback left in place, and report this on standard error.
+
+    The function does nothing if the migration is running, because that process removes the fence itself.
+    """
     try:
         if not left_closed(Journal(data_dir)):
             return
-    except MigrateError:  # the command itself says what is wrong there
+    except MigrateError:  # The subcommand reports the error itself.
         return
     from pyetcd.cli.mirror import claim_for
     from pyetcd.operations.logs.logger import Logger, LogOutput
@@ -68,7 +71,7 @@ def open_what_was_left_closed(data_dir: Path) -> None:
     except MigrateError:
         return
     try:
-        journal = Journal(data_dir)  # as the last process has left it
+        journal = Journal(data_dir)  # Read the state again, now that the directory is locked.
         if closed := left_closed(journal):
             print(f"Warning: {closed}: it is opened now", file=sys.stderr, flush=True)
             problem = open_again(journal, Logger(LogOutput(())))

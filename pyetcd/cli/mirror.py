@@ -1,4 +1,4 @@
-"""The questions of ``pyetcd migrate`` before it begins: the member's configuration, and whose the directory is."""
+"""Loads and validates the member's configuration, and locks the data directory, before a migration starts."""
 
 from __future__ import annotations
 
@@ -19,11 +19,11 @@ from pyetcd.storage.directory import DirectoryInUse, lock_directory
 
 
 def member_config(verb: str, data_dir: str, flags: Sequence[str], *, quiet: bool = False) -> tuple[Config, Logger]:
-    """Return configuration and log of the member that is to run on ``data_dir``, from wherever etcd takes them.
+    """Load the configuration and the logger of the member from flags, environment variables or a configuration file.
 
-    ``quiet``: for a look only; its log says nothing unless the configuration cannot be used.
+    If ``quiet`` is true, log lines are printed only if the configuration is invalid.
 
-    Raises FatalExit as load_config does, and MigrateError for what a migration cannot work with.
+    Raises FatalExit as ``load_config`` does, and MigrateError for settings that a migration does not support.
     """
     words = [*flags, f"--data-dir={data_dir}"]
     try:
@@ -50,7 +50,7 @@ def member_config(verb: str, data_dir: str, flags: Sequence[str], *, quiet: bool
 
 
 class _Kept:
-    """Lines of a log that are shown only when it comes to that."""
+    """A log sink that buffers its lines, so that the caller can print them after an error."""
 
     def __init__(self) -> None:
         self.text = ""
@@ -60,20 +60,23 @@ class _Kept:
 
 
 def _without_data_dir(environ: Mapping[str, str], data_dir: str) -> Mapping[str, str]:
-    """Return the variables without ETCD_DATA_DIR, which may name the same directory, but not for a second time."""
+    """Return the environment without ETCD_DATA_DIR, after checking that the variable names the same directory.
+
+    The server would otherwise reject the variable, because ``--data-dir`` is also set.
+    """
     if named := environ.get("ETCD_DATA_DIR"):
         _must_be(data_dir, named, "ETCD_DATA_DIR")
     return {name: value for name, value in environ.items() if name != "ETCD_DATA_DIR"}
 
 
 def _must_be(data_dir: str, other: str, who: str) -> None:
-    """Raise MigrateError when the member would serve another directory than the one that is migrated."""
+    """Raise MigrateError if the setting ``who`` names a different directory than ``--data-dir``."""
     if os.path.realpath(data_dir) != os.path.realpath(other):
         raise MigrateError(f"--data-dir is {data_dir}, but {who} has the member in {other}: name one directory in both")
 
 
 def _must_fit(config: Config) -> None:
-    """Raise MigrateError for what a migration cannot work with, now and not when the source has been copied."""
+    """Raise MigrateError for unsupported settings, so that they fail before the source is copied."""
     if config.wal_dir:
         raise MigrateError(f"a migration has its log in --data-dir: leave --wal-dir ({config.wal_dir}) out")
     try:
@@ -86,9 +89,9 @@ def _must_fit(config: Config) -> None:
 
 
 def claim_for(data_dir: str, allowed: frozenset[DirKind]) -> int:
-    """Take the directory for this process; let go when the descriptor is closed.
+    """Lock the data directory, and return a file descriptor. Closing the descriptor releases the lock.
 
-    Raises MigrateError when another process has it, or it is none of the ``allowed`` kinds.
+    Raises MigrateError if another process holds the lock, or if the directory is not of an ``allowed`` kind.
     """
     try:
         held = lock_directory(data_dir)
@@ -103,7 +106,7 @@ def claim_for(data_dir: str, allowed: frozenset[DirKind]) -> int:
 
 
 def obstacle(data_dir: str) -> str:
-    """Return why ``migrate start`` would not begin on this directory; empty when it would.  Makes nothing."""
+    """Return why ``migrate start`` would reject the directory, or "" if it is usable. The directory is not created."""
     if os.path.exists(data_dir):
         try:
             os.close(claim_for(data_dir, MIGRATED))

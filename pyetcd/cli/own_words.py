@@ -1,7 +1,7 @@
-"""The arguments of this process.  Every user of the machine may read them (`ps`), so secrets are taken out of sight.
+"""Hides secrets in the arguments of this process, which every user of the machine can read with ``ps``.
 
-What the system shows of a process changes only when it starts anew: so it does, at once and under the same number, with
-HIDDEN in the place of each secret.  The real words come to it through a pipe.
+The visible arguments change only at ``exec``. The process therefore re-executes itself immediately with redacted
+arguments, keeping its PID. The original arguments are passed through a pipe.
 """
 
 from __future__ import annotations
@@ -15,22 +15,22 @@ from typing import NoReturn
 from pyetcd.secret_words import without_secrets
 
 PIPE = "PYETCD_WORDS_IN"
-"""The variable that tells a process on which descriptor its words are."""
+"""The environment variable that holds the file descriptor of the pipe."""
 
 
 def own_words() -> list[str]:
-    """Return the arguments, secrets included, when the system no longer shows those."""
+    """Return the original arguments. If they contain a secret, the process first re-executes itself to hide it."""
     if pipe := os.environ.pop(PIPE, ""):
         return _words_in(int(pipe))
     words = sys.argv[1:]
     if without_secrets(words) != words and sys.orig_argv[-len(words) :] == words:
-        with suppress(OSError):  # then this is the process that works
+        with suppress(OSError):  # If exec fails, continue with the secrets visible.
             start_again(words)
     return words
 
 
 def start_again(words: Sequence[str]) -> NoReturn:
-    """Let this program begin anew in the same process, with these arguments.  Raises OSError."""
+    """Re-execute this program with the given arguments, hiding their secrets. Raises OSError."""
     shown, python = without_secrets(words), sys.orig_argv[: len(sys.orig_argv) - len(sys.argv) + 1]
     if shown != list(words):
         os.environ[PIPE] = str(_pipe_with(words))
@@ -41,7 +41,7 @@ def start_again(words: Sequence[str]) -> NoReturn:
 
 
 def _pipe_with(words: Sequence[str]) -> int:
-    """Return the descriptor where the next program reads them."""
+    """Write the arguments to a pipe, and return the descriptor from which the re-executed program reads them."""
     content = os.fsencode("\0".join(words))
     reading, writing = os.pipe()
     os.set_blocking(writing, False)

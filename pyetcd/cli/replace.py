@@ -1,4 +1,4 @@
-"""``pyetcd migrate replace``: replace members one at a time (docs/guides/migration/rolling-replacement.md)."""
+"""The ``pyetcd migrate replace`` command (docs/guides/migration/rolling-replacement.md)."""
 
 from __future__ import annotations
 
@@ -33,13 +33,13 @@ COMPLETE = "complete: the cluster version rises to 3.7 within seconds"
 
 
 def replace_members(arguments: Sequence[str]) -> int:
-    """Run the verb; what it does not know are flags for the new members."""
+    """Run a subcommand and return the exit status. Unknown options are server flags for the new members."""
     import grpc
 
     from pyetcd.migrate.errors import MigrateError
     from pyetcd.source.troubles import described
 
-    if arguments[:1] == ["restart"]:  # for complete: its words are a command line of a member
+    if arguments[:1] == ["restart"]:  # Used by `complete`. The arguments are a member's command line.
         return restart(arguments[1:])
     parser = parser_of_replace()
     given, rest = parser.parse_known_args(list(arguments))
@@ -55,7 +55,7 @@ def replace_members(arguments: Sequence[str]) -> int:
 
 
 def _settings(given: argparse.Namespace, rest: list[str], record: ReplaceRecord, towards: str) -> dict[str, Any]:
-    """Return how members are started: as said now, else as remembered of this way."""
+    """Return the settings for starting members. Options override the settings that were saved for this direction."""
     known = record.settings.get(towards, {})
     return {
         "program": given.program or known.get("program", ""),
@@ -65,7 +65,7 @@ def _settings(given: argparse.Namespace, rest: list[str], record: ReplaceRecord,
 
 
 def _program(settings: dict[str, Any], towards: str, exchanges: Sequence[Exchange]) -> Program:
-    """Return the program of new members.  Raises MigrateError when it is to run here and is not there."""
+    """Return the program of the new members. Raises MigrateError if it is needed on this machine and is missing."""
     from pyetcd.migrate.errors import MigrateError
     from pyetcd.migrate.replace.command_line import Program
     from pyetcd.migrate.replace.exchanges import host_of
@@ -84,7 +84,7 @@ def _program(settings: dict[str, Any], towards: str, exchanges: Sequence[Exchang
 
 
 def _found(name: str) -> list[str]:
-    """Return the program on this machine; pyetcd is always there."""
+    """Return the command for a program on this machine, or an empty list. pyetcd itself is always found."""
     beside = Path(sys.executable).parent / name
     if name == "pyetcd":
         return [str(beside)] if beside.exists() else list(python_module("pyetcd.cli.main"))
@@ -92,7 +92,7 @@ def _found(name: str) -> list[str]:
     return [path] if path else []
 
 
-# -- verbs ----------------------------------------------------------------------------------------------------------
+# -- Subcommands ----------------------------------------------------------------------------------------------------
 
 
 def _plan(given: argparse.Namespace, rest: list[str]) -> int:
@@ -128,7 +128,7 @@ def _complete(given: argparse.Namespace, rest: list[str]) -> int:
 
 
 def _run(given: argparse.Namespace, rest: list[str], towards: str, begun: Begun | None = None) -> int:
-    """Exchange members until all are, or a signal ends it."""
+    """Replace members until all are replaced or a signal arrives. ``begun`` overrides the preparation step."""
     from pyetcd.cli.mirror import claim_for
     from pyetcd.migrate.control_socket import Control, Verb
     from pyetcd.migrate.replace.launch import Launcher
@@ -139,7 +139,7 @@ def _run(given: argparse.Namespace, rest: list[str], towards: str, begun: Begun 
     from pyetcd.source.troubles import Troubles
 
     data_dir = Path(given.data_dir)
-    claim_for(given.data_dir, REPLACED)  # until the process ends
+    claim_for(given.data_dir, REPLACED)  # The directory stays locked until the process exits.
     record = read_replacement(data_dir)
     membership = membership_of(given, record)
     settings = _settings(given, rest, record, towards)
@@ -172,14 +172,14 @@ def _page(address: str, replacement: Replacement, data_dir: Path) -> Site:
 def _begun(
     record: ReplaceRecord, membership: Membership, towards: str, settings: dict[str, Any], given: argparse.Namespace
 ) -> bool:
-    """Return whether there is something to go on with; what stands in the way of a new beginning is shown."""
+    """Resume the saved replacement or begin a new one. If the preflight checks fail, print them and return False."""
     from pyetcd.migrate.replace.addresses import with_addresses
     from pyetcd.migrate.replace.plan import make_replace_plan
     from pyetcd.migrate.replace.record import exchanges_for
 
     view = membership.poll()
     found = exchanges_for(record, towards, view, given.new)
-    _program(settings, towards, found)  # or say now that there is none
+    _program(settings, towards, found)  # Fail early if the program is missing.
     exchanges = with_addresses(found, view, membership.command_of)
     if found == record.exchanges and record.towards == towards:
         record.begin(towards, exchanges, settings)
@@ -196,7 +196,10 @@ def _begun(
 def _to_complete(
     record: ReplaceRecord, membership: Membership, towards: str, settings: dict[str, Any], given: argparse.Namespace
 ) -> bool:
-    """Begin the last step of what is over.  Raises MigrateError while official members are there, or one is down."""
+    """Begin the final step of a replacement, which restarts the members as version 3.7.
+
+    Raises MigrateError if an etcd member is still in the cluster or if a member is down.
+    """
     from pyetcd.migrate.errors import MigrateError
     from pyetcd.migrate.replace.addresses import with_addresses
     from pyetcd.migrate.replace.completion import completed
@@ -215,7 +218,7 @@ def _to_complete(
 
 
 def _end_running(data_dir: Path) -> None:
-    """End a process that runs the other way."""
+    """Stop the replacement process if it is running, so that a rollback can begin."""
     from pyetcd.migrate.control_socket import NotRunning, end
 
     with suppress(NotRunning):
@@ -234,7 +237,7 @@ def _say(text: str) -> None:
 
 
 class _Lines:
-    """The log of what nobody foresaw, as lines for a person."""
+    """A logger that prints unexpected errors to standard error as plain text."""
 
     def info(self, text: str, /, **fields: Any) -> None:
         self.error(text, **fields)

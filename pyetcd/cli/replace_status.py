@@ -1,4 +1,4 @@
-"""``pyetcd migrate replace status``: what the running replacement says, or what the cluster shows without one."""
+"""The ``pyetcd migrate replace status`` command. It queries the replacement process, or the cluster if none runs."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ if TYPE_CHECKING:
 
 
 def membership_of(given: argparse.Namespace, record: ReplaceRecord) -> Membership:
-    """Return the cluster that is remembered, else the one that is named."""
+    """Return a client for the cluster's membership API, using the saved endpoints or those of ``--from``."""
     from pyetcd.migrate.errors import MigrateError
     from pyetcd.migrate.replace.membership import Membership
 
@@ -27,7 +27,7 @@ def membership_of(given: argparse.Namespace, record: ReplaceRecord) -> Membershi
 
 
 def show_status(given: argparse.Namespace, _: list[str]) -> int:
-    """Print the status once, or until Ctrl-C."""
+    """Print the status once, or continuously with ``--watch``."""
     status = partial(_read_status, given)
     if given.watch:
         from pyetcd.migrate.replace.rows import ReplacementRows
@@ -54,7 +54,7 @@ def _read_status(given: argparse.Namespace) -> dict[str, Any]:
 
 
 def _looked_at(given: argparse.Namespace) -> dict[str, Any]:
-    """Return what the journal and the cluster say while no process runs."""
+    """Build the status from the state file and the cluster, for a replacement that is not running."""
     from pyetcd.migrate.errors import MigrateError
     from pyetcd.migrate.replace.record import read_replacement
     from pyetcd.migrate.replace.status import summary

@@ -1,4 +1,7 @@
-"""``pyetcd migrate replace restart COMMAND``: ends the member on the command's data directory and takes its place."""
+"""The internal command ``pyetcd migrate replace restart COMMAND``.
+
+It stops the member that uses the data directory of COMMAND, and then executes COMMAND.
+"""
 
 from __future__ import annotations
 
@@ -18,7 +21,7 @@ FLAG = "--data-dir="
 
 
 def restart(command: Sequence[str]) -> int:
-    """Become the member.  Returns only when that fails."""
+    """Replace this process with the member's command. The function returns only if that fails."""
     path = next((word.removeprefix(FLAG) for word in command if word.startswith(FLAG)), "")
     if not os.path.isdir(path):
         print(f"Error: there is no member to restart: {FLAG}{path} is no directory", file=sys.stderr)
@@ -32,7 +35,10 @@ def restart(command: Sequence[str]) -> int:
 
 
 def _freed(path: str) -> int:
-    """Return the directory, locked by this process once the one that has it has ended.  Raises DirectoryInUse."""
+    """Send SIGTERM to the process that holds the directory, wait for the lock, and return its file descriptor.
+
+    Raises DirectoryInUse if the directory is still locked after ``PATIENCE_SECONDS``.
+    """
     end, told = time.monotonic() + PATIENCE_SECONDS, 0
     while True:
         try:

@@ -1,4 +1,4 @@
-"""``pyetcd [flags]``: configuration, then the server (docs/protocol/flags.md)."""
+"""Runs ``pyetcd [FLAGS]``: loads the configuration and starts the server (docs/protocol/flags.md)."""
 
 from __future__ import annotations
 
@@ -15,10 +15,13 @@ from pyetcd.release import RELEASES
 
 
 def run_server(program: str, arguments: Sequence[str]) -> int:
-    """Start the server and stay until it ends.  Exit status: 0, 1 for what etcd calls fatal, 2 for bad usage."""
+    """Run the server until it stops.
+
+    As in etcd, the exit status is 0 on success, 1 after a fatal error, and 2 after a usage error.
+    """
     try:
         settings = parse_command_line(arguments)
-    except HelpWanted:
+    except HelpWanted:  # As in etcd, the usage goes to standard error and the rest to standard output.
         sys.stderr.write(USAGE + "\n")
         sys.stdout.write(overview_text() + help_text())
         return 0
@@ -39,8 +42,8 @@ def run_server(program: str, arguments: Sequence[str]) -> int:
 
 
 def _start(command: Sequence[str], settings: Settings) -> int:
-    # From here on imports cost time that a look at the version should not pay for.  Imports and the load make nothing
-    # but what stays, so the collector rests until all that stays is frozen (server/process/serve.py).
+    # These imports are local so that `--version` stays fast. Imports and loading the database create only long-lived
+    # objects, so garbage collection is disabled until server/process/serve.py has frozen those objects.
     gc.disable()
     from pyetcd.server.process.signals import end_at_once, end_process
 
@@ -52,7 +55,7 @@ def _start(command: Sequence[str], settings: Settings) -> int:
     leave_out_unused_libraries()
     config, log = load_config(command, settings, os.environ)
     config = with_data_dir(config, log)
-    claim(config, log)  # until the process ends
+    claim(config, log)  # The directory stays locked until the process exits.
     from pyetcd.server.process.serve import serve
 
     end_process(serve(config, log, failed=end_with_failure))

@@ -1,4 +1,4 @@
-"""``pyetcd snapshot restore | status``: snapshot files, with flags and output of etcdutl.
+"""The ``pyetcd snapshot`` command, which has the options and the output of ``etcdutl snapshot``.
 
 See docs/protocol/files.md#restore-and-etcdutl.
 """
@@ -26,7 +26,7 @@ DEFAULT_NAME, DEFAULT_PEER_URL = "default", "http://localhost:2380"
 
 
 def main(arguments: Sequence[str]) -> int:
-    """Run the sub-command; the result is the exit status, etcdutl's."""
+    """Run a subcommand, and return the exit status that etcdutl would return."""
     parser = build_parser()
     try:
         given = parser.parse_args(_plain_switches(arguments))
@@ -38,7 +38,7 @@ def main(arguments: Sequence[str]) -> int:
     try:
         run: Callable[[argparse.Namespace], int] = given.run
         return run(given)
-    except BrokenPipeError:  # `| head`
+    except BrokenPipeError:  # cli/main.py handles a closed pipe.
         raise
     except (BrokenFile, RestoreError, ConfigError, ValueSyntax, DiskFailure, OSError) as error:
         print(f"Error: {sentence(error)}", file=sys.stderr)
@@ -46,7 +46,7 @@ def main(arguments: Sequence[str]) -> int:
 
 
 def _plain_switches(arguments: Sequence[str]) -> list[str]:
-    """Return ``--switch=true`` as ``--switch``, ``--switch=false`` as nothing; raises ValueSyntax."""
+    """Convert ``--switch=true`` to ``--switch`` and drop ``--switch=false``, for argparse. Raises ValueSyntax."""
     words = []
     for word in arguments:
         name, _, value = word.partition("=")
@@ -178,7 +178,7 @@ def _number(text: str) -> int:
         raise argparse.ArgumentTypeError(str(error)) from None
 
 
-# -- output ---------------------------------------------------------------------------------------------------------
+# -- Output ---------------------------------------------------------------------------------------------------------
 
 
 def _cells(status: SnapshotStatus) -> list[tuple[str, str]]:

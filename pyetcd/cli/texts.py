@@ -1,4 +1,4 @@
-"""The texts of the command about itself: version, usage, help."""
+"""The version, usage and help output of the top-level ``pyetcd`` command."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ OTHER_GROUP = "Other"
 
 
 def version_text(release: str) -> str:
-    """Return etcd's four lines; the first is what tools read."""
+    """Return the four lines that ``etcd --version`` prints. Test frameworks parse the first line."""
     return f"etcd Version: {release}\nGit SHA: {build()}\nGo Version: {runtime()}\nGo OS/Arch: {go_os()}/{go_arch()}\n"
 
 

@@ -1,4 +1,4 @@
-"""``pyetcd top URL``: which keys of a living cluster are written, and how much (docs/guides/monitoring.md)."""
+"""The ``pyetcd top`` command, which shows write activity by key prefix (docs/guides/monitoring.md)."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ UNSEEN = "Changes only: a watch sees neither reads nor who the clients are."
 
 
 def main(arguments: Sequence[str]) -> int:
-    """Print a table now and then until Ctrl-C, or so many; the result is the exit status."""
+    """Print a table after each interval, until Ctrl-C or ``--count`` tables. Return the exit status."""
     given = build_parser().parse_args(arguments)
     from pyetcd.backup.churn import ChurnCounter, ChurnMetrics
     from pyetcd.backup.errors import BackupError
@@ -93,7 +93,7 @@ def build_parser() -> CommandParser:
 
 
 def table(seconds: float, counts: dict[str, Churn], lines: int) -> str:
-    """Return what happened in that time, by place, the most written first."""
+    """Format the counts of an interval of ``seconds`` as a table of the ``lines`` most active prefixes."""
     from pyetcd.backup.churn import total
     from pyetcd.golang.sizes import human_bytes
 

@@ -1,4 +1,4 @@
-"""``python -m pyetcd.testing``: an etcd for the tests of any language."""
+"""``python -m pyetcd.testing``: an in-memory etcd server for tests in any language."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ COMMAND = "python -m pyetcd.testing"
 
 
 def main() -> None:
-    """Serve until the process ends; all is in memory, so that any end will do."""
+    """Serve until the process is stopped. All data is in memory, so no graceful shutdown is needed."""
     given, flags = build_parser().parse_known_args()
     try:
         port = given.port or free_port()
@@ -28,7 +28,7 @@ def main() -> None:
     except (ConfigError, UsageError, NotReady) as error:
         sys.exit(f"{COMMAND}: {sentence(error)}")
     except KeyboardInterrupt:
-        """The usual end."""
+        """Ctrl-C is the normal way to stop the server."""
 
 
 def build_parser() -> CommandParser:
@@ -65,7 +65,7 @@ def build_parser() -> CommandParser:
 
 
 def _serve(control: Control, port: int) -> None:
-    """Serve until a signal ends it.  Raises NotReady when the port is taken."""
+    """Serve the control API until a signal arrives. Raises NotReady if the port is in use."""
     try:
         with HTTPServer(("127.0.0.1", port), partial(ControlRequest, control)) as server:
             print(f"etcd {control.etcd.url} control http://127.0.0.1:{server.server_port}", flush=True)

@@ -1,4 +1,4 @@
-"""The verbs of ``pyetcd backup``, which join the archive with the files and the server of a member."""
+"""The subcommands of ``pyetcd backup``. They connect the backup package to the server's storage and runtime."""
 
 from pyetcd.cli.backup.command import build_parser, main
 

@@ -1,4 +1,4 @@
-"""Where the archive is that a command of ``pyetcd backup`` was given."""
+"""Opens the archive that the arguments of a ``pyetcd backup`` subcommand name."""
 
 from __future__ import annotations
 
@@ -12,17 +12,17 @@ from pyetcd.backup.storage.storage import Storage
 
 
 def storage_of(given: argparse.Namespace) -> Storage:
-    """Return the archive that the command line names, to be read.  Raises BackupError, OSError."""
+    """Open the archive for reading. Raises BackupError or OSError."""
     return Place(given.archive, key_of(given)).readable()
 
 
 def key_of(given: argparse.Namespace) -> bytes:
-    """Return the key of --key-file; empty without that flag.  Raises WrongKey, OSError."""
+    """Return the key from ``--encryption-key-file``, or no bytes without that option. Raises WrongKey or OSError."""
     return b"" if given.key_file is None else read_key(given.key_file)
 
 
 def is_snapshot_file(given: argparse.Namespace) -> bool:
-    """Tell whether a single file stands in the place of the archive.  Raises WrongKey when it comes with a key."""
+    """Return whether ARCHIVE is a single snapshot file. Raises WrongKey if a key was passed for such a file."""
     is_file = os.path.isfile(given.archive)
     if is_file and given.key_file is not None:
         raise WrongKey(f"{given.archive} is a single file: --key-file opens whole archives only")

@@ -1,7 +1,8 @@
-"""A new snapshot of an archive, made in a process of its own: it takes a processor and memory that recording needs.
+"""Creates a new base snapshot from an archive.
 
-``python -m pyetcd.cli.backup.base ARCHIVE HISTORY REVISION MOMENT FILE`` prints the compact revision.
-The key of an encrypted archive comes on standard input, in hex.
+The work runs in a child process, so that its CPU and memory usage does not delay the backup. ``python -m
+pyetcd.cli.backup.base ARCHIVE HISTORY REVISION MOMENT FILE`` writes the snapshot and prints its compaction revision.
+The process reads the encryption key from standard input, in hex.
 """
 
 from __future__ import annotations
@@ -27,7 +28,7 @@ NICE = 10
 
 
 class BaseMaker:
-    """Makes snapshots of an archive one at a time, until ``stop``."""
+    """Creates base snapshots in a child process, one at a time."""
 
     def __init__(self, archive: str, key: bytes = b"") -> None:
         self._key = key
@@ -35,7 +36,7 @@ class BaseMaker:
         self._process: subprocess.Popen[str] | None = None
 
     def __call__(self, base: Base, target: Path) -> int:
-        """Write the state that a base is to have; return its compact revision.  Raises BackupError, OSError."""
+        """Write the snapshot to ``target``, and return its compaction revision. Raises BackupError or OSError."""
         words = [str(each) for each in (self.archive, base.history, base.revision, base.moment, target)]
         command = [*python_module(__name__), *words]
         with subprocess.Popen(command, stdin=PIPE, stdout=PIPE, stderr=PIPE, text=True) as self._process:
@@ -46,13 +47,13 @@ class BaseMaker:
         return int(printed)
 
     def stop(self) -> None:
-        """End the process that is under way."""
+        """Terminate the child process if it is running."""
         if self._process is not None:
             self._process.terminate()
 
 
 def make(storage: Storage, history: int, revision: int, moment: int, target: Path) -> int:
-    """Write a state without what its compaction drops; return the compact revision."""
+    """Write a snapshot that omits the compacted history, and return its compaction revision."""
     archive = Archive(storage)
     with past(archive, archive.timeline.way_to(revision, history, moment)) as found:
         state = state_of(found)
@@ -63,7 +64,7 @@ def make(storage: Storage, history: int, revision: int, moment: int, target: Pat
 
 if __name__ == "__main__":
     os.nice(NICE)
-    signal.signal(signal.SIGTERM, lambda *_: sys.exit("it was ended"))  # removes temporary copies
+    signal.signal(signal.SIGTERM, lambda *_: sys.exit("it was ended"))  # SystemExit removes the temporary files.
     place, history, revision, moment, file = sys.argv[1:]
     storage = Place(place, bytes.fromhex(sys.stdin.read())).readable()
     print(make(storage, int(history), int(revision), int(moment), Path(file)))

@@ -21,7 +21,7 @@ FAILED = 1
 
 
 def main(arguments: Sequence[str]) -> int:
-    """Run the verb; the result is the exit status."""
+    """Run a subcommand and return the exit status."""
     parser = build_parser()
     given, flags = parser.parse_known_args(arguments)
     if flags and given.run is not _serve:
@@ -32,7 +32,7 @@ def main(arguments: Sequence[str]) -> int:
     from pyetcd.source.errors import SourceError
     from pyetcd.storage.bbolt.reader import BrokenFile
 
-    for number in (signal.SIGTERM, signal.SIGHUP):  # `run` and `serve` have ways of their own
+    for number in (signal.SIGTERM, signal.SIGHUP):  # `run` and `serve` install their own handlers later.
         if signal.getsignal(number) is not signal.SIG_IGN:
             signal.signal(number, _end)
     try:
@@ -44,7 +44,7 @@ def main(arguments: Sequence[str]) -> int:
 
 
 def _end(number: int, _: FrameType | None) -> NoReturn:
-    """End in order, so that what was begun is removed; the status is what a shell says of this signal."""
+    """Raise SystemExit so that partial files are removed. The status is what a shell reports for the signal."""
     sys.exit(128 + number)
 
 
@@ -71,7 +71,7 @@ def _run(given: argparse.Namespace) -> int:
     return record(given)
 
 
-# -- looking at an archive -------------------------------------------------------------------------------------------
+# -- Reading an archive ----------------------------------------------------------------------------------------------
 
 
 def _list(given: argparse.Namespace) -> int:

@@ -1,4 +1,4 @@
-"""``pyetcd backup history``: what a key was when, and what changed."""
+"""The ``pyetcd backup history`` command, which prints the archived changes to a key or a prefix."""
 
 from __future__ import annotations
 
@@ -19,11 +19,11 @@ from pyetcd.server.datadir.past_state import key_rows
 
 NOT_FOUND = 1
 LINES = 200
-"""So many lines of a change are shown; --json has all of it."""
+"""The maximum number of lines that are shown for one change. The JSON output is not truncated."""
 
 
 def show_history(given: argparse.Namespace) -> int:
-    """Print all changes; the status is 1 when there are none.  Raises BackupError, BrokenFile, OSError."""
+    """Print the matching changes, and return 1 if there are none. Raises BackupError, BrokenFile or OSError."""
     present = now()
     since = parse_moment(given.since, present) if given.since else 0
     until = parse_moment(given.until, present) if given.until else math.inf
@@ -54,7 +54,7 @@ def _changes(archive: Archive, given: argparse.Namespace) -> list[KeyChange]:
 
 
 def _as_text(changes: list[KeyChange], show_secrets: bool) -> Iterator[str]:
-    """Return a heading for each change, and below it the value or what is different."""
+    """Yield the text of each change: a header line, followed by the value or its difference from the previous value."""
     before: dict[bytes, list[str]] = {}
     for change in changes:
         kv = change.kv

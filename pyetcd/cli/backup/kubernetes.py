@@ -1,4 +1,4 @@
-"""The API server of ``pyetcd backup serve``, which lives as long as the etcd below it."""
+"""Runs the Kubernetes API server of ``pyetcd backup serve`` for as long as the temporary server runs."""
 
 from __future__ import annotations
 
@@ -13,10 +13,10 @@ from pyetcd.launch.program import NotReady
 
 
 class Companion:
-    """Watches an API server on a thread, because the loop has to answer it meanwhile."""
+    """Starts an API server and monitors it on a thread, because the event loop must serve its requests."""
 
     def __init__(self, server: PastAPIServer, end: Callable[[str], object]) -> None:
-        """``end`` hears on that thread why the server has failed.  Raises NotReady."""
+        """Start the API server. If it fails, the monitor thread calls ``end`` with the reason. Raises NotReady."""
         self._server = server
         self._end = end
         self._closed = Event()
@@ -45,7 +45,7 @@ class Companion:
         return False
 
     def _lives(self) -> bool:
-        """Wait a moment, and tell whether the server still runs and is wanted."""
+        """Wait for one polling interval. Return whether the API server is running and ``close`` has not been called."""
         return not self._closed.wait(self._server.pause) and self._process is not None and self._process.poll() is None
 
     def _fail(self, how: str) -> None:

@@ -1,4 +1,4 @@
-"""The log of the verbs that run until they are stopped."""
+"""The logger of the long-running backup subcommands."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from pyetcd.errors import sentence
 
 
 class PlainLog:
-    """Writes lines for people to standard error, over the status line where there is one."""
+    """Writes human-readable lines to standard error. On a terminal, each line overwrites the status line."""
 
     def info(self, text: str, /, **fields: Any) -> None:
         said = ", ".join(f"{name.replace('_', ' ')}: {_plain(value)}" for name, value in fields.items())

@@ -1,4 +1,4 @@
-"""Which state of an archive is meant, and the state itself, for the commands that restore one."""
+"""Resolves ``--at`` and ``--revision`` to a restore point, and prepares its data for the server."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ SHOWN_SECONDS = 0.2
 
 
 def dated_by(archive: Archive, given: argparse.Namespace) -> Dated:
-    """Return the revision that is meant, and say on standard error how it was understood."""
+    """Return the revision to restore. For ``--at``, print to standard error how the time was interpreted."""
     if given.at is None:
         return Dated(given.revision)
     present = now()
@@ -32,14 +32,14 @@ def dated_by(archive: Archive, given: argparse.Namespace) -> Dated:
 
 
 class ProgressLine:
-    """Shows on a terminal how far a state is: its changes are read twice, to count pages and to write them."""
+    """Shows the progress of a restore on a terminal. The changes are read twice: to count pages and to write them."""
 
     def __init__(self) -> None:
         self._next = 0.0
         self._is_shown = sys.stderr.isatty()
 
     def over(self, changes: Iterator[Change], last: int) -> Iterator[Change]:
-        """Pass changes on, up to the revision ``last``."""
+        """Yield the changes, and show their progress toward the revision ``last``."""
         for each in changes:
             if self._is_shown and time.monotonic() >= self._next:
                 self._next = time.monotonic() + SHOWN_SECONDS
@@ -50,7 +50,7 @@ class ProgressLine:
 
 
 def state_of(found: Past, progress: ProgressLine | None = None) -> PastState:
-    """Return what the server's side needs to write or serve a state."""
+    """Convert a restore point to the form that the server uses to write a snapshot file or to serve the data."""
     leases = found.leases
 
     def changes() -> Iterator[Change]:

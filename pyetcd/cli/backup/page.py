@@ -1,4 +1,4 @@
-"""``pyetcd backup page``: an archive in a browser, until Ctrl-C."""
+"""The ``pyetcd backup ui`` command, which serves the web UI for an archive."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ from pyetcd.storage.bbolt.reader import BrokenFile
 
 
 def serve_page(given: argparse.Namespace) -> int:
-    """Serve until a signal comes.  Raises BackupError, OSError."""
+    """Serve the web UI until SIGINT or SIGTERM. Raises BackupError or OSError."""
     with closing(KeptOpen(storage_of(given))) as storage:
         _serve(given, storage)
     return 0

@@ -1,4 +1,4 @@
-"""``pyetcd backup run``: the recorder as a process, with its signals, its log and its status line."""
+"""The ``pyetcd backup run`` command: the backup process with its signal handlers, log and status line."""
 
 from __future__ import annotations
 
@@ -32,12 +32,12 @@ from pyetcd.source.troubles import Troubles
 
 
 def record(given: argparse.Namespace) -> int:
-    """Record until a signal comes.  Raises SourceError, BackupError, OSError."""
+    """Back up the cluster until a shutdown signal arrives. Raises SourceError, BackupError or OSError."""
     log, keep = PlainLog(), parse_retention(given.keep) if given.keep else 0
     if keep:
         log.info(f"what is older than {shown_length(keep)} is removed from the archive")
     place = Place(given.archive, key_of(given), given.spool, log.info)
-    place.refuse_other()  # before the cluster is asked
+    place.refuse_other()  # Reject an unusable location before connecting to the cluster.
     with metrics_at(given.metrics) as metrics, _recorder(given, place, log) as (recorder, writable):
         status = Status(recorder, writable.spool, log)
         metrics.register(status)
@@ -75,7 +75,7 @@ def _kept_up(place: Place, archive: Storage, keep: int, recorder: Recorder) -> I
 
 
 def _cluster_id(source: ClusterClient, log: PlainLog) -> int:
-    """Return the source's id, once it answers.  Raises SourceError."""
+    """Return the cluster ID, retrying until the cluster responds. Raises SourceError if it rejects the request."""
     while True:
         try:
             return int(source.range(rpc.RangeRequest(key=b"\0", count_only=True)).header.cluster_id)
@@ -87,12 +87,12 @@ def _cluster_id(source: ClusterClient, log: PlainLog) -> int:
 
 
 def _stop_on_signals(stopped: Event) -> None:
-    """End in order at the first signal, and at once at the second."""
+    """Shut down gracefully at the first signal, and exit immediately if the signal is repeated."""
 
     def stop(number: int, _: FrameType | None) -> None:
         signal.signal(number, signal.SIG_DFL)
         stopped.set()
 
     for number in ENDING:
-        if signal.getsignal(number) is not signal.SIG_IGN:  # as under nohup
+        if signal.getsignal(number) is not signal.SIG_IGN:  # An ignored signal stays ignored, as under nohup.
             signal.signal(number, stop)

@@ -1,4 +1,4 @@
-"""``pyetcd backup serve``: the process of an etcd that holds a past moment."""
+"""The ``pyetcd backup serve`` command, which runs an in-memory server with the data from a restore point."""
 
 from __future__ import annotations
 
@@ -34,14 +34,14 @@ from pyetcd.server.process.signals import end_process
 from pyetcd.server.server import build
 
 PEERS = "http://127.0.0.1:0"
-"""It has none; any free port does."""
+"""The peer URL. The server has no peers, so any free port works."""
 LOOPBACK = ("127.0.0.1", "::1", "localhost")
 FAILED, BAD_USAGE = 1, 2
 
 
 def serve_past(given: argparse.Namespace) -> int:
-    """Serve until a signal comes, which ends the process.  Raises BackupError, BrokenFile, OSError."""
-    gc.disable()  # as for any server: until the load is done
+    """Serve until a signal arrives, and then exit the process. Raises BackupError, BrokenFile or OSError."""
+    gc.disable()  # As in cli/serve.py, garbage collection is disabled until the database is loaded.
     try:
         config, log = _config(given)
     except (HelpWanted, UsageError) as error:
@@ -61,7 +61,7 @@ def _past_server(
     given: argparse.Namespace, revision: int, backend: MemoryState, companions: ExitStack, process: Process
 ) -> PastServer:
     def serving() -> None:
-        on_end(lambda: None)  # a closed terminal ends it in order, too
+        on_end(lambda: None)  # Also shut down gracefully when the terminal closes.
         if given.kube_apiserver:
             companions.callback(_api_server(given, process).close)
         print(
@@ -101,7 +101,7 @@ def _load(archive: Archive, given: argparse.Namespace) -> tuple[int, MemoryState
 
 
 def _config(given: argparse.Namespace) -> tuple[Config, Logger]:
-    """Return the configuration of a lone member.  Raises UsageError, HelpWanted, FatalExit."""
+    """Return the configuration and logger of a single-node server. Raises UsageError, HelpWanted or FatalExit."""
     urls = given.listen_client_urls
     peers = [f"--listen-peer-urls={PEERS}", f"--initial-advertise-peer-urls={PEERS}", f"--initial-cluster=past={PEERS}"]
     clients = [f"--listen-client-urls={urls}", f"--advertise-client-urls={urls}"]

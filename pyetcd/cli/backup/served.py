@@ -1,4 +1,4 @@
-"""``pyetcd backup serve`` as a child process."""
+"""Runs ``pyetcd backup serve`` as a child process."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ LOAD_SECONDS = 1800.0
 
 
 class ServedPast(Program):
-    """Serves on a free port of 127.0.0.1; ``words`` name the backup and the moment."""
+    """A temporary server on a free port of 127.0.0.1. ``words`` select the archive and the restore point."""
 
     def __init__(self, words: Sequence[str]) -> None:
         super().__init__((*PYETCD, "backup", "serve"), None, words)
@@ -30,5 +30,5 @@ class ServedPast(Program):
         return SERVING in self.log_text(self.log_start)
 
     def close(self) -> None:
-        self.stop()  # a kill would leave its API server behind
+        self.stop()  # SIGKILL would leave its Kubernetes API server running.
         super().close()

@@ -1,4 +1,4 @@
-"""How far a recorder is, as a line for people and as metrics."""
+"""Reports the progress of a backup as a status line and as Prometheus metrics."""
 
 from __future__ import annotations
 
@@ -17,13 +17,13 @@ from pyetcd.cli.backup.log import PlainLog
 from pyetcd.golang.sizes import human_bytes
 
 QUIET_SECONDS = 600.0
-"""Between two lines about progress where no terminal shows the present one."""
+"""The interval between status lines if standard error is not a terminal."""
 BEHIND_MILLISECONDS = 3000
-"""The line names the spool when the bucket is so far behind."""
+"""The upload lag above which the status line shows the size of the spool."""
 
 
 class Status(Collector):
-    """Counts as safe only what is in the archive itself, not what waits in its ``spool``."""
+    """The progress of a backup. Data counts as restorable when it is in the archive, not while it is in the spool."""
 
     def __init__(self, recorder: Recorder, spool: Spool | None, log: PlainLog) -> None:
         self.recorder = recorder
@@ -41,7 +41,7 @@ class Status(Collector):
         return self.spool.waiting_bytes if self.spool else 0
 
     def tell(self) -> None:
-        """Write the line: on a terminal each time, else now and then."""
+        """Update the status line on a terminal. Otherwise, log it periodically and whenever the phase changes."""
         phase = self.recorder.session.has_base, bool(self.safe_until)
         if sys.stderr.isatty():
             line = self._line()[: shutil.get_terminal_size().columns - 1]

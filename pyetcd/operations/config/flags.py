@@ -1,7 +1,7 @@
-"""The one table of etcd 3.7.1's flags: name, kind of value, default, group, what it is for, and whether we serve it.
+"""The table of server flags, with the name, type, default, group, help and level of support of each flag.
 
-Everything that knows about flags reads this table: the command line, ETCD_* variables, the configuration file, the
-help text, and Config.  What the flags mean: docs/protocol/flags.md#server-flags.
+The parsers for the command line, the ETCD_* variables and the configuration file all use this table. So do the help and
+``Config``. For details on the flags, see docs/protocol/flags.md#server-flags.
 """
 
 from __future__ import annotations
@@ -22,16 +22,16 @@ class Support(Enum):
     """The effect that a flag has in pyetcd."""
 
     SERVED = "served"
-    ACCEPTED = "accepted"  # read and checked as etcd does; nothing here depends on it
-    IGNORED = "ignored"  # a leftover of etcd's own past: any value, no effect, in etcd as here
+    ACCEPTED = "accepted"  # Parsed and validated as in etcd, but with no effect in pyetcd.
+    IGNORED = "ignored"  # Obsolete. Both etcd and pyetcd accept any value and ignore it.
 
 
 class ValueKind(NamedTuple):
-    """A way to read the text of a value.  ``read(text, current)`` raises ValueSyntax."""
+    """The type of a flag. ``read(text, current)`` parses a value and raises ValueSyntax if the text is invalid."""
 
     name: str
     read: Callable[[str, Value], Value]
-    json: str  # what the configuration file must hold: string, bool, int, uint, uint32, uint64, []string
+    json: str  # The type in the configuration file: string, bool, int, uint, uint32, uint64, []string
     is_boolean: bool = False
 
 
@@ -56,7 +56,7 @@ def _choices(*allowed: str) -> ValueKind:
 
 
 def _read_urls(text: str, current: Value) -> Value:
-    # A value that is empty or already part of the list changes nothing: so etcd reads its URL lists.
+    # As in etcd, a value that is empty or already in the list leaves the list unchanged.
     assert isinstance(current, tuple)
     if text == "" or text in (str(url) for url in current):
         return current
@@ -98,7 +98,7 @@ class Flag(NamedTuple):
     help: str
     group: str
     status: Support
-    shown: str | None = None  # the default as the help prints it, where that is not simply the value
+    shown: str | None = None  # The default as the help prints it, if that differs from the value.
 
     @property
     def field(self) -> str:
@@ -599,5 +599,5 @@ FLAGS: dict[str, Flag] = {flag.name: flag for flag in _rows}
 
 
 def defaults() -> dict[str, Value]:
-    """Return a fresh value for every flag."""
+    """Return a new dictionary with the default value of every flag."""
     return {name: flag.default for name, flag in FLAGS.items()}

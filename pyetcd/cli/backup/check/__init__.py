@@ -1,1 +1,1 @@
-"""``pyetcd backup check``: proves that a backup can be restored, and that it gives back what the cluster had."""
+"""The ``pyetcd backup check`` command, which verifies that a backup can be restored and matches the cluster's data."""

@@ -1,4 +1,4 @@
-"""Reads every file of an archive, and holds restored states against the hashes that the cluster gave."""
+"""Reads every file of an archive, and compares restored revisions with the hashes that the cluster reported."""
 
 from __future__ import annotations
 
@@ -19,18 +19,18 @@ from pyetcd.storage.bbolt.reader import BrokenFile
 from pyetcd.storage.bbolt.snapshot_file import check_digest, read_status
 
 COMPARED = 5
-"""So many hashes at most, from the first to the last: for each a whole state is restored in memory."""
+"""The maximum number of hashes to compare, spread over the archive. Each comparison restores a database in memory."""
 
 
 class Given(NamedTuple):
-    """A hash that the cluster gave, and the history its revision belongs to."""
+    """A hash that the cluster reported, and the timeline to which its revision belongs."""
 
     history: int
     answer: SourceHash
 
 
 def check_archive(archive: Archive, findings: Findings) -> None:
-    """Raises FileGone, OSError."""
+    """Check the snapshots, change files and hashes, and report to ``findings``. Raises FileGone or OSError."""
     hashes: list[Given] = []
     timeline = archive.timeline
     findings.judge(f"{len(timeline.bases)} snapshots", _snapshots(archive))
@@ -42,7 +42,7 @@ def check_archive(archive: Archive, findings: Findings) -> None:
 
 
 def is_comparable(archive: Archive, answer: SourceHash, history: int = 0) -> bool:
-    """Tell whether the archive claims to have all the history that a hash was made of."""
+    """Return whether the archive's timeline includes all revisions that the hash covers."""
     try:
         return archive.timeline.way_to(answer.revision, history).base.compacted <= answer.compacted
     except NotArchived:
@@ -53,7 +53,7 @@ def _compare(archive: Archive, hashes: list[Given], findings: Findings) -> None:
     if not hashes:
         findings.say("-", "no hash of the cluster is in the archive yet, with which a restored state could be compared")
         return
-    chosen = hashes[:: -len(hashes) // COMPARED]  # from the newest one backwards
+    chosen = hashes[:: -len(hashes) // COMPARED]  # Evenly spaced, starting with the newest hash.
     findings.judge(f"{len(chosen)} restored states have the hashes that the cluster gave", _states(archive, chosen))
 
 
@@ -68,7 +68,7 @@ def _snapshots(archive: Archive) -> Iterator[str]:
 
 
 def _changes(archive: Archive, note: Callable[[Given], object]) -> Iterator[str]:
-    """Read all changes, and note the hashes among them."""
+    """Read all change files and yield their errors. Call ``note`` for each hash that they contain."""
     for changes in archive.timeline.changes:
         try:
             for path, block in archive.blocks(changes):
@@ -81,7 +81,7 @@ def _changes(archive: Archive, note: Callable[[Given], object]) -> Iterator[str]
 
 
 def _states(archive: Archive, hashes: list[Given]) -> Iterator[str]:
-    """Restore each state as far compacted as the source was, and compare."""
+    """Restore the revision of each hash with the source's compaction revision, and yield each error or mismatch."""
     for history, answer in hashes:
         try:
             restored = hash_of(archive, answer, history)
@@ -93,7 +93,7 @@ def _states(archive: Archive, hashes: list[Given]) -> Iterator[str]:
 
 
 def hash_of(archive: Archive, answer: SourceHash, history: int = 0) -> int:
-    """Return HashKV of a restored state.  Raises BackupError, BrokenFile, OSError."""
+    """Restore the revision of ``answer``, and return its HashKV value. Raises BackupError, BrokenFile or OSError."""
     with past(archive, archive.timeline.way_to(answer.revision, history)) as found:
         store = Store(in_memory(state_of(dataclasses.replace(found, compacted=answer.compacted))))
     store.load()

@@ -1,4 +1,4 @@
-"""The order of a check, and its verdict."""
+"""Runs the steps of ``pyetcd backup check`` and prints the overall result."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ WHOLE, DAMAGED = 0, 1
 
 
 def check(given: argparse.Namespace) -> int:
-    """Print what is proven; the status is 1 when something is damaged.  Raises BackupError, OSError."""
+    """Print the result of each step, and return 1 if any step failed. Raises BackupError or OSError."""
     findings = Findings()
     try:
         _check(given, findings)

@@ -1,4 +1,4 @@
-"""The lines of a check."""
+"""The output of ``pyetcd backup check``."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ from collections.abc import Iterable
 
 
 class Findings:
-    """Prints each line at once, and counts the ``problems``."""
+    """Prints each result immediately, and counts the failures in ``problems``."""
 
     def __init__(self) -> None:
         self.problems = 0
@@ -19,7 +19,7 @@ class Findings:
         self.say("FAILED", problem)
 
     def judge(self, part: str, problems: Iterable[str]) -> None:
-        """Print every problem of a part, or that it has none."""
+        """Print each problem as a failure. If there are no problems, print ``part`` as passed."""
         before = self.problems
         for problem in problems:
             self.fail(problem)
