@@ -526,7 +526,7 @@ _group(
         DURATION,
         5.0,
         S,
-        "Time between checks of the status of a downgrade. 0 disables the checks.",
+        "Time between checks of the status of a downgrade.",
     ),
 )
 _group(
