@@ -1,1 +1,1 @@
-"""One member: propose, wait for apply, answer; linearizable reads; lease expiry; compaction pacing."""
+"""A cluster member: proposals, applying entries, linearizable reads, lease expiry and the pacing of compactions."""

@@ -1,7 +1,8 @@
-"""The applier: committed entries become state, in order, and their callers are answered.
+"""Applies committed entries to the state in order, and responds to their callers.
 
-One batch is one atomic write of the backend, with the index of its last entry.  An entry about very many keys is
-applied in slices, one a turn: until its end all calls read the state before it, and the entries behind it wait.
+Each batch is one atomic write to the backend, which includes the index of the last entry. An entry that changes very
+many keys is applied in slices over several event loop iterations. Until that entry is complete, all requests read the
+previous state and later entries wait.
 """
 
 from __future__ import annotations
@@ -36,20 +37,20 @@ TERM: Final = b"term"
 CONF_STATE: Final = b"confState"
 CONF_CHANGE: Final = int(EntryType.CONF_CHANGE)
 MOST_BEHIND: Final = 5000
-"""Committed entries that may wait to be applied; with more, new requests are refused, as in etcd."""
+"""The maximum number of committed entries that wait to be applied. Above it, requests are rejected, as in etcd."""
 
 TURN: Final = 0.005
-"""Seconds after which the rest of a batch waits for the next turn."""
+"""Seconds after which the rest of a batch is deferred to the next event loop iteration."""
 SLICES: Final = 4
-"""Slices of one entry in one turn, when they are done within half of its time."""
+"""The maximum number of slices per event loop iteration. No further slice starts after half of TURN has passed."""
 YOUNG: Final = 5000
-"""New objects that are collected between two slices, before there are so many that the collector takes 10 ms."""
+"""The number of new objects that triggers garbage collection between slices, well before a collection takes 10 ms."""
 
 Outcome = ApplyResult | EtcdError | SlicedWork
 
 
 class Owner(Protocol):
-    """The member as its applier needs it."""
+    """The interface that the applier needs from its member."""
 
     @property
     def now(self) -> Callable[[], float]:
@@ -57,28 +58,29 @@ class Owner(Protocol):
 
     @property
     def committed(self) -> Callable[[int, int], object]:
-        """Called with index and term of each batch once it is in the backend."""
+        """The callback that receives the index and term of each batch after the batch is written to the backend."""
 
     @property
     def log(self) -> LineLog: ...
 
     def next_turn(self, work: Callable[[], object]) -> None:
-        """Run ``work`` in a later turn of the member."""
+        """Run ``work`` in a later event loop iteration."""
 
     def members_changed(self) -> None:
-        """Have the connections to other members follow the new membership."""
+        """Update the peer connections to match the new membership."""
 
     def raise_no_space(self) -> None:
-        """Raise the alarm for want of space: something was stored above the quota, whichever member let it in."""
+        """Raise the NOSPACE alarm because an entry exceeded the quota, whichever member accepted the entry."""
 
 
 class Applier:
-    """Applies committed entries and answers the proposals behind them.
+    """Applies committed entries and completes their proposals.
 
-    header     made of the last applied entry
-    term       of the last entry that this run has applied completely; 0 before the first
-    replaying  True until there is a leader: the log's old entries are applied without a pause, as nothing else waits,
-               and a failing backend ends the start
+    Attributes:
+        header: Builds response headers from the last applied entry.
+        term: The term of the last entry that this process has applied completely, or 0 before the first entry.
+        replaying: True until there is a leader. Old entries are replayed without pauses, because no other work is
+            waiting. A backend failure during the replay aborts startup.
     """
 
     def __init__(
@@ -105,14 +107,14 @@ class Applier:
         self._member = member
         self._now = member.now
         self._committed = member.committed
-        self._stored_term = 0  # the term that this applier has stored in this state
-        self._applied_at = 0.0  # loop time at the end of the entry before
-        self._last_before = consensus.engine.last_index  # the last entry that earlier runs have left in the log
-        self._slices: Iterator[None] | None = None  # slices left of the entry that is being applied
-        self._behind: list[Entry] = []  # committed entries that wait for its end
+        self._stored_term = 0  # the last term written to the current database
+        self._applied_at = 0.0  # the loop time at which the previous entry finished
+        self._last_before = consensus.engine.last_index  # the last entry that was in the log at startup
+        self._slices: Iterator[None] | None = None  # the remaining slices of the current entry
+        self._behind: list[Entry] = []  # committed entries that wait for the current entry
         self._waiting_revokes: dict[int, int] = {}  # index by lease ID, for the entries up to _scanned_index
         self._scanned_index = 0
-        self._sliced_revoke = 0  # the last lease that had so many keys that its revocation took slices
+        self._sliced_revoke = 0  # the last lease that had enough keys to be revoked in slices
 
     @property
     def busy(self) -> bool:
@@ -120,7 +122,7 @@ class Applier:
         return self._slices is not None
 
     def has_waiting_revoke(self, lease: int) -> bool:
-        """Return whether a committed revocation of this lease is being applied in slices, or waits for its turn."""
+        """Return whether a committed revocation of this lease is being applied in slices or is still queued."""
         if self.busy and lease == self._sliced_revoke:
             return True
         behind = self._behind
@@ -136,7 +138,7 @@ class Applier:
         return self._waiting_revokes.get(lease, 0) >= behind[0].index
 
     def apply(self, entries: list[Entry]) -> None:
-        """Apply committed entries now, or as soon as those before them are applied."""
+        """Apply committed entries now, or as soon as the earlier entries are applied."""
         if self._slices is not None:
             self._wait_behind(entries)
             return
@@ -145,14 +147,14 @@ class Applier:
             self._apply_behind()
 
     def replaced(self) -> None:
-        """Go on with another state, which has the entries that were on their way into the old one, too."""
+        """Continue after a snapshot has replaced the state. The snapshot already includes the queued entries."""
         self._slices = None
         self._behind.clear()
         self._stored_term = 0
         self._availability.on(Event.CAUGHT_UP)
 
     def restored(self, metadata: raft_pb2.SnapshotMetadata) -> None:
-        """Note that the state is that of the leader at this entry, and that the log knows it."""
+        """Record that the leader's snapshot at this entry is installed and is recorded in the WAL."""
         self.header.set_term(metadata.term)
         self._advance(metadata.index, metadata.term)
 
@@ -163,7 +165,7 @@ class Applier:
     # -- one batch ----------------------------------------------------------------------------------------------
 
     def _apply(self, entries: list[Entry]) -> None:
-        """Apply entries up to the first one that takes slices, or until the turn has been long enough."""
+        """Apply entries until an entry needs slices or the time budget of this event loop iteration is used up."""
         self._applied_at = self._now()
         until = inf if self.replaying else self._applied_at + TURN
         answers: list[Answer] = []
@@ -240,16 +242,16 @@ class Applier:
         return outcome
 
     def _conclude(self, last: Entry, answers: list[Answer]) -> None:
-        """Store the state up to the entry ``last``, then tell watchers and callers."""
+        """Commit the state up to the entry ``last``, then notify watchers and callers."""
         self._commit(last)
         self._advance(last.index, last.term)
         self._tell_watchers()
         self._pending.answer(answers)
 
     def _commit(self, last: Entry) -> None:
-        """Store the changes up to the entry ``last`` in the backend.
+        """Write the changes up to the entry ``last`` to the backend.
 
-        When that takes no more, its entries are still in the log, and count; but nothing is added to the state.
+        If the write fails, the entries remain valid because they are in the WAL, but the member accepts no more writes.
         """
         self._backend.put(Bucket.META, CONSISTENT_INDEX, last.index.to_bytes(8, "big"))
         if last.term != self._stored_term:
@@ -258,7 +260,7 @@ class Applier:
         try:
             self._backend.commit()
         except DiskFailure as failure:
-            if self.replaying:  # nothing was promised yet
+            if self.replaying:  # no client has received a response yet
                 raise
             self._availability.disk_failed(failure)
             return
@@ -274,7 +276,7 @@ class Applier:
     # -- slices -------------------------------------------------------------------------------------------------
 
     def _begin_slices(self, entries: list[Entry], entry: Entry, work: SlicedWork, answers: list[Answer]) -> None:
-        """Begin an entry that takes slices: those before it are concluded, those behind it wait."""
+        """Start an entry that needs slices. Earlier entries are completed first, and later entries wait."""
         self._go_on_later(entries, entry, self._apply_in_slices(entry, work))
         if entry is not entries[0]:
             self._conclude(entries[entry.index - entries[0].index - 1], answers)
@@ -286,25 +288,25 @@ class Applier:
             self._member.next_turn(self._next_slices)
 
     def _go_on_later(self, entries: list[Entry], entry: Entry, slices: Iterator[None]) -> None:
-        """Have the entries behind ``entry`` wait until ``slices`` are done."""
+        """Queue the entries after ``entry`` until ``slices`` is exhausted."""
         self._behind = entries[entry.index - entries[0].index + 1 :]
         self._slices = slices
 
     def _wait_behind(self, entries: list[Entry]) -> None:
-        """Have entries wait until the present one is applied; not too many may wait behind a long one."""
+        """Queue entries until the current entry is applied. Reject new requests if the queue grows too long."""
         self._behind += entries
         if self._store.drafting and len(self._behind) > MOST_BEHIND:
             self._availability.on(Event.FELL_BEHIND)
 
     def _apply_behind(self) -> None:
-        """Apply the entries that have waited, up to the next one that takes slices."""
+        """Apply the queued entries, up to the next entry that needs slices."""
         while self._behind and self._slices is None:
             entries, self._behind = self._behind, []
             self._apply(entries)
 
     def _next_slices(self) -> None:
-        """Do a few slices, once a turn, so that all else has its turn in between."""
-        if self._slices is None:  # another state has come
+        """Run a few slices per event loop iteration, so that other work can run in between."""
+        if self._slices is None:  # a snapshot has replaced the state
             return
         if not self._is_through():
             self._member.next_turn(self._next_slices)
@@ -314,7 +316,7 @@ class Applier:
         self._apply_behind()
 
     def _is_through(self) -> bool:
-        """Do the slices of one turn; return True when there are no more."""
+        """Run the slices of one event loop iteration. Return True if no slices remain."""
         assert self._slices is not None
         half = self._now() + TURN / 2
         for _ in range(SLICES):
@@ -329,7 +331,7 @@ class Applier:
     def _apply_in_slices(self, entry: Entry, work: SlicedWork) -> Iterator[None]:
         """Apply one entry in slices.
 
-        The state changes in the turn in which it is stored with the entry's index: between two slices of this.
+        The new state becomes visible in the same event loop iteration in which it is stored with the entry's index.
         """
         proposal: Any = entry.request
         began = self._now()
@@ -339,7 +341,7 @@ class Applier:
                 if outcome is None:
                     yield
         except EtcdError as error:
-            if self._store.drafting:  # too late for a refusal
+            if self._store.drafting:  # it is too late to reject the request
                 raise
             outcome = error
         assert outcome is not None

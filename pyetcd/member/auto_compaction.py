@@ -1,4 +1,4 @@
-"""Automatic compaction: asks a schedule when its time has come and proposes the revision that it names."""
+"""Automatic compaction, which polls a schedule and proposes a compaction at the revision that the schedule returns."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from pyetcd.state.apply.result import ApplyResult
 
 
 class Schedule(Protocol):
-    """The times and revisions of automatic compactions (operations/config/auto_compaction.py)."""
+    """Decides the times and revisions of automatic compactions. See operations/config/auto_compaction.py."""
 
     next_tick: float
 
@@ -23,7 +23,7 @@ class Schedule(Protocol):
 
 
 class AutoCompaction:
-    """Follows one schedule for as long as the member runs.  A follower samples revisions and does not compact."""
+    """Runs one schedule for the lifetime of the member. A follower samples revisions but does not compact."""
 
     def __init__(self, member: Member, schedule: Schedule) -> None:
         self.member = member
@@ -49,6 +49,6 @@ class AutoCompaction:
         self.start()
 
     def _compacted(self, target: int, result: Result) -> None:
-        """Tell the schedule of a success; Compacted counts as one, because another client was faster."""
+        """Report a success to the schedule. Compacted is also a success, because another client has compacted first."""
         if isinstance(result, (ApplyResult, Compacted)):
             self.schedule.done(self.member.now(), target)

@@ -1,8 +1,11 @@
-"""The way in which a leader's followers hear that entries are committed.
+"""Decides when the leader notifies its followers of a new commit index.
 
-The next append tells them.  Without one they are told in a message of its own, behind the answers to clients: with one
-client writing, those messages and their consequences are a third of the CPU of three members.  Of anything but keys
-they hear before the client has its answer, as from official etcd: a token of this login may be shown to any of them.
+The next append carries the commit index. If no append follows, the leader sends a separate message after the responses
+to clients. With a single writing client, these messages and the work they cause use a third of the CPU time of three
+members.
+
+For requests other than key changes, the followers are notified before the client gets its response, as in etcd. For
+example, a client may present a new auth token to any member immediately.
 """
 
 from __future__ import annotations
@@ -15,21 +18,22 @@ from pyetcd.event_loop import EventLoop
 from pyetcd.member.proposal import Proposal
 
 WAIT: Final = 0.003
-"""Seconds that the news may wait for an append, when the last one came as soon.
+"""Seconds that a commit notification may wait for an append, if the previous append followed within this time.
 
-It has to cover a client's way back with the followers' work on the news in it, or once told apart they stay so.  One
-client's put then takes 1.18 of official etcd's time, with 0.001 it took 1.35 (`make bench-cluster`).
+The wait must cover a client's round trip, including the time that the followers spend on a notification. Otherwise, one
+separate notification causes all later notifications to be separate too. With this value, a single client's put takes
+1.18 times as long as with etcd. With 0.001, the ratio is 1.35 (`make bench-cluster`).
 """
 _KEYS: Final = frozenset(("put", "txn", "delete_range"))
 _FEW: Final = 8
-"""Entries; a client that writes one after another never has more."""
+"""The maximum number of entries per commit that a client with sequential writes produces."""
 
 
 class CommitNews:
-    """Decides after each commit whether the news leaves now or with the next append."""
+    """Decides after each commit whether to notify the followers now or with the next append."""
 
     def __init__(self, loop: EventLoop, tell_now: Callable[[], object], tell: Callable[[], object]) -> None:
-        """Both functions send the news to every follower that has not heard it; ``tell`` behind the answers."""
+        """Both callbacks notify the followers that lack the commit index. ``tell`` does so after client responses."""
         self._loop = loop
         self._tell_now = tell_now
         self._tell = tell
@@ -38,11 +42,11 @@ class CommitNews:
         self._waits = False
 
     def proposed(self) -> None:
-        """Note that this member's clients write more, which will be in an append."""
+        """Record that this member's clients have proposed more entries, so an append will follow."""
         self._is_followed = self._loop.now() < self._committed_at + WAIT
 
     def committed(self, entries: list[Entry]) -> None:
-        """Have followers hear of ``entries``; at once where the clients of one wait for them."""
+        """Notify the followers that ``entries`` are committed, without delay if a follower's clients wait for them."""
         self._committed_at = self._loop.now()
         if any(isinstance(entry.request, Proposal) and entry.request.field not in _KEYS for entry in entries):
             self._tell_now()

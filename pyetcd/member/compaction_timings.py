@@ -1,4 +1,4 @@
-"""Timings of compactions on their way to the compactor, for etcd's metrics and its log line."""
+"""Measures compactions for etcd's metrics and for its compaction log message."""
 
 from __future__ import annotations
 
@@ -9,16 +9,17 @@ from pyetcd.member.compactor import Compactor
 from pyetcd.state.mvcc.compaction import Compaction
 
 Finished = Callable[[Compaction, float], object]
-"""Called with a compaction that is done and the seconds since it was asked for."""
+"""Receives a finished compaction and the seconds since it was requested."""
 
 
 class CompactionTimings:
-    """A CompactionQueue in front of the compactor.
+    """A CompactionQueue that wraps the compactor and times each compaction.
 
-    index_pauses, pauses   milliseconds for which one step of the index, or of the backend, has kept the loop
-    totals                 milliseconds from the request to the end
-    keys                   backend entries removed
-    last                   Unix seconds at the end of the last pass, 0 before any
+    Attributes:
+        index_pauses, pauses: Milliseconds for which one step on the index or on the backend blocked the event loop.
+        totals: Milliseconds from the request to the end of the compaction.
+        keys: The number of backend entries removed.
+        last: The Unix time at which the last pass ended, or 0 before the first pass.
     """
 
     def __init__(
@@ -38,7 +39,7 @@ class CompactionTimings:
         self._queue.add(_Timed(compaction, self))
 
     def step(self, compaction: Compaction, batch_limit: int, since: float) -> bool:
-        """Do and time one step of a compaction; return True when it was the last."""
+        """Run and time one step of a compaction. Return True if it was the last step."""
         pauses = self.pauses if compaction.in_backend else self.index_pauses
         began = self._now()
         done = compaction.step(batch_limit)

@@ -1,4 +1,4 @@
-"""The pace of the background passes of compactions: one batch, a pause, the next.
+"""Runs the background passes of compactions in batches, with a pause between batches.
 
 See docs/protocol/kv.md#background-pass.
 """
@@ -14,11 +14,11 @@ from pyetcd.member.loop import Loop
 from pyetcd.state.mvcc.backend import Backend
 from pyetcd.state.mvcc.compaction import BATCH_LIMIT
 
-EAGER_STEPS: Final = 3  # steps done at once, each a millisecond or two at most
+EAGER_STEPS: Final = 3  # steps that run immediately; each takes at most 1 to 2 ms
 
 
 class Pass(Protocol):
-    """A Compaction as the compactor needs it."""
+    """The interface that the compactor needs from a Compaction."""
 
     @property
     def in_backend(self) -> bool: ...
@@ -27,7 +27,7 @@ class Pass(Protocol):
 
 
 class Compactor:
-    """Runs compactions one after another, ``pause`` seconds between two batches of ``batch_limit`` backend entries."""
+    """Runs one compaction at a time, in batches of ``batch_limit`` backend entries that are ``pause`` seconds apart."""
 
     def __init__(self, backend: Backend, loop: Loop, pause: float, batch_limit: int = BATCH_LIMIT) -> None:
         self.backend = backend
@@ -39,10 +39,10 @@ class Compactor:
         self._added = 0
         self._finished = 0
         self._stopped = False
-        self.failure: EtcdError | None = None  # the reason why old revisions are not removed any more
+        self.failure: EtcdError | None = None  # the error that stopped the removal of old revisions
 
     def add(self, compaction: Pass) -> None:
-        """Queue a pass.  A small one is over at once: the next call sees its outcome, as with etcd."""
+        """Queue a pass. A small pass finishes immediately, so the next request sees its result, as with etcd."""
         for _ in range(0 if self._queue else EAGER_STEPS):
             if self._is_over(compaction):
                 return
@@ -52,20 +52,20 @@ class Compactor:
             self.loop.soon(self._step)
 
     def when_idle(self, action: Callable[[], object]) -> None:
-        """Run ``action`` when everything queued up to now is gone from the backend."""
+        """Run ``action`` when all passes queued so far have removed their revisions from the backend."""
         if self._finished == self._added:
             action()
         else:
             self._waiting.append((self._added, action))
 
     def forget(self) -> None:
-        """Drop all passes: the state they belong to is gone."""
+        """Discard all passes, because their state has been replaced."""
         self._queue.clear()
         self._finished = self._added
         self._tell()
 
     def stop(self) -> None:
-        """Leave the rest to the next start, which resumes it."""
+        """Stop compacting. The next startup resumes the remaining work."""
         self._stopped = True
 
     def _step(self) -> None:
@@ -83,9 +83,9 @@ class Compactor:
             self._go_on(pause=was_in_backend)
 
     def _is_over(self, compaction: Pass) -> bool:
-        """Do one more batch; return True after the last one.
+        """Run one more batch, and return True after the last batch.
 
-        Revisions that cannot be read cannot be removed either: then the pass ends until the next start.
+        Unreadable revisions cannot be removed. In that case, the pass is abandoned until the next startup.
         """
         try:
             return compaction.step(self.batch_limit)
@@ -94,9 +94,9 @@ class Compactor:
             return True
 
     def _go_on(self, pause: bool) -> None:
-        """Continue later.
+        """Schedule the next step.
 
-        Only batches of the backend are spread over time; the index is done as fast as turns come.
+        Only backend batches are separated by pauses. Index steps run in consecutive event loop iterations.
         """
         if pause:
             self.loop.later(self.pause, self._step)

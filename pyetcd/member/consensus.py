@@ -1,4 +1,4 @@
-"""The engine that decides for one member, and the leader it follows."""
+"""Holds a member's Raft engine and current leader."""
 
 from __future__ import annotations
 
@@ -9,19 +9,22 @@ from pyetcd.consensus.raft.engine import Engine
 
 
 class Successor(NamedTuple):
-    """The next engine: ``make`` builds it out of the present one, ``done`` is called once it decides."""
+    """The next engine. ``make`` builds it from the current engine, and ``done`` is called once it is in use."""
 
     make: Callable[[Engine], Engine]
     done: Callable[[], object]
 
 
 class Consensus:
-    """The engine of one member and its leader, in one place: all parts of the member keep this object, none the engine.
+    """The Raft engine and the leader of one member.
 
-    engine     exchanged when a member that was alone gets company
-    leader     id of the leader that is followed, 0 when there is none
-    vote       id of the member that got the vote of this one in the present term, as far as that is known
-    successor  waits until everything proposed so far is applied; None when the engine stays
+    The parts of the member refer to this object instead of the engine, because the engine can be replaced.
+
+    Attributes:
+        engine: The current engine. It is replaced when a single node becomes a multi-node cluster.
+        leader: The ID of the current leader, or 0 if there is no leader.
+        vote: The ID of the member that this member voted for in the current term, if known.
+        successor: The engine that takes over once all proposals so far are applied, or None.
     """
 
     __slots__ = ("engine", "leader", "successor", "vote")
@@ -33,6 +36,6 @@ class Consensus:
         self.successor: Successor | None = None
 
     def succeed(self, successor: Successor) -> None:
-        """Let the next engine decide from now on."""
+        """Switch to the next engine."""
         self.successor = None
         self.engine = successor.make(self.engine)

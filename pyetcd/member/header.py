@@ -1,4 +1,4 @@
-"""Response headers as ready bytes (docs/protocol/services.md#response-header), made once per revision and term."""
+"""Pre-encoded response headers, built once per revision and term (docs/protocol/services.md#response-header)."""
 
 from __future__ import annotations
 
@@ -6,11 +6,11 @@ from typing import Final
 
 from pyetcd.pb.varint import varint
 
-_LONGEST: Final = 10  # bytes of a varint
+_LONGEST: Final = 10  # the maximum size of a varint in bytes
 
 
 class ResponseHeaders:
-    """Makes the field header of responses: tag, length, ResponseHeader."""
+    """Encodes the ``header`` field of a response: the tag, the length and the ResponseHeader."""
 
     __slots__ = ("_bytes", "_heads", "_prefix", "_revision", "_suffix", "term")
 

@@ -1,4 +1,4 @@
-"""The error of a proposal that was not applied in time, as its member sees it.
+"""Chooses the error for a proposal that was not applied in time.
 
 See docs/protocol/errors.md#texts-of-time-outs.
 """
@@ -12,7 +12,7 @@ from pyetcd.state.cluster.quorum import ActiveFor
 
 
 class Lateness:
-    """Remembers when this member was elected; ``election_timeout`` is in seconds."""
+    """Chooses timeout errors from the last election and peer connectivity. ``election_timeout`` is in seconds."""
 
     def __init__(self, own_id: int, election_timeout: float) -> None:
         self._own_id = own_id
@@ -20,13 +20,13 @@ class Lateness:
         self._elected_at: float | None = None
 
     def elected(self, now: float) -> None:
-        """Note that this member leads from now on."""
+        """Record that this member has become the leader."""
         self._elected_at = now
 
     def error_of(
         self, began: float, now: float, leader: int, members: Collection[int], active_for: ActiveFor
     ) -> EtcdError:
-        """Return the error of a proposal that was made at ``began`` and is given up ``now``."""
+        """Return the error for a proposal that was made at ``began`` and times out at ``now``."""
         if self._elected_at is not None and self._elected_at - self._window < began < self._elected_at:
             return LeaderFailed()
         if leader == self._own_id:

@@ -35,14 +35,14 @@ from pyetcd.member.reads import Action, QuorumCheck
 from pyetcd.state.lease.lessor import Lessor
 
 CONFIRMATION_SPAN: Final = 0.5
-"""Election timeouts for which a confirmation counts.  No follower times out earlier, and the limit for safety is 1."""
+"""How long a confirmation is valid, in election timeouts. No follower times out earlier. Values up to 1 are safe."""
 
 
 class LeadingMember(Protocol):
     """What Leadership needs from its member."""
 
     def wake(self) -> None:
-        """Schedule a turn, in which the engine sends its messages."""
+        """Schedule an event loop iteration in which the engine sends its messages."""
 
     def propose_as_leader(self, field: str, request: bytes, message: Any, done: Done) -> None:
         """Propose a request that is valid only in the current term."""
@@ -124,7 +124,7 @@ class Leadership:
         return leader
 
     def applied(self, term: int) -> None:
-        """Continue whatever waits for the applier.  ``term`` is the term of the last applied entry."""
+        """Resume the work that waits for the applier. ``term`` is the term of the last applied entry."""
         if not self.is_primary:
             if self._is_ready_to_lead(term):
                 self._promote()
@@ -137,7 +137,7 @@ class Leadership:
         self._regular_election_at = self._loop.now() + self._limits.election_timeout
 
     def engine_changed(self) -> None:
-        """Require confirmations from now on, because this member is no longer alone."""
+        """Require confirmations from now on, because the cluster is no longer a single node."""
         self.confirmed_until = -inf
 
     def _is_ready_to_lead(self, applied_term: int) -> bool:
@@ -213,7 +213,7 @@ class Leadership:
         self._wait(Waiter(action, call, self._loop.now(), True))
 
     def is_current(self) -> bool:
-        """Return whether the state has every committed entry.  Only a member that is alone knows without asking."""
+        """Return whether every committed entry is applied. Only a single node knows this without asking a quorum."""
         engine = self._consensus.engine
         return engine.is_alone and engine.applied_index >= engine.commit_index
 
@@ -234,7 +234,7 @@ class Leadership:
         self._consensus.engine.read_index(QuorumCheck(partial(self._confirmed, self.term, self._loop.now(), waiter)))
 
     def _confirmed(self, term: int, asked_at: float, waiter: Waiter | None, index: int) -> None:
-        """Take the response to a ReadIndex request.  A response to a request of an earlier term proves nothing."""
+        """Handle the response to a ReadIndex request. A response to a request of an earlier term is ignored."""
         if term != self.term:
             return
         self._extend_confirmation(asked_at)

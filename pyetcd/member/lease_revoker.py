@@ -19,7 +19,7 @@ from pyetcd.state.lease.lessor import Lessor
 PERIOD: Final = 0.5
 """Seconds between two polls for expired leases."""
 BEAT: Final = 0.1
-"""Seconds between two moments told to the lessor: how late a renewal may come and still count."""
+"""Seconds between updates of the lessor's time. A renewal can be this late and still take effect."""
 
 Propose = Callable[[str, bytes, object, Done], None]
 
@@ -29,10 +29,10 @@ def _no_limit() -> float:
 
 
 class LeaseRevoker:
-    """Proposes the end of expired leases every half second; the lessor gives a lease out again if that failed."""
+    """Proposes the revocation of expired leases twice a second. If that fails, the lessor reports the lease again."""
 
     def __init__(self, lessor: Lessor, propose: Propose, loop: Loop, limit: Callable[[], float] = _no_limit) -> None:
-        """``limit`` returns the loop time beyond which no time may pass for leases yet."""
+        """``limit`` returns the latest loop time to which the lessor's time may advance."""
         self._limit = limit
         self.lessor = lessor
         self.propose = propose
@@ -41,7 +41,7 @@ class LeaseRevoker:
         self._cancel: Callable[[], None] | None = None
 
     def start(self) -> None:
-        """Begin to poll; the lessor must have been promoted."""
+        """Start polling. The lessor must have been promoted."""
         self.lessor.read_until = self.loop.now()
         self._next_poll = self.lessor.read_until + PERIOD
         self._beat_later()
@@ -55,9 +55,9 @@ class LeaseRevoker:
         self._cancel = self.loop.later(BEAT, self._beat)
 
     def _beat(self) -> None:
-        """Note this moment once the sockets are read.
+        """Pass the current time to the lessor after the sockets have been read.
 
-        The rest of this turn may come before the sockets, the end of the next one cannot.
+        The rest of this event loop iteration may run before the sockets are read, but the end of the next one cannot.
         """
         self._beat_later()
         self.loop.soon(partial(self.loop.soon, partial(self._all_read, self.loop.now())))
@@ -83,4 +83,4 @@ class LeaseRevoker:
 
 
 def _ignore(result: object) -> None:
-    """Do nothing: no caller waits for these."""
+    """Ignore the result, because no caller waits for these proposals."""

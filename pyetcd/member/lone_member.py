@@ -1,4 +1,4 @@
-"""A member alone, until another one is to be added."""
+"""Peer access for a single node, until a second member is added."""
 
 from __future__ import annotations
 
@@ -8,9 +8,9 @@ from pyetcd.member.peers import NoPeers
 
 
 class LoneMember(NoPeers):
-    """The peers of a member alone.
+    """The PeerAccess of a single node.
 
-    ``grow`` makes it a member that may have others; it is called once, and calls back in any case.
+    ``grow`` prepares the member for a multi-node cluster. It is called once and always invokes its callback.
     """
 
     def __init__(self, grow: Callable[[Callable[[], object]], object]) -> None:

@@ -1,4 +1,4 @@
-"""The event loop as the member needs it."""
+"""The event loop interface that the member needs."""
 
 from __future__ import annotations
 
@@ -9,12 +9,12 @@ from pyetcd.event_loop import EventLoop, WaitingCall
 
 
 class Loop(EventLoop, Protocol):
-    """An event loop that logs failed work."""
+    """An event loop that logs exceptions from scheduled work."""
 
     @property
     def failed(self) -> Callable[[Exception, WaitingCall | None], object]:
-        """Report an exception of work for a call: the call ends, and the log has a line.
+        """The callback that reports an exception in work for a request. It logs the exception and fails the request.
 
-        Work for several calls reports each that fails, so that the others are served.  Exceptions of work that has a
-        turn of its own come to the loop by themselves (event_loop.for_call).
+        Work that serves several requests reports each failure separately, so that the other requests are still served.
+        Exceptions in separately scheduled work reach the loop automatically (event_loop.for_call).
         """

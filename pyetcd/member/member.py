@@ -1,11 +1,11 @@
-"""The member: requests become log entries, entries become state, state becomes answers.
+"""The member, which turns requests into log entries, applies the entries and responds.
 
-One turn of the loop is one batch: every request that arrived in it becomes one write of the log, and while that write
-is on its way to the disk the batch before it is applied and answered.  Nothing is acknowledged before its entry is on
-disk (consensus/raft/ready.py has the order of effects).
+All requests that arrive in one event loop iteration (a "turn") form one batch and share one WAL write. While that write
+is in progress, the member applies the previous batch and sends its responses. No request is acknowledged before its
+entry is on disk. consensus/raft/ready.py defines the order of effects.
 
-phase.py has the times at which requests are taken, pending.py those that wait, applier.py the effects of entries, and
-leadership.py what the member does as the leader.
+phase.py decides when requests are accepted, and pending.py tracks the waiting proposals. applier.py applies entries,
+and leadership.py implements the leader's duties.
 """
 
 from __future__ import annotations
@@ -40,11 +40,11 @@ from pyetcd.state.auth.store import ROOT
 from pyetcd.state.cluster.alarms import NOSPACE, activation
 from pyetcd.transport.http2.call import Call
 
-MIRROR: Final = "mirror"  # its requests may be of any size: another cluster has accepted them
+MIRROR: Final = "mirror"  # has no size limit, because another cluster has already accepted these requests
 
 
 class Member:
-    """One etcd member behind its services; everything runs on one loop."""
+    """One etcd member, as used by the gRPC services. All of its methods run on one event loop."""
 
     def __init__(
         self,
@@ -87,7 +87,7 @@ class Member:
         self.reads = None if engine.is_alone else Reads(consensus, loop, limits.request_timeout, events.log)
         self.peers: PeerAccess = NoPeers()
         self.flush_answers: Callable[[], object] = bool
-        """Writes the answers to clients at the end of the turn that has given them, before other members get to run."""
+        """Sends the responses to clients at the end of the current event loop iteration, before other members run."""
         self._wal = wal
         self._events = events
         self.log = events.log
@@ -95,7 +95,7 @@ class Member:
             loop, lambda: self.engine.tell_commit(), lambda: self.next_turn(self.engine.tell_commit)
         )
         self._has_answers = False
-        self._deadline = 0.0  # deadline of this turn's proposals; 0 before the first one
+        self._deadline = 0.0  # the deadline of this iteration's proposals, or 0 if there are none yet
         self._saving = False
         self._closed = False
         self._idle: list[Callable[[], object]] = []
@@ -103,10 +103,10 @@ class Member:
     # -- reading ------------------------------------------------------------------------------------------------
 
     def linearizable(self, action: Callable[[EtcdError | None], object], call: WaitingCall | None = None) -> None:
-        """Run ``action``, for ``call``, once this member is sure to have applied everything committed before now.
+        """Run ``action`` for ``call`` once this member has applied every entry that was committed before now.
 
-        A single voter is its own quorum and applies entries in the turn that commits them, so this is now; with others
-        it is later.  So this is the last thing a caller does.
+        A single voter is its own quorum and applies entries in the iteration that commits them, so ``action`` runs
+        immediately. In a multi-node cluster, it runs later. Callers must therefore call this method last.
         """
         if self.reads is None:
             action(self.availability.read_refusal)
@@ -116,12 +116,12 @@ class Member:
 
     @property
     def engine(self) -> Engine:
-        """The engine that decides now; see :class:`Consensus`."""
+        """The current Raft engine. See :class:`Consensus`."""
         return self.consensus.engine
 
     @property
     def leader(self) -> int:
-        """The id of the leader that is followed, 0 when there is none."""
+        """The ID of the current leader, or 0 if there is no leader."""
         return self.consensus.leader
 
     @property
@@ -143,7 +143,7 @@ class Member:
 
     @property
     def is_learner(self) -> bool:
-        """True while this member has the log and no vote."""
+        """True while this member receives the Raft log but does not vote."""
         own = self.membership.members.get(self.id)
         return own is not None and own.is_learner
 
@@ -158,15 +158,16 @@ class Member:
         caller: Caller | None = None,
         call: Call | None = None,
     ) -> None:
-        """Put one request through the log.
+        """Propose one request to the Raft log.
 
-        ``done`` gets the outcome (an ApplyResult or an EtcdError), once, and never before this has returned.
+        ``done`` is called once with an ApplyResult or an EtcdError, and never before this method returns.
 
-        field    name of the request in InternalRaftRequest
-        request  its bytes, as the client sent them
-        message  the same, decoded
-        caller   for the checks when the entry is applied; None when it is not known
-        call     of the client that waits, if there is one
+        Args:
+            field: The name of the request's field in InternalRaftRequest.
+            request: The encoded request, as the client sent it.
+            message: The decoded request.
+            caller: The identity to authorize when the entry is applied, or None if it is unknown.
+            call: The client's RPC that waits for the result, if any.
         """
         refusal = self.availability.refusal
         if refusal is not None:
@@ -195,7 +196,7 @@ class Member:
         self.pending.requests.append((payload.encode(field, request, self.next_request_id(), caller), proposal))
 
     def propose_conf_change(self, change: ConfChange, done: Done) -> None:
-        """Put a membership change through the log; ``done`` gets a MembershipResult or an EtcdError."""
+        """Propose a membership change. ``done`` receives a MembershipResult or an EtcdError."""
         refusal = self.availability.refusal
         if refusal is not None:
             self.soon(partial(done, refusal))
@@ -205,58 +206,58 @@ class Member:
         self.pending.changes.append((encode_conf_change(change._replace(id=self.next_request_id())), proposal))
 
     def raise_no_space(self) -> None:
-        """Raise the alarm of this member alone: others may have a larger quota, but refuse writes from then on, too."""
+        """Raise the NOSPACE alarm for this member. All members then reject writes, even those with a larger quota."""
         self._events.no_space()
         alarm = activation(self.id, NOSPACE)
         self.propose("alarm", alarm.SerializeToString(), alarm, lambda result: None)
 
     def _begin_turn(self) -> float:
-        """Schedule a turn for its first proposal; reading the clock once is enough for all of them."""
+        """Schedule the processing of a new batch, and return the deadline that all of its proposals share."""
         self.soon(self._turn)
         self._deadline = self.now() + self.limits.request_timeout
         return self._deadline
 
     def wake(self) -> None:
-        """Schedule a turn, unless a turn is scheduled already."""
+        """Schedule ``_turn``, unless it is already scheduled."""
         if not self._deadline:
             self._begin_turn()
 
     # -- other members ------------------------------------------------------------------------------------------
 
     def receive(self, message: bytes) -> None:
-        """Take a raftpb.Message from another member."""
+        """Process a raftpb.Message from another member."""
         self._tell_raft(self.engine.step, message)
 
     def tick(self) -> None:
-        """Note that one heartbeat interval went by."""
+        """Advance time by one heartbeat interval."""
         self._tell_raft(self.engine.tick)
         self._follow_at_once()  # also notices a new term under the same leader
         self.leadership.tick()
         self.pending.try_again()
 
     def process_ended(self, id: int) -> None:
-        """Note that another member has no process any more; if it led, there is no leader from now on."""
+        """Record that another member's process has exited. If that member was the leader, there is now no leader."""
         if id == self.leader:
             self.leadership.leader_refuses_connections()
         self._tell_raft(self.engine.process_ended, id)
 
     def members_changed(self) -> None:
-        """Have the connections to other members follow the new membership."""
+        """Update the peer connections to match the new membership."""
         self.peers.follow_members()
 
     def undelivered(self, message: bytes) -> None:
-        """Take back the proposals in a raftpb.Message that no process has received."""
+        """Requeue the proposals in a raftpb.Message that was never delivered."""
         self.pending.take_back(self.engine.take_back(message))
 
     def transfer_leader(self, target: int) -> None:
-        """Have another voter elected, if possible; meanwhile proposals are dropped.  Only the leader can do it."""
+        """Try to transfer leadership to another voter. Works only on the leader, which drops proposals meanwhile."""
         self._tell_raft(self.engine.transfer_leader, target)
 
     def _tell_raft(self, step: Callable[..., object], *arguments: Any) -> None:
-        """Call a method of the engine; a RuntimeError says that it has given up, and ends the process.
+        """Call a method of the engine. A RuntimeError means that the engine has failed, and stops the process.
 
-        This member could answer nobody any more.  The error comes again with every step, so a tick finds out at the
-        latest.
+        The member could not serve any more requests after such a failure. Every later call raises the error again, so
+        the next tick detects it at the latest.
         """
         try:
             step(*arguments)
@@ -268,7 +269,7 @@ class Member:
         self.wake()
 
     def _follow_at_once(self) -> None:
-        """Follow a new leader before the next request is read, without waiting for the member's turn."""
+        """Switch to a new leader before the next request is read, without waiting for ``_turn``."""
         if self._closed:
             return
         try:
@@ -277,7 +278,7 @@ class Member:
             self._events.crash(error)
 
     def go_on_with(self, successor: Callable[[Engine], Engine], done: Callable[[], object]) -> None:
-        """Exchange the engine once everything proposed so far is applied; later proposals wait for the new one."""
+        """Replace the engine once all proposals so far are applied. Later proposals wait for the new engine."""
         self.consensus.successor = Successor(successor, done)
         self.wake()
 
@@ -290,7 +291,7 @@ class Member:
     # -- start and stop -----------------------------------------------------------------------------------------
 
     def start(self, peers: PeerAccess | None = None) -> None:
-        """Apply the entries that the log has; a member alone then elects itself.  Proposals wait for a leader."""
+        """Apply the entries in the log. A single node then elects itself. Proposals wait until there is a leader."""
         if peers is not None:
             self.peers = peers
         if self.engine.is_alone:
@@ -299,22 +300,22 @@ class Member:
         self.pending.watch_deadlines()
 
     def stop(self, stopped: Callable[[], object]) -> None:
-        """Refuse new proposals; ``stopped`` runs when those under way are answered."""
+        """Reject new proposals. ``stopped`` runs when all in-flight proposals have finished."""
         self.availability.on(Event.STOPPED)
         self._idle.append(stopped)
         self._notify_idle()
 
     def leave(self) -> None:
-        """End all proposals and reads: this is a member no more, and their entries are not going to be applied here."""
+        """Fail all proposals and reads, because this member was removed and will not apply their entries."""
         self.availability.on(Event.STOPPED)
         self.pending.fail_all(Stopped())
         if self.reads is not None:
             self.reads.end(Stopped())
 
     def close(self) -> None:
-        """Take no turn from now on.
+        """Stop all further processing.
 
-        The log is about to be closed, and other members may have sent something just now.
+        The WAL is about to be closed, but messages from other members may have just arrived.
         """
         self._closed = True
 
@@ -327,7 +328,7 @@ class Member:
     # -- the turn -----------------------------------------------------------------------------------------------
 
     def _turn(self, work: Callable[[], object] | None = None) -> None:
-        """Take one turn, ``work`` first; an unforeseen error ends the process: the state may be half changed."""
+        """Run ``work``, then process the batch. An exception stops the process, as the state may be inconsistent."""
         if self._closed:
             return
         try:
@@ -342,11 +343,11 @@ class Member:
             self.flush_answers()
 
     def next_turn(self, work: Callable[[], object]) -> None:
-        """Run ``work`` in a turn of its own; an error in it ends the process."""
+        """Run ``work`` in a later event loop iteration. An exception in ``work`` stops the process."""
         self.soon(partial(self._turn, work))
 
     def _run(self) -> None:
-        """Pass the gathered batch to consensus and do its work, until the disk is busy or none is left."""
+        """Pass the proposals to the engine, and process each Ready until the WAL is busy or no work remains."""
         self._deadline = 0.0
         consensus, pending = self.consensus, self.pending
         engine = consensus.engine
@@ -375,7 +376,7 @@ class Member:
             self._notify_idle()
 
     def _handle_ready(self, ready: Ready) -> None:
-        """Do the work of one Ready: the write begins first, so that the disk works while entries are applied."""
+        """Process one Ready. The WAL write starts first, so that it overlaps with applying the committed entries."""
         if ready.messages:
             self.peers.send(ready.messages)
         if ready.reads and self.reads is not None:
@@ -398,7 +399,7 @@ class Member:
         self._has_answers |= bool(ready.committed or ready.reads)
 
     def _installed(self, ready: Ready, error: BaseException | None) -> None:
-        """Go on behind the leader's state, which is in its place now."""
+        """Continue after the leader's snapshot has replaced the local state."""
         if error is not None:
             self._events.crash(error)
             return
@@ -413,7 +414,7 @@ class Member:
             self._turn()
         elif self.engine.is_alone:
             self._fail_all(error)
-        else:  # the other members would count on entries that are not here
+        else:  # the other members would rely on entries that were not stored
             self._events.crash(error)
 
     def _persisted(self, ready: Ready) -> None:
@@ -446,11 +447,17 @@ class Member:
         return self._lateness.error_of(began, self.now(), self.leader, members, self.peers.active_for)
 
     def _disk_failed(self, failure: EtcdError) -> None:
-        """Give up writing for good; a member among others ends, because another one can write in its place."""
+        """Stop writing permanently.
+
+        A member of a multi-node cluster exits, because the others can accept the writes.
+        """
         (self._events.disk_failed if self.engine.is_alone else self._events.crash)(failure)
 
     def _fail_all(self, error: BaseException) -> None:
-        """End all waiting proposals, because the log cannot be written; none more is taken, and reads go on."""
+        """Fail all waiting proposals because the WAL cannot be written.
+
+        Reject new proposals, but keep serving reads.
+        """
         failure = error if isinstance(error, EtcdError) else DiskFailure(str(error))
         self.availability.disk_failed(failure)
         self.pending.fail_all(failure)

@@ -1,4 +1,4 @@
-"""The parts of a member: a state, a write-ahead log, limits, and the events it reports."""
+"""The dependencies of a member: its state, its WAL, its limits and its event callbacks."""
 
 from __future__ import annotations
 
@@ -16,14 +16,14 @@ from pyetcd.state.watch.hub import WatchHub
 
 
 class CompactionQueue(Protocol):
-    """The place where compactions that an entry has started wait for their background pass."""
+    """Queues the compactions that entries have started for their background pass."""
 
     def add(self, compaction: Compaction) -> None: ...
 
 
 @dataclass(frozen=True, slots=True)
 class State:
-    """The state that committed entries change, with the places for its changes and compactions."""
+    """The state machine, and the components that receive its changes and compactions."""
 
     machine: StateMachine
     backend: Backend
@@ -32,23 +32,25 @@ class State:
 
 
 class Wal(Protocol):
-    """The write-ahead log as the member uses it."""
+    """The WAL interface that the member needs."""
 
     def save(self, ready: Ready, done: Callable[[BaseException | None], object]) -> bool:
-        """Write entries and hard state of ``ready``, synced when it says so.
+        """Write the entries and the hard state of ``ready``, and sync them if ``ready`` requires it.
 
-        Returns True when that is done.  Otherwise ``done`` runs on the loop when it is, or with why it never will be.
+        Return True if the write is already complete. Otherwise, ``done`` runs on the event loop later and receives None
+        or the error.
         """
 
 
 @dataclass(frozen=True, slots=True)
 class Limits:
-    """The limits of one member; times in seconds.
+    """The limits of one member. All times are in seconds.
 
-    request_timeout         from a proposal to its answer
-    max_request_bytes       size of one log payload
-    warning_apply_duration  for one entry, until it counts as slow
-    election_timeout        until a silent leader is given up, at the least
+    Attributes:
+        request_timeout: The maximum time from a proposal to its response.
+        max_request_bytes: The maximum size of one entry's payload.
+        warning_apply_duration: The time after which applying an entry is reported as slow.
+        election_timeout: The minimum time without messages from the leader before an election starts.
     """
 
     request_timeout: float = 7.0
@@ -59,14 +61,15 @@ class Limits:
 
 @dataclass(frozen=True, slots=True)
 class Events:
-    """Functions by which a member reports to the process around it.
+    """The callbacks through which a member reports to its server.
 
-    crash        takes an error that was not foreseen; the state may be half changed
-    committed    takes index and term of each batch once it is in the backend
-    disk_failed  takes, once, the reason why no more writes are taken
-    no_space     an entry was stored above the quota, and the alarm is about to be raised
-    log          takes lines about slow answers of other members
-    raft_log     takes lines about elections
+    Attributes:
+        crash: Receives an unexpected exception. The state may be inconsistent.
+        committed: Receives the index and term of each batch after the batch is written to the backend.
+        disk_failed: Called once with the error that stopped all writes.
+        no_space: Called when an entry has exceeded the quota, just before the alarm is raised.
+        log: Receives log messages about slow responses from other members.
+        raft_log: Receives log messages about elections.
     """
 
     crash: Callable[[BaseException], object]

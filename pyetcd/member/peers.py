@@ -1,4 +1,4 @@
-"""The other members of the cluster, as one member needs them."""
+"""The interface through which a member communicates with its peers."""
 
 from __future__ import annotations
 
@@ -9,45 +9,45 @@ from pyetcd.errors import EtcdError, NotPrimaryLessor
 
 
 class Reply(NamedTuple):
-    """An answer over HTTP."""
+    """An HTTP response."""
 
     status: int
     body: bytes
 
 
 Answered = Callable[[Reply | EtcdError], object]
-"""Takes an answer, or the reason why there is none."""
+"""Receives a response, or the error that prevented it."""
 
 
 class PeerAccess(Protocol):
-    """The way of one member to the others, and the work that depends on them."""
+    """A member's access to its peers, and the operations that depend on them."""
 
     def send(self, messages: list[tuple[int, bytes]]) -> object:
-        """Send raftpb.Message bytes, each to the member whose id is beside it."""
+        """Send encoded raftpb.Message values. Each item is a pair of the recipient's ID and the message."""
 
     def follow_members(self) -> object:
-        """Go by the new membership."""
+        """Adapt to a change of the membership."""
 
     def follow_leader(self) -> object:
-        """Go by the new ``Member.leader``."""
+        """Adapt to a change of ``Member.leader``."""
 
     def welcome(self, then: Callable[[], object]) -> object:
-        """Get ready to reach another member, which is to be added; ``then`` is called in any case."""
+        """Prepare to connect to a member that is about to be added. ``then`` is always called."""
 
     def active_for(self, member: int) -> float:
-        """Return the seconds since this member answers, 0 while it does not."""
+        """Return the seconds for which ``member`` has been reachable, or 0 if it is unreachable."""
 
     def install(self, snapshot: bytes, done: Callable[[BaseException | None], object]) -> object:
-        """Put the state received with this raftpb.Snapshot in the place of the member's own."""
+        """Replace the local state with the state that was received with this raftpb.Snapshot."""
 
     def ask_leader(
         self, path: str, body: bytes, answered: Answered, headers: Mapping[str, str] | None = None
     ) -> object:
-        """POST to the leader's peer port, until the answer is one for good or the request timeout has passed."""
+        """POST to the leader's peer port. Retry until there is a final response or the request timeout has passed."""
 
 
 class NoPeers:
-    """The peers of a member alone: there are none."""
+    """The PeerAccess of a single node, which has no peers."""
 
     def send(self, messages: list[tuple[int, bytes]]) -> None: ...
     def follow_members(self) -> None: ...
@@ -60,8 +60,8 @@ class NoPeers:
         return 0.0
 
     def install(self, snapshot: bytes, done: Callable[[BaseException | None], object]) -> None:
-        """Do nothing: no state comes from others."""
+        """Do nothing, because a single node receives no snapshots."""
 
     def ask_leader(self, path: str, body: bytes, answered: Answered, headers: Mapping[str, str] | None = None) -> None:
-        """Answer with NotPrimaryLessor: no other member could count time for leases."""
+        """Respond with NotPrimaryLessor, because no other member can be the primary lessor."""
         answered(NotPrimaryLessor())

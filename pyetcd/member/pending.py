@@ -1,4 +1,4 @@
-"""Proposals whose callers wait, and their deadlines (docs/protocol/cluster.md#times)."""
+"""Pending proposals and their deadlines (docs/protocol/cluster.md#times)."""
 
 from __future__ import annotations
 
@@ -15,10 +15,10 @@ Answer = tuple[Proposal, Result]
 
 
 class Pending:
-    """The proposals of one member until each is answered, in the order of their deadlines.
+    """A member's unfinished proposals, ordered by deadline.
 
-    They are here from the moment they are made, however long the disk, or an election, keeps them from getting into the
-    log; until then their payloads are in ``requests``, those of membership changes in ``changes``.
+    A proposal is tracked from its creation, even while a slow disk or an election keeps it out of the Raft log. Until
+    it is submitted, its payload is in ``requests``, or in ``changes`` for a membership change.
     """
 
     def __init__(
@@ -29,9 +29,9 @@ class Pending:
         durations: RequestTimings,
         why_late: Callable[[float], EtcdError],
     ) -> None:
-        """Take the seconds from a proposal to its deadline in ``timeout``.
+        """``timeout`` is the number of seconds from a proposal to its deadline.
 
-        ``why_late`` gets the time at which a proposal was made, and returns the error of one that is late.
+        ``why_late`` receives the time at which a proposal was made and returns the error for its timeout.
         """
         self.failed = 0
         self.requests: list[tuple[bytes, Proposal]] = []
@@ -53,10 +53,10 @@ class Pending:
         return sum(1 for proposal in self._waiting if proposal.done is not None)
 
     def submit(self) -> None:
-        """Propose everything that has gathered to the leader, wherever it is.
+        """Submit all queued proposals to the local or remote leader.
 
-        A leader that hands its leadership over takes nothing: then all waits for the next one, where official etcd
-        refuses it (``raft proposal dropped``).
+        A leader accepts no proposals during a leadership transfer. The proposals then wait for the next leader, whereas
+        etcd rejects them (``raft proposal dropped``).
         """
         try:
             if self.requests:
@@ -69,7 +69,7 @@ class Pending:
             """The next tick tries again, if no new leader comes first."""
 
     def take_back(self, returned: list[tuple[bytes, object]]) -> None:
-        """Keep proposals that no leader has received; they go to it, or the next one, after ``try_again``."""
+        """Keep proposals that no leader has received. After ``try_again``, they are sent to the current leader."""
         for data, proposal in returned:
             assert isinstance(proposal, Proposal)
             self._returned.append((data, proposal))
@@ -91,9 +91,9 @@ class Pending:
             self._forget_finished()
 
     def give_up(self, lost: list[object]) -> None:
-        """End the proposals that a leader has taken with it.
+        """Fail the proposals that were lost in a leader change.
 
-        Their callers hear at once the error that they would hear at the deadline.
+        Their callers immediately receive the error that they would otherwise receive at the deadline.
         """
         for proposal in lost:
             assert isinstance(proposal, Proposal)
@@ -103,7 +103,7 @@ class Pending:
             self._forget_finished()
 
     def answer(self, answers: list[Answer]) -> None:
-        """Answer the callers whose entries are applied."""
+        """Respond to the callers whose entries have been applied."""
         if answers:
             self._durations.answered(answers, self._loop.now(), self._timeout)
         failed = self._loop.failed
@@ -117,7 +117,7 @@ class Pending:
             waiting.popleft()
 
     def fail_all(self, error: EtcdError) -> None:
-        """End all proposals with ``error``: none of them will be applied."""
+        """Fail all proposals with ``error``, because none of them will be applied."""
         waiting = list(self._waiting)
         for proposals in (self._waiting, self.requests, self.changes, self._returned):
             proposals.clear()
@@ -125,7 +125,7 @@ class Pending:
             self._fail(proposal, error)
 
     def watch_deadlines(self) -> None:
-        """End the proposals that were not applied in time; once in the log, the entry itself may still be."""
+        """Fail the proposals that were not applied in time. An entry that is in the log may still be applied later."""
         now = self._loop.now()
         waiting = self._waiting
         unsent = _take_expired(self.requests, now) | _take_expired(self.changes, now)

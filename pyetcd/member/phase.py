@@ -1,11 +1,11 @@
-"""The phases of a member, and the requests it takes in each: one table of them and of the events that change them.
+"""The phases of a member, the events that change the phase, and the requests that each phase accepts.
 
     ELECTING ──leader found──▶ SERVING ──fell behind──▶ OVERLOADED
        ▲ ◀─────leader lost────────┘ ◀─────caught up─────────┘ │
        └───────leader lost────────────────────────────────────┘
     any of these ──disk failed──▶ READ_ONLY;  every phase ──stopped──▶ STOPPING
 
-SERVING says that the cluster has a leader, not that this member leads: a follower serves, too.
+SERVING means that the cluster has a leader. Both the leader and its followers are in this phase.
 """
 
 from __future__ import annotations
@@ -18,11 +18,11 @@ from pyetcd.errors import EtcdError, NoLeader, Stopped, TooManyRequests
 
 
 class Phase(Enum):
-    ELECTING = "electing"  # without a leader proposals and linearizable reads wait
+    ELECTING = "electing"  # there is no leader, so proposals and linearizable reads wait
     SERVING = "serving"
     OVERLOADED = "overloaded"  # too many committed entries wait to be applied
-    READ_ONLY = "read only"  # the disk takes no more writes; reads go on
-    STOPPING = "stopping"  # proposals under way are answered, reads go on
+    READ_ONLY = "read only"  # writes to the disk have failed, but reads continue
+    STOPPING = "stopping"  # in-flight proposals finish, and reads continue
 
 
 class Event(Enum):
@@ -45,32 +45,33 @@ NEXT: Final[dict[tuple[Phase, Event], Phase]] = {
     (Phase.OVERLOADED, Event.DISK_FAILED): Phase.READ_ONLY,
     **{(phase, Event.STOPPED): Phase.STOPPING for phase in Phase},
 }
-"""The next phase by phase and event; an event that is not here changes nothing."""
+"""Maps a phase and an event to the next phase. Any other combination leaves the phase unchanged."""
 
 
 class Availability:
-    """The phase of one member, and its consequences.
+    """Tracks a member's phase and whether the member accepts requests.
 
-    refusal  the reason why no proposal is taken now; None while they are
-    failure  of the disk, which is for good
+    Attributes:
+        refusal: The error with which proposals are currently rejected, or None if they are accepted.
+        failure: The disk failure, if any. A disk failure is permanent.
     """
 
     __slots__ = ("_on_failure", "failure", "phase", "refusal")
 
     def __init__(self, on_failure: Callable[[EtcdError], object]) -> None:
-        """Take the function to be called once, when the disk fails."""
+        """``on_failure`` is called once, when the disk fails."""
         self._on_failure = on_failure
         self.phase = Phase.ELECTING
         self.refusal: EtcdError | None = None
         self.failure: EtcdError | None = None
 
     def on(self, event: Event) -> None:
-        """Change the phase as the table says."""
+        """Change the phase according to NEXT."""
         self.phase = NEXT.get((self.phase, event), self.phase)
         self.refusal = self._refusal()
 
     def disk_failed(self, failure: EtcdError) -> None:
-        """Take no write any more, because of ``failure``."""
+        """Reject all further writes with ``failure``."""
         first, self.failure = self.failure is None, failure
         self.on(Event.DISK_FAILED)
         if first:
@@ -78,7 +79,7 @@ class Availability:
 
     @property
     def read_refusal(self) -> EtcdError | None:
-        """The reason why a member alone answers no linearizable read now, None when it does."""
+        """The error with which a single node currently rejects linearizable reads, or None if it serves them."""
         return NoLeader() if self.phase is Phase.ELECTING else None
 
     def _refusal(self) -> EtcdError | None:

@@ -1,4 +1,4 @@
-"""A request on its way through the log."""
+"""A request that has been proposed to the Raft log."""
 
 from __future__ import annotations
 
@@ -15,13 +15,14 @@ Done = Callable[[Result], object]
 
 
 class Proposal:
-    """One request offered to consensus by this member, until it is applied or given up.
+    """A request that this member has proposed, until it is applied or fails.
 
-    field, message   are applied when the entry commits
-    done             called once: with the outcome, or the error why there is none
-    caller           None when it is not known
-    call             the client's call that waits for it, if there is one
-    deadline         loop time after which the caller hears Timeout, whatever becomes of the entry
+    Attributes:
+        field, message: The request to apply when the entry is committed.
+        done: Called once with the result or the error.
+        caller: The client's identity, or None if it is unknown.
+        call: The client's RPC that waits for the result, if any.
+        deadline: The loop time after which the caller receives Timeout, even if the entry is applied later.
     """
 
     __slots__ = ("call", "caller", "deadline", "done", "field", "message")
@@ -43,7 +44,7 @@ class Proposal:
         self.call = call
 
     def finish(self, result: Result, failed: Callable[[Exception, Call | None], object]) -> None:
-        """Give the result to the caller, once; ``failed`` is called when that raises: others wait for their answers."""
+        """Call ``done`` at most once. An exception goes to ``failed``, so that other callers still get responses."""
         done = self.done
         if done is not None:
             self.done = None

@@ -1,6 +1,6 @@
-"""Linearizable reads of a member among others (docs/protocol/cluster.md#way-of-a-call).
+"""Linearizable reads in a multi-node cluster (docs/protocol/cluster.md#way-of-a-call).
 
-Each waits until the leader has said up to which entry it must see, and then until that entry is applied here.
+Each read waits for a read index from the leader, and then until this member has applied the entry at that index.
 """
 
 from __future__ import annotations
@@ -20,13 +20,13 @@ from pyetcd.member.loop import Loop
 Action = Callable[[EtcdError | None], object]
 
 RETRY_SECONDS: Final = 0.5
-"""Seconds after which the engine asks the leader again, until it answers."""
+"""Seconds after which the engine repeats an unanswered ReadIndex request."""
 _SLOW: Final = "waiting for ReadIndex response took too long, retrying"
 _NOT_ANSWERED: Final = "timed out waiting for read index response (local node might have slow network)"
 
 
 class Read:
-    """One read that waits; ``index`` is that of the entry it must see, None until that is known."""
+    """A waiting read. ``index`` is its read index, or None until the leader has responded."""
 
     __slots__ = ("action", "call", "deadline", "index")
 
@@ -47,12 +47,12 @@ class QuorumCheck:
 
 
 class Reads:
-    """The reads that wait, in the order in which they came."""
+    """The waiting reads, in order of arrival."""
 
     def __init__(self, consensus: Consensus, loop: Loop, timeout: float, log: LineLog = NO_LOG) -> None:
-        """Take the seconds until the leader must have answered in ``timeout``; the rest may take any time."""
-        self.failed = 0  # reads that ended because the leader changed
-        self.slow = 0  # reads not answered in time
+        """``timeout`` limits the wait for the leader's response, in seconds. The wait for the applier has no limit."""
+        self.failed = 0  # reads that failed because the leader changed
+        self.slow = 0  # reads that timed out
         self._consensus = consensus
         self._loop = loop
         self._timeout = timeout
@@ -66,7 +66,7 @@ class Reads:
         return sum(read.action is not None for read in (*self._unanswered, *self._answered))
 
     def add(self, action: Action, call: WaitingCall | None = None) -> None:
-        """Call ``action`` when it may read, or with the error why not; ``call`` waits for it, if there is one."""
+        """Call ``action`` with None when it may read, or with an error. ``call`` is the waiting RPC, if any."""
         if self._over is not None:
             action(self._over)
             return
@@ -77,10 +77,10 @@ class Reads:
         try:
             self._consensus.engine.read_index(read)
         except NoLeader:
-            """The next leader ends it; without one it ends at its deadline."""
+            """The read fails when a leader is elected, or else at its deadline."""
 
     def answered(self, states: Iterable[ReadState]) -> None:
-        """Take the leader's answers; later ones have no lower index."""
+        """Handle the leader's ReadIndex responses. Their indexes never decrease."""
         for read, index in states:
             if not isinstance(read, Read):
                 assert isinstance(read, QuorumCheck)
@@ -96,7 +96,7 @@ class Reads:
             self._end(answered.popleft(), None)
 
     def leader_changed(self) -> None:
-        """End the reads that the old leader has not answered yet, on every member alike."""
+        """Fail the reads that the old leader has not responded to. The leader and the followers behave the same."""
         waiting, self._unanswered = self._unanswered, deque()
         for read in waiting:
             if read.index is None and read.action is not None:
@@ -104,7 +104,7 @@ class Reads:
                 self._end(read, LeaderChanged())
 
     def end(self, error: EtcdError) -> None:
-        """End all reads with ``error``, those still to come as well: nobody answers any more."""
+        """Fail all current and future reads with ``error``, because no more responses will arrive."""
         self._over = error
         waiting = (*self._unanswered, *self._answered)
         self._unanswered.clear()

@@ -1,4 +1,4 @@
-"""Counts of refusals by reason: official etcd has a metric of each from the first time on."""
+"""Counts rejections by reason. etcd exports a metric for each reason after its first occurrence."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ UNKNOWN_SENDER: Final = "UNKNOWN_SNAPSHOT_SENDER"
 
 
 class Refused:
-    """Refused promotions of learners by reason, and refused snapshots of other members by sender."""
+    """Counts rejected learner promotions by reason, and rejected snapshots by sender."""
 
     __slots__ = ("promotions", "snapshots")
 

@@ -1,4 +1,4 @@
-"""Ids of proposals, which also name leases: unique across members and restarts (docs/protocol/lease.md#request-ids)."""
+"""Generates IDs for proposals and leases, unique across members and restarts (docs/protocol/lease.md#request-ids)."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ _COUNTER_BITS: Final = 8
 
 
 def request_ids(member_id: int, unix_ms: int) -> count[int]:
-    """Yield endless ids: 16 bits of the member id, then 40 bits of start time and a counter that runs on into them."""
+    """Yield IDs made of 16 bits of the member ID, 40 bits of start time and a counter that overflows into the time."""
     prefix = (member_id & 0xFFFF) << _SUFFIX_BITS
     start = (unix_ms & ((1 << (_SUFFIX_BITS - _COUNTER_BITS)) - 1)) << _COUNTER_BITS
     return count(prefix + start + 1)

@@ -1,7 +1,7 @@
-"""The member's timings: of entries applied, requests answered, reads, and events given to watchers.
+"""Measures the durations of applied entries, requests, reads and watch responses.
 
-They are counted on the hot path, so the usual case, an entry applied in less than the first bound, is two additions;
-the histograms with their labels are put together for a scrape.
+The measurements are on the hot path. The common case is an entry that falls into the first histogram bucket, and it
+costs only two additions. The labeled histograms are assembled at each scrape.
 """
 
 from __future__ import annotations
@@ -16,17 +16,17 @@ from pyetcd.member.proposal import Proposal, Result
 
 APPLY_BOUNDS: Final = exponential_buckets(0.0001, 20)
 QUICK: Final = APPLY_BOUNDS[0]
-"""Seconds; an entry that was applied faster needs no search for its bucket."""
+"""The upper bound of the first bucket in seconds. A faster entry needs no bucket search."""
 
 Slow = Callable[[str, Any, Result, float], object]
-"""Called with field, message, outcome and seconds of an entry that took long, or that failed."""
+"""Receives the field, message, outcome and duration in seconds of an entry that was slow or failed."""
 SlowAnswer = Callable[[Proposal, float], object]
-"""Called with a proposal that is about to be answered, and the seconds it has taken."""
+"""Receives a proposal that is about to get its response, and its duration in seconds."""
 
 TRACED: Final = 0.1
-"""Seconds after which a read or a request is worth a trace line."""
+"""Seconds after which a trace is logged for a read or another request."""
 SAMPLE: Final = 64
-"""The number of reads of one key of which one is timed."""
+"""One in this many single-key reads is timed."""
 
 
 class LabeledHistogram:
@@ -44,7 +44,7 @@ class LabeledHistogram:
 
 
 class QuickReads:
-    """Counts the reads of one key as it is now; one in SAMPLE was timed."""
+    """Counts single-key reads at the current revision. One in SAMPLE reads is timed."""
 
     __slots__ = ("_sampled", "_seconds", "count")
 
@@ -59,34 +59,35 @@ class QuickReads:
 
     @property
     def seconds(self) -> float:
-        """Seconds that all of them took, by the mean of the samples."""
+        """The total duration of these reads in seconds, estimated from the mean of the samples."""
         return self._seconds / self._sampled * self.count if self._sampled else 0.0
 
 
 class RequestTimings:
-    """Timings of requests, from the member (apply, answer, watch) and from the services (everything else).
+    """Request timings from the member (applying, responding and watching) and from the services (all others).
 
-    warning   seconds an entry may take to be applied (--warning-apply-duration)
-    patience  seconds a request may take until ``on_slow_answer`` is called
+    Attributes:
+        warning: Seconds after which applying an entry is reported as slow (--warning-apply-duration).
+        patience: Seconds after which a request is reported to ``on_slow_answer``.
     """
 
     def __init__(self, warning: float = 0.1) -> None:
         self.warning = warning
         self.fast_below = min(QUICK, warning)
-        """Seconds; an entry applied in less is only counted."""
+        """An entry that is applied in less than this many seconds skips the histogram and is only counted."""
         self.patience = TRACED
         self.quick: defaultdict[str, int] = defaultdict(int)
         """Entries applied in less than ``fast_below``, by field of the request."""
         self.quick_seconds: defaultdict[str, float] = defaultdict(float)
         self.slow_applies = 0
         self.requests = LabeledHistogram(exponential_buckets(0.001, 14))
-        """Timings by kind as etcd names it: proposals, Range, ReadonlyTxn.
+        """Timings by the request kinds that etcd uses: proposals, Range and ReadonlyTxn.
 
-        An entry that was applied is a success, even if its request was refused.
+        An applied entry counts as a success, even if its request returned an error.
         """
         self.ranges = LabeledHistogram(APPLY_BOUNDS)
         self.quick_reads = QuickReads()
-        """The reads that are neither among ``ranges`` nor among ``requests``."""
+        """The reads that are not included in ``ranges`` or ``requests``."""
         self.watch_responses = Histogram()
         self.watch_events = Histogram()
         self.watch_controls = Histogram()
@@ -107,7 +108,7 @@ class RequestTimings:
     # -- from the member ----------------------------------------------------------------------------------------
 
     def applied(self, field: str, message: Any, outcome: Result, seconds: float) -> None:
-        """Count an entry that was not both quick and successful."""
+        """Record an entry that failed or took at least ``fast_below`` seconds."""
         success = not isinstance(outcome, EtcdError) or isinstance(outcome, Compacted)
         self._applies.add(kind_of(field), success, seconds)
         if seconds > self.warning:
@@ -117,7 +118,7 @@ class RequestTimings:
             self.on_failed_apply(field, message, outcome, seconds)
 
     def answered(self, answers: list[tuple[Proposal, Result]], now: float, timeout: float) -> None:
-        """Count a batch that is about to be answered; every request of it came ``timeout`` before its deadline."""
+        """Record a batch that is about to get its responses. Each request arrived ``timeout`` before its deadline."""
         begin, first = 0, answers[0][0]
         for at, (proposal, _) in enumerate(answers):
             if proposal.deadline != first.deadline or proposal.field != first.field:
@@ -126,7 +127,7 @@ class RequestTimings:
         self._answered_alike(answers[begin:], now - first.deadline + timeout)
 
     def _answered_alike(self, answers: list[tuple[Proposal, Result]], seconds: float) -> None:
-        """Count together the requests of one kind that came in one turn."""
+        """Record requests of the same kind that arrived in the same event loop iteration."""
         field = answers[0][0].field
         if field:
             self.requests.add(kind_of(field), True, seconds, len(answers))
@@ -140,7 +141,7 @@ class RequestTimings:
             self.requests.add(kind_of(proposal.field), False, now - proposal.deadline + timeout)
 
     def watched(self, responses: int, seconds: float) -> None:
-        """Count the watch responses of a batch, which were given to their streams."""
+        """Record the watch responses that one batch has passed to their streams."""
         each = seconds / responses
         self.watch_responses.add(each, responses)
         self.watch_events.add(each, responses)
@@ -148,7 +149,7 @@ class RequestTimings:
     # -- from the services --------------------------------------------------------------------------------------
 
     def read(self, kind: str, message: Any, outcome: Any, seconds: float) -> None:
-        """Count a range or read-only transaction; ``outcome`` is the answer or the error."""
+        """Record a range request or a read-only transaction. ``outcome`` is the response or the error."""
         success = not isinstance(outcome, EtcdError)
         self.requests.add(kind, success, seconds)
         if kind == "Range":

@@ -1,6 +1,7 @@
-"""Keeping the cluster version and the storage version where the members' releases and a downgrade want them.
+"""Updates the cluster version and the storage version to match the members' versions and any downgrade.
 
-The cluster version is agreed on through the log; the storage version is this member's own note and follows it.
+The members agree on the cluster version through the Raft log. The storage version is local to each member and follows
+the cluster version.
 """
 
 from __future__ import annotations
@@ -23,16 +24,17 @@ UNDECIDED: Final = str(FIRST_VERSION).encode()
 
 
 ReleasesKnown = Callable[[Sequence[ClusterVersion] | None], object]
-"""Takes the releases of the other members, None when one of them has not answered."""
+"""Receives the versions of the other members, or None if any member did not respond."""
 
 
 class VersionMonitor:
-    """Polls every PERIOD: the leader proposes a cluster version, every member follows it.
+    """Polls every PERIOD seconds. The leader proposes a cluster version, and every member adopts it.
 
-    release          this server's own
-    ask_peers        finds out the releases of the others
-    downgrade_check  seconds between two polls of the leader for the end of a downgrade
-    downgraded       called with the version once that is through
+    Args:
+        release: The version of this server.
+        ask_peers: Queries the versions of the other members.
+        downgrade_check: Seconds between the leader's checks for the end of a downgrade.
+        downgraded: Called with the target version when a downgrade is complete.
     """
 
     def __init__(
@@ -62,11 +64,11 @@ class VersionMonitor:
         self._cancels.clear()
 
     def update(self, done: Callable[[EtcdError | None], object]) -> None:
-        """Poll now; ``done`` is called when both versions are as they should be, or with the error why not."""
+        """Poll now. ``done`` receives None when both versions are up to date, or an error."""
         self._ask_all(lambda releases: self._decide(done, min(releases, default=None)))
 
     def _ask_all(self, answered: Callable[[Sequence[ClusterVersion]], object]) -> None:
-        """Find out the releases of all members; ``answered`` gets none when one has not answered."""
+        """Query the versions of all members. ``answered`` receives an empty list if any member did not respond."""
         if len(self.member.membership.members) == 1:
             answered([self.release])
         else:
@@ -97,7 +99,7 @@ class VersionMonitor:
             done(result)
 
     def _follow(self) -> None:
-        """Note the cluster version as the storage version; the storage format is the same for all of them."""
+        """Store the cluster version as the storage version. All versions use the same storage format."""
         backend, version = self.member.backend, self.member.membership.version.encode()
         self._log_cluster_version()
         if version == UNDECIDED or (stored := backend.get(Bucket.META, STORAGE_VERSION)) == version:
@@ -128,7 +130,7 @@ class VersionMonitor:
         log.info("enabled capabilities for version", {"cluster-version": new})
 
     def _poll_downgrade(self) -> None:
-        """End the downgrade if every member is of its target."""
+        """Finish the downgrade if every member runs the target version."""
         self._cancels["downgrade"] = self.member.later(self._downgrade_check, self._poll_downgrade)
         if self.member.is_leader and self.member.membership.downgrade.enabled:
             self._ask_all(self._end_downgrade)
