@@ -1,1 +1,1 @@
-"""Members agree on one log."""
+"""Raft consensus, by which the members replicate one log."""

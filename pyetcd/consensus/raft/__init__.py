@@ -1,10 +1,11 @@
-"""Agreement on one log: raft's records as bytes, the Ready contract, and the engine of a single voter.
+"""Raft's records and their encoding, the Ready contract, and the engine for a single voter.
 
-That of a member among others is :mod:`pyetcd.consensus.raft.cluster_engine`, there only where Rust was when pyetcd was
-installed.
+The engine for multi-node clusters is :mod:`pyetcd.consensus.raft.cluster_engine`. It is available only if Rust was
+present when pyetcd was installed.
 
-Pure: no clock, disk, network or thread.  An engine is told what happened (a proposal, a batch now on disk, a tick) and
-hands out :class:`~pyetcd.consensus.raft.ready.Ready` values that say what to write, apply and send, in which order.
+This package uses no clock, disk, network or thread. An engine receives events such as a proposal, a completed write or
+a tick. It returns :class:`~pyetcd.consensus.raft.ready.Ready` values that specify what to write, apply and send, and in
+which order.
 """
 
 from pyetcd.consensus.raft.conf_change import bootstrap_entries, decode_conf_change, encode_conf_change

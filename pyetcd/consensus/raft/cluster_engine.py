@@ -1,8 +1,8 @@
-"""ClusterEngine: the raft of a member among others, official ones too.
+"""The Raft engine for a member of a multi-node cluster, which may include upstream etcd members.
 
-The compiled core agrees with the other members (pyetcd.consensus.raft.raftcore; ImportError where it was not built).
-Here its numbers become the values of :mod:`pyetcd.consensus.raft.ready`, and what gets lost on the way to a leader is
-kept track of.
+The Raft extension (pyetcd.consensus.raft.raftcore) implements the protocol. Importing this module raises ImportError if
+the extension was not built. This module converts the extension's tuples to the types in
+:mod:`pyetcd.consensus.raft.ready`, and tracks requests that can be lost on their way to the leader.
 """
 
 from __future__ import annotations
@@ -23,19 +23,21 @@ from pyetcd.pb import raft_pb2
 
 check_extension()
 
-PROPOSAL: Final = b"\x08\x02"  # how such a raftpb.Message begins
-QUESTION: Final = b"\x08\x0f"  # and one that asks up to where a read must wait
-SNAPSHOT: Final = b"\x08\x07"  # and one that announces a snapshot
+PROPOSAL: Final = b"\x08\x02"  # the prefix of a raftpb.Message of type MsgProp
+QUESTION: Final = b"\x08\x0f"  # the prefix of MsgReadIndex
+SNAPSHOT: Final = b"\x08\x07"  # the prefix of MsgSnap
 ROLES: Final = (Role.FOLLOWER, Role.CANDIDATE, Role.LEADER)
 
 
 class ClusterEngine:
-    """Engine of member ``node_id``.
+    """The Raft engine of member ``node_id``.
 
-    ``entries`` is the log after ``applied``, the index of the last entry in the state; ``applied_term`` is its term,
-    and ``members`` are those of the state.  On a first start use :meth:`bootstrap` instead; a member that joins a
-    cluster starts with nothing.  ``chance(n)`` gives a number below n: without it members that stand for election
-    together would do so for ever.  ValueError when log and state do not fit together.
+    ``applied`` and ``applied_term`` identify the last applied entry. ``entries`` is the log after that entry, and
+    ``members`` is the membership at that entry. For a new cluster, use :meth:`bootstrap` instead. A member that joins
+    an existing cluster starts with an empty log and state.
+
+    ``chance(n)`` returns a random number below n. It randomizes the election timeout, so that split votes do not repeat
+    forever. Raises ValueError if the log and the state are inconsistent.
     """
 
     is_alone = False
@@ -63,11 +65,11 @@ class ClusterEngine:
             election_ticks,
             pre_vote,
         )
-        self._waiting = list(entries)  # handed out, not committed yet
+        self._waiting = list(entries)  # returned in a Ready, but not committed yet
         self._requests = Requests()
         self._reads = SharedReads(chance(1 << 64))
         self._passed_on = ProposalsPassedOn()
-        self._transfer_ticks = 0  # until raft gives up handing leadership over
+        self._transfer_ticks = 0  # ticks until Raft abandons the leadership transfer
         self._early_election = EarlyElection()
         self._chance = chance
         self._election_ticks = election_ticks
@@ -109,7 +111,10 @@ class ClusterEngine:
         election_ticks: int = 10,
         pre_vote: bool = True,
     ) -> ClusterEngine:
-        """Goes on where ``alone`` is, which leads its only voter: same term, no entry.  All it had must be applied."""
+        """Take over from the single-node leader ``alone``, in the same term and without a new entry.
+
+        All of its entries must have been applied.
+        """
         term, last = alone.term, alone.last_index
         engine = cls(
             alone.node_id,
@@ -125,7 +130,7 @@ class ClusterEngine:
         engine._core.go_on_leading()
         return engine
 
-    # -- how things stand -----------------------------------------------------------------------------------------
+    # -- status ---------------------------------------------------------------------------------------------------
 
     @property
     def role(self) -> Role:
@@ -154,13 +159,13 @@ class ClusterEngine:
     def matched(self) -> dict[int, int]:
         return {member: index for member, index, _ in self._core.progress()}
 
-    # -- what happens ---------------------------------------------------------------------------------------------
+    # -- inputs ---------------------------------------------------------------------------------------------------
 
     def campaign(self) -> None:
         self._core.campaign()
 
     def tick(self) -> None:
-        """Stands for election when the leader was silent for too long; asks for lost answers again."""
+        """Start an election if the election timeout has passed, and retry unanswered ReadIndex requests."""
         if self._core.tick(self._timeout):
             self._draw_timeout()
             self._early_election = EarlyElection()
@@ -172,16 +177,16 @@ class ClusterEngine:
             self._core.read_index(context)
 
     def step(self, message: bytes) -> None:
-        """Take a raftpb.Message; one that is malformed, late, or not for this member is dropped."""
+        """Process a raftpb.Message. Malformed, outdated and misaddressed messages are dropped."""
         if message.startswith(PROPOSAL):
             self._passed_on.add(message)
         else:
             self._core.step(message)
             if message.startswith(QUESTION):
-                self.tell_commit()  # the member waits until it has heard of all that the answer counts
+                self.tell_commit()  # the sender cannot serve the read until it knows the commit index
 
     def _has_taker(self) -> bool:
-        """Tell whether a proposal would get into a log now, here or where the leader is."""
+        """Return whether the local or remote leader would currently accept a proposal."""
         leader = self.leader
         return leader != 0 and not (self._transfer_ticks and leader == self.node_id)
 
@@ -191,14 +196,14 @@ class ClusterEngine:
                 self._core.step(message)
 
     def propose(self, batch: Sequence[tuple[bytes, object]]) -> None:
-        """Propose entries, through the leader; each that is not lost comes back in ``committed`` with its request."""
-        self._step_passed_on()  # so that all go out in one message
+        """Propose entries to the leader. Unless it is lost, each entry appears in ``committed`` with its request."""
+        self._step_passed_on()  # so that all proposals are sent in one message
         if batch and self._core.propose([data for data, _ in batch]) is None:
             raise NoLeader
         self._requests.add(batch)
 
     def propose_conf_change(self, data: bytes, request: object = None) -> None:
-        """Propose a membership change; while another is under way an empty entry takes its place, without a request."""
+        """Propose a membership change. If another is in progress, an empty entry without a request replaces it."""
         if self._core.propose_conf_change(data) is None:
             raise NoLeader
         self._requests.add([(data, request)])
@@ -207,7 +212,7 @@ class ClusterEngine:
         self._core.apply_conf_change(change.type, change.node_id)
 
     def read_index(self, context: object) -> None:
-        """Ask the other members for a read; all reads between two batches share one question."""
+        """Request a read index. All reads between two batches share one ReadIndex request."""
         if not self.leader:
             raise NoLeader
         self._reads.add(context)
@@ -222,10 +227,10 @@ class ClusterEngine:
         self._core.transfer_leader(member)
 
     def process_ended(self, member: int) -> None:
-        """Have another leader elected at once if that member led, without an election timeout of silence.
+        """Start an election without waiting for the election timeout, if ``member`` was the leader.
 
-        The voters stand one after another, so that they do not take each other's votes.  Those that have not heard of
-        it refuse theirs, official members too: then all goes on as if nothing had been said.
+        The voters campaign one at a time to avoid a split vote. Voters that have not noticed the exit, including
+        upstream etcd members, reject the vote request. The cluster then falls back to a regular election.
         """
         if member != self.leader:
             return
@@ -257,10 +262,10 @@ class ClusterEngine:
     def compact(self, index: int) -> None:
         self._core.compact(max(index, 0))
 
-    # -- what is to be done ---------------------------------------------------------------------------------------
+    # -- outputs --------------------------------------------------------------------------------------------------
 
     def ready(self) -> Ready | None:
-        self._step_passed_on()  # right before they are used: no other message comes between
+        self._step_passed_on()  # immediately before use, so that no other message intervenes
         if self._reads and (context := self._reads.ask(self.term)) is not None:
             self._core.read_index(context)
         batch = self._core.ready()
@@ -272,7 +277,7 @@ class ClusterEngine:
         entries = [Entry(term, at, kind, data, self._requests.take(data)) for term, at, kind, data in rows]
         self._wait_for(entries)
         handed_out = self._take(committed)
-        # A member that forgets a removal in a power cut would wait for ever for the vote of the one that is gone.
+        # If a power loss undid a removal, this member would wait forever for the vote of the removed member.
         must_sync = must_sync or any(entry.type for entry in handed_out)
         ready = Ready(number, HardState(*hard_state) if hard_state else None, entries, handed_out, must_sync)
         ready.messages = messages
@@ -287,7 +292,7 @@ class ClusterEngine:
         return ready
 
     def _wait_for(self, entries: list[Entry]) -> None:
-        """Keep entries until they are committed; those of another leader replace the ones before."""
+        """Keep entries until they are committed. A new leader's entries replace the conflicting entries."""
         waiting = self._waiting
         if entries and waiting:
             del waiting[entries[0].index - waiting[0].index :]
@@ -306,6 +311,6 @@ class ClusterEngine:
 
 
 def _at_least(state: HardState, applied: int, applied_term: int) -> HardState:
-    """Raise a hard state that a crash has left behind the applied state; no vote was given since."""
+    """Advance a hard state that lags behind the applied state after a crash. No vote was cast in the meantime."""
     term, vote, commit = raise_term(state, applied_term)
     return HardState(term, vote, max(commit, applied))

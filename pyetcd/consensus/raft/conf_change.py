@@ -20,7 +20,7 @@ class ConfChangeType(IntEnum):
 
 
 class ConfChange(NamedTuple):
-    """raftpb.ConfChange.  ``context`` is the member as JSON; ``id`` is the proposal's request id, 0 for none."""
+    """raftpb.ConfChange.  ``context`` is the member as JSON; ``id`` is the proposal's request ID, 0 for none."""
 
     type: int
     node_id: int
@@ -29,7 +29,7 @@ class ConfChange(NamedTuple):
 
 
 def encode_conf_change(change: ConfChange) -> bytes:
-    """Encode a change as etcd does: request id when there is one, type always, then node and context."""
+    """Encode a change as etcd does: the request ID if it is set, the type, the node ID and the context."""
     parts = [b"\x08", varint(change.id)] if change.id else []
     parts += (b"\x10", varint(change.type), b"\x18", varint(change.node_id))
     if change.context:
@@ -50,7 +50,10 @@ def decode_conf_change(data: bytes) -> ConfChange:
 
 
 def bootstrap_entries(members: Iterable[tuple[int, bytes]]) -> list[Entry]:
-    """Return the log of a new cluster: one AddNode per ``(member id, context)``, by id, from term 1 and index 1."""
+    """Return the log of a new cluster: one AddNode per ``(member ID, context)``, sorted by ID, at term 1.
+
+    The first entry has index 1.
+    """
     changes = [ConfChange(ConfChangeType.ADD_NODE, node_id, context) for node_id, context in sorted(members)]
     return [
         Entry(1, index, EntryType.CONF_CHANGE, encode_conf_change(change))

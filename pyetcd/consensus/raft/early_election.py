@@ -1,17 +1,19 @@
-"""When a member stands for election in the place of a leader whose process has ended."""
+"""Schedules early elections after the leader's process has exited."""
 
 from __future__ import annotations
 
 from typing import Final
 
-_APART: Final = 2  # ticks, so that two members never stand in the same moment, whenever their ticks come
+# Ticks between candidates, so that two members never campaign at once even if their ticks are not aligned.
+_APART: Final = 2
 
 
 class EarlyElection:
-    """Tells a member whose turn it is.
+    """Tells a member when it is its turn to campaign.
 
-    One stands after the other, and again when all have: a busy member hears late of the end, and refuses its vote until
-    then; an official one does for an election timeout.
+    The voters campaign one at a time, and the sequence repeats. A repeat is needed because a busy member notices the
+    leader's exit late and rejects vote requests until then. An upstream etcd member rejects them for an election
+    timeout.
     """
 
     __slots__ = ("_every", "_term", "_ticks")
@@ -20,13 +22,13 @@ class EarlyElection:
         self._every = self._term = self._ticks = 0
 
     def begin(self, before: int, voters: int, term: int) -> None:
-        """Wait for the turn behind ``before`` of the ``voters``; the leader was that of ``term``."""
+        """Schedule this member's campaign after ``before`` of the ``voters``. ``term`` is the old leader's term."""
         self._ticks = 1 + _APART * before
         self._every = _APART * voters
         self._term = term
 
     def tick(self, term: int, leader: int) -> bool:
-        """Tell whether to stand for election now; the turn ends with a leader, or with a vote in a later term."""
+        """Return whether to campaign now. The schedule ends when there is a leader or a later term."""
         if leader or term != self._term:
             self._ticks = 0
         if not self._ticks:

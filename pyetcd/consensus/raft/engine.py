@@ -1,4 +1,4 @@
-"""What the member needs of consensus; both engines have it, of one voter and of a member among others."""
+"""The interface that the single-node and multi-node Raft engines both implement."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from pyetcd.consensus.raft.ready import Ready
 
 
 class Role(Enum):
-    """A member's part in the current term."""
+    """A member's role in the current term."""
 
     FOLLOWER = "follower"
     CANDIDATE = "candidate"
@@ -19,11 +19,11 @@ class Role(Enum):
 
 
 class Engine(Protocol):
-    """Values in, :class:`Ready` out.  Nothing here blocks, waits or looks at a clock."""
+    """A Raft engine, which receives events and returns :class:`Ready` values. It never blocks or reads a clock."""
 
     @property
     def is_alone(self) -> bool:
-        """Whether there is no other member: what is on this disk is committed, and reads ask nobody."""
+        """Whether this is the only member. If so, entries on disk are committed, and reads need no quorum."""
 
     @property
     def role(self) -> Role: ...
@@ -43,59 +43,59 @@ class Engine(Protocol):
     def applied_index(self) -> int: ...
 
     def propose(self, batch: Sequence[tuple[bytes, object]]) -> None:
-        """Append ``(data, request)`` pairs, one entry each.  Raises NoLeader when there is no leader to take them."""
+        """Append one entry for each ``(data, request)`` pair. Raises NoLeader if no leader can accept them."""
 
     def propose_conf_change(self, data: bytes, request: object = None) -> None:
         """Append one membership change (raftpb.ConfChange bytes).  Raises NoLeader."""
 
     def apply_conf_change(self, change: ConfChange) -> None:
-        """Let a committed change that was not refused take effect; call it before :meth:`applied` with its index."""
+        """Apply a committed and validated membership change. Call this before :meth:`applied` for its index."""
 
     def read_index(self, context: object) -> None:
-        """Ask for a linearizable read; a later Ready answers in ``reads``.  Raises NoLeader."""
+        """Request a read index for a linearizable read. A later Ready returns it in ``reads``. Raises NoLeader."""
 
     @property
     def last_question(self) -> int:
-        """Number of the newest question to the leader that ``read_index`` led to; 0 before the first."""
+        """The ID of the latest ReadIndex request that ``read_index`` caused, or 0 before the first request."""
 
     def matched(self) -> dict[int, int]:
-        """Return the index up to which each member's log is known to be the leader's; the leader knows it."""
+        """Return the index up to which each member's log matches the leader's. Only the leader knows these."""
 
     def transfer_leader(self, member: int) -> None:
-        """Have ``member`` stand for election at once, as soon as its log is complete.  It may fail, silently."""
+        """Make ``member`` campaign as soon as its log is up to date. The transfer can fail silently."""
 
     def process_ended(self, member: int) -> None:
-        """Note that the process of ``member`` has ended; a leader that starts again is a follower."""
+        """Record that the process of ``member`` has exited. A leader that restarts is a follower."""
 
     def take_back(self, message: bytes) -> list[tuple[bytes, object]]:
-        """Return this member's proposals in a raftpb.Message that no process has received; they may be made again."""
+        """Return this member's proposals from an undelivered raftpb.Message, so that they can be proposed again."""
 
     def tell_commit(self) -> None:
-        """Have followers hear of what was committed since the last append to them."""
+        """Send the commit index to the followers, if it has advanced since their last append."""
 
     def report_unreachable(self, member: int) -> None:
-        """Note that a message to ``member`` was lost."""
+        """Record that a message to ``member`` was lost."""
 
     def report_snapshot(self, member: int, arrived: bool) -> None:
-        """Note whether the state sent to ``member`` has arrived; until then it gets no entries."""
+        """Record whether the snapshot for ``member`` has arrived. Until this call, the member receives no entries."""
 
     def compact(self, index: int) -> None:
-        """Forget the log up to ``index``; members that need more of it get the whole state."""
+        """Discard the log up to ``index``. Members that need the discarded entries receive a snapshot."""
 
     def ready(self) -> Ready | None:
         """Return the next batch of work, None when there is none."""
 
     def persisted(self, ready: Ready) -> None:
-        """Note that ``ready`` and every batch before it is on disk (or, without must_sync, queued for the disk)."""
+        """Record that ``ready`` and all earlier batches are on disk or, without must_sync, queued for writing."""
 
     def applied(self, index: int) -> None:
-        """Note that everything up to ``index`` is in the state."""
+        """Record that all entries up to ``index`` are applied."""
 
     def campaign(self) -> None:
-        """Stand for election now."""
+        """Start an election now."""
 
     def tick(self) -> None:
-        """Note that a heartbeat interval has gone by."""
+        """Advance time by one heartbeat interval."""
 
     def step(self, message: bytes) -> None:
-        """Take a raftpb.Message from a peer."""
+        """Process a raftpb.Message from a peer."""

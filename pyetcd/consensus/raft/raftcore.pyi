@@ -1,7 +1,9 @@
-"""Raft for a member among others, compiled from raftcore/; there only when Rust was at hand when pyetcd was installed.
+"""The Raft extension for multi-node clusters. It is built from raftcore/ if Rust is present during installation.
 
-ValueError: refused, nothing has happened.  RuntimeError: raft has stopped, and so must the process.
-Lists of committed entries are given as (first, last) index: each entry was handed out before.
+ValueError means that a call was rejected and had no effect. RuntimeError means that Raft has stopped, and the process
+must exit.
+
+Committed entries are returned as a (first, last) pair of indexes, because an earlier batch has returned the entries.
 """
 
 from collections.abc import Sequence
@@ -16,8 +18,8 @@ _Batch: TypeAlias = tuple[
     tuple[int, int, int] | None,  # hard state: term, vote, commit
     list[_Row],  # new tail of the log
     tuple[int, int] | None,  # committed
-    list[_Sent],  # messages that may leave at once
-    list[_Sent],  # messages that leave once the batch is on disk
+    list[_Sent],  # messages that may be sent immediately
+    list[_Sent],  # messages to send after the batch is on disk
     list[tuple[bytes, int]],  # confirmed reads: context and index
     bytes | None,  # raftpb.Snapshot that replaces state and log
 ]
@@ -36,55 +38,66 @@ class Core:
         election_ticks: int,
         pre_vote: bool = True,
     ) -> Core:
-        """A member at its start.  ``applied``: index and term of the last entry in the state; ``entries`` follow it.
-        Without ``pre_vote`` it stands for election without asking first whether it could win."""
+        """Start a member. ``applied`` is the index and term of the last applied entry, and ``entries`` follow it.
+
+        Without ``pre_vote``, the member campaigns without first checking whether it could win.
+        """
 
     def bootstrap(self, entries: Sequence[_Row]) -> None:
-        """The first entries of a cluster that never ran, committed by decree, in term 1."""
+        """Add the first entries of a new cluster. They have term 1 and are committed without a vote."""
 
     def go_on_leading(self) -> None:
-        """The only voter has led in its term without this engine, and goes on in it."""
+        """Continue as the leader of the current term, which the only voter won without this engine."""
 
     def tick(self, timeout: int) -> bool:
-        """One heartbeat interval went by.  True: without a leader for ``timeout`` of them, this member stands."""
+        """Advance by one heartbeat interval.
+
+        Return True if this member campaigns after ``timeout`` leaderless ticks.
+        """
 
     def campaign(self) -> bool:
-        """Stand for election; False when a write has to end before."""
+        """Start an election. Return False if a write has to finish first."""
 
     def step(self, message: bytes) -> bool:
-        """Take a raftpb.Message of another member; False when there is no use for it."""
+        """Process a raftpb.Message from another member. Return False if the message is ignored."""
 
     def propose(self, batch: Sequence[bytes]) -> int | None:
-        """Index of the first new entry, 0 when they go to the leader, None when there is no leader to take them."""
+        """Return the first new index, 0 if the entries are forwarded, or None if no leader accepts them."""
 
     def propose_conf_change(self, data: bytes) -> int | None:
-        """The same for one raftpb.ConfChange."""
+        """Propose one raftpb.ConfChange. The result is the same as for ``propose``."""
 
     def apply_conf_change(self, kind: int, member: int) -> _Members:
-        """Who belongs to the cluster from here on.  To be called for every such entry; 0 as member changes nothing."""
+        """Apply a membership change and return the new membership.
+
+        Call this for every membership entry. A ``member`` of 0 changes nothing.
+        """
 
     def read_index(self, context: bytes) -> None:
-        """Ask up to where a read must wait.  Questions get lost: ask again."""
+        """Request a read index. The request can be lost, so the caller must retry."""
 
     def transfer_leader(self, member: int) -> None: ...
     def forget_leader(self, leader: int) -> int | None:
-        """Its process has ended.  How many voters should stand for election before this member; None: it should not."""
+        """Record that the leader's process has exited.
+
+        Return how many voters should campaign before this member, or None if this member should not campaign.
+        """
 
     def tell_commit(self) -> None:
-        """Tell followers up to where entries are committed, if no append has since they were."""
+        """Send the commit index to the followers, unless an append has already carried it."""
 
     def report_unreachable(self, member: int) -> None: ...
     def report_snapshot(self, member: int, arrived: bool) -> None: ...
     def ready(self) -> _Batch | None:
-        """What is to be done, in the order of pyetcd.consensus.raft.ready."""
+        """Return the next batch of work. pyetcd.consensus.raft.ready defines the order of its parts."""
 
     def persisted(self, number: int) -> None: ...
     def applied(self, index: int) -> None: ...
     def compact(self, index: int) -> None:
-        """Forget the log up to ``index``; what is not applied stays."""
+        """Discard the log up to ``index``. Entries that are not applied yet are kept."""
 
     def status(self) -> tuple[int, int, int, int, int, int]:
         """Role (0 follower, 1 candidate, 2 leader), term, leader, last index, commit index, applied index."""
 
     def progress(self) -> list[tuple[int, int, bool]]:
-        """Of each member: id, last index it is known to have, whether it was heard of lately."""
+        """Return each member's ID, its last matching index, and whether it was recently active."""

@@ -1,17 +1,17 @@
-"""Ready: one batch of work an engine hands out, and the order in which its parts must happen.
+"""Ready, a batch of work from the Raft engine, and the order in which its parts must be performed.
 
-The order is the whole contract, for one voter as for five (thesis sections 3.8 and 10.2.1):
+The order is the same for any number of voters (Raft thesis, sections 3.8 and 10.2.1):
 
-1. ``snapshot`` is made durable before anything else of the batch.
-2. ``hard_state`` and ``entries`` go to the log together, entries first, in one write.  With ``must_sync`` they are
-   synced before :meth:`Engine.persisted`; without it (only the commit index moved) they may wait in memory for the
-   next synced write: losing them loses nothing, commit is found again.
-3. ``messages`` may leave at once, alongside the write; ``messages_after_persist`` only after it.
-4. ``committed`` was made durable by earlier batches (here or on a quorum).  It may be applied before, during or after
-   this batch's write, always in order, and what it answers may be sent to clients at once.  The applied index goes
-   into the same atomic write of the state as the changes it covers; then :meth:`Engine.applied`.
+1. ``snapshot`` is made durable before any other part of the batch.
+2. ``entries`` and then ``hard_state`` are written to the WAL in one write. With ``must_sync``, they are synced before
+   :meth:`Engine.persisted`. Otherwise only the commit index has changed, and it may wait in memory for the next synced
+   write. Losing it is harmless, because Raft determines the commit index again.
+3. ``messages`` may be sent immediately, during the write. ``messages_after_persist`` are sent only after the write.
+4. ``committed`` entries are already durable, locally or on a quorum. They may be applied before, during or after this
+   batch's write, but always in order. Their responses may be sent to clients immediately. The applied index is stored
+   in the same atomic write as the entries' changes, and then :meth:`Engine.applied` is called.
 
-Batches are numbered; several may be in flight; they are persisted in order.
+Batches are numbered. Several batches may be in flight, and they are persisted in order.
 """
 
 from __future__ import annotations
@@ -22,14 +22,14 @@ from pyetcd.consensus.raft.records import Entry, HardState
 
 
 class ReadState(NamedTuple):
-    """A linearizable read asked for with ``context`` may be served once ``index`` is applied."""
+    """The linearizable read identified by ``context`` may be served once ``index`` is applied."""
 
     context: Any
     index: int  # type: ignore[assignment]  # shadows tuple.index
 
 
 class Ready:
-    """A batch of work for the member; the module's docstring has the order in which it must be done."""
+    """A batch of work for the member. The module docstring defines the order of its parts."""
 
     __slots__ = (
         "committed",
@@ -52,23 +52,23 @@ class Ready:
         committed: list[Entry],
         must_sync: bool,
     ) -> None:
-        #: Counts up from 1 in the order batches were handed out.
+        #: The sequence number of this batch, starting at 1.
         self.number = number
-        #: To the log AFTER ``entries`` in the same write; None when unchanged.
+        #: Written to the WAL after ``entries``, in the same write. None if the hard state is unchanged.
         self.hard_state = hard_state
-        #: New tail of the log; replaces all that the log holds from the first one's index on.
+        #: The new tail of the log. It replaces all existing entries from its first index on.
         self.entries = entries
-        #: To apply, in order; durable already.
+        #: Durable entries to apply, in order.
         self.committed = committed
-        #: True: ``entries`` and ``hard_state`` are synced BEFORE persisted(), replies and messages_after_persist.
+        #: If true, sync ``entries`` and ``hard_state`` before persisted(), responses and messages_after_persist.
         self.must_sync = must_sync
-        #: raftpb.Message bytes by destination member; may leave BEFORE the write is durable (a leader's appends).
+        #: (Recipient, raftpb.Message) pairs that may be sent before the write is durable, such as a leader's appends.
         self.messages: list[tuple[int, bytes]] = []
-        #: raftpb.Message bytes by destination member; leave only AFTER the write is durable (votes, acknowledgements).
+        #: (Recipient, raftpb.Message) pairs to send only after the write is durable, such as votes and acknowledgments.
         self.messages_after_persist: list[tuple[int, bytes]] = []
         #: Reads that were confirmed; serve each once its index is applied.
         self.reads: list[ReadState] = []
-        #: Requests whose entries a leader has taken with it when its process ended: none of them will come back.
+        #: Requests that were lost when the leader's process exited. Their entries will never be committed.
         self.lost: list[object] = []
         #: raftpb.Snapshot bytes to make durable BEFORE everything else; replaces the state and the log.
         self.snapshot: bytes | None = None

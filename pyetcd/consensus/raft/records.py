@@ -1,7 +1,8 @@
-"""Raft's records and their bytes, exactly as etcd 3.7's log holds them (docs/protocol/files.md#log-records).
+"""Raft's records, encoded exactly as in the WAL of etcd 3.7 (docs/protocol/files.md#log-records).
 
-Presence matters: a proposal's entry carries no type field and the leader's first entry no data field, while a hard
-state always names its three numbers, zeros included.  Readers accept what older etcd wrote (every field, always).
+Field presence matters. A proposal's entry has no type field, and a leader's first entry has no data field. A hard state
+always has all three fields, even if they are zero. The decoders also accept the encoding of older etcd versions, which
+always write every field.
 """
 
 from __future__ import annotations
@@ -21,12 +22,13 @@ class EntryType(IntEnum):
 
 
 class Entry:
-    """An entry of the log: its position, and the data that was proposed.
+    """A Raft log entry, with its position and the proposed data.
 
-    ``type`` is an :class:`EntryType` as plain int; ``request`` is whatever the proposer attached, there only on the
-    member that proposed and only until a restart: a shortcut around decoding ``data``, never a source of truth.
+    ``type`` is an :class:`EntryType` as a plain int. ``request`` is an object that the proposer attached. It exists
+    only on the proposing member and only until a restart. It avoids decoding ``data``, but is never authoritative.
 
-    No named tuple: compiled, making one of those and reading it takes seven times as long, and every write does.
+    This class is not a named tuple because every write creates an entry. In the mypyc build, creating and reading a
+    named tuple takes seven times as long.
     """
 
     __slots__ = ("data", "index", "request", "term", "type")
@@ -50,7 +52,7 @@ class Entry:
 
 
 class HardState(NamedTuple):
-    """The facts that raft must find again after a crash.  ``vote`` is 0 when no vote was given in ``term``."""
+    """The Raft state that must survive a crash. ``vote`` is 0 if no vote was cast in ``term``."""
 
     term: int = 0
     vote: int = 0
@@ -66,7 +68,7 @@ def raise_term(state: HardState, term: int) -> HardState:
 
 
 class ConfState(NamedTuple):
-    """The members that vote and those that only listen; the outgoing half is filled during joint consensus alone."""
+    """The voters and the learners. The other fields are set only during joint consensus."""
 
     voters: tuple[int, ...] = ()
     learners: tuple[int, ...] = ()
@@ -76,7 +78,7 @@ class ConfState(NamedTuple):
 
 
 def encode_entry(entry: Entry) -> bytes:
-    """raftpb.Entry: type when it is not normal, term, index, data when there is any."""
+    """Encode a raftpb.Entry. The type is omitted for a normal entry, and the data is omitted if it is empty."""
     kind = b"\x08" + varint(entry.type) if entry.type else b""
     head = kind + b"\x10" + varint(entry.term) + b"\x18" + varint(entry.index)
     if not entry.data:
@@ -98,7 +100,7 @@ def decode_entry(data: bytes) -> Entry:
 
 
 def encode_hard_state(state: HardState) -> bytes:
-    """raftpb.HardState, zeros written out."""
+    """Encode a raftpb.HardState, including fields that are zero."""
     return b"\x08" + varint(state.term) + b"\x10" + varint(state.vote) + b"\x18" + varint(state.commit)
 
 
@@ -109,7 +111,7 @@ def decode_hard_state(data: bytes) -> HardState:
 
 
 def encode_conf_state(state: ConfState) -> bytes:
-    """raftpb.ConfState; ``auto_leave`` is written even when false."""
+    """Encode a raftpb.ConfState. ``auto_leave`` is written even if it is false."""
     parts: list[bytes] = []
     for tag, members in zip((b"\x08", b"\x10", b"\x18", b"\x20"), state[:4], strict=True):
         for member in members:

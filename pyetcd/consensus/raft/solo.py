@@ -1,13 +1,13 @@
-"""SoloEngine: the raft of a cluster with one voter, counting terms and indexes as etcd's does.
+"""The Raft engine for a cluster with one voter. It assigns the same terms and indexes as etcd.
 
-A voter alone needs no messages: its own vote is a majority and its own disk a quorum.  What remains is the order of
-writes, and the numbers, which clients and tools see: a fresh member is in term 2 at index 2 before its first proposal
+A single voter needs no messages, because it is its own quorum. The engine only has to order the writes and to assign
+terms and indexes, which clients and tools can see. A new member is in term 2 at index 2 before its first proposal
 (docs/protocol/membership.md#fresh-cluster-numbers).
 
     follower --campaign--> candidate --vote on disk--> leader
-       `- hands out what the log already holds committed     `- entries committed as soon as they are on disk
+       `- returns the committed entries in the log         `- entries committed as soon as they are on disk
 
-Each step back is a restart: a new engine from (hard state, log after the applied index).
+The role goes back only at a restart, which builds a new engine from the hard state and the log after the applied index.
 """
 
 from __future__ import annotations
@@ -22,10 +22,10 @@ from pyetcd.errors import NoLeader
 
 
 class SoloEngine:
-    """Engine of the only voter ``node_id``.
+    """The Raft engine of the only voter, ``node_id``.
 
-    ``entries`` is the log after ``applied`` as found on disk (ascending, without gaps); on a first start use
-    :meth:`bootstrap` instead.  ValueError when log and state do not fit together.
+    ``entries`` is the log after ``applied`` as read from disk, in ascending order and without gaps. For the first
+    start, use :meth:`bootstrap` instead. Raises ValueError if the log and the state are inconsistent.
     """
 
     is_alone = True
@@ -61,10 +61,10 @@ class SoloEngine:
         self.commit_index = max(hard_state.commit, applied)
         self._check(hard_state, entries)
         known = self.commit_index - applied
-        self._committed = list(entries[:known])  # to hand out
-        self._waiting = list(entries[known:])  # handed out or on disk, not committed yet
-        self._unstable: list[Entry] = []  # not handed out yet
-        self._hard_state = hard_state  # as last handed out
+        self._committed = list(entries[:known])  # committed entries for the next Ready
+        self._waiting = list(entries[known:])  # returned in a Ready or on disk, but not committed yet
+        self._unstable: list[Entry] = []  # not returned in a Ready yet
+        self._hard_state = hard_state  # as of the last Ready
         self._persisted_index = self.last_index
         self._reads: list[object] = []
         self._number = 0
@@ -88,12 +88,12 @@ class SoloEngine:
         engine.last_index = engine.commit_index = entries[-1].index
         return engine
 
-    # -- what happens ---------------------------------------------------------------------------------------------
+    # -- inputs ---------------------------------------------------------------------------------------------------
 
     def campaign(self) -> None:
-        """Stand for election as soon as everything known to be committed is applied; then a new term, its own vote.
+        """Start a new term and vote for this member, as soon as all committed entries are applied.
 
-        Raft asks for this order: what is committed may change who votes.
+        Raft requires this order, because a committed entry may change the set of voters.
         """
         self._election_wanted = self.role is Role.FOLLOWER
         self._stand_if_due()
@@ -111,31 +111,31 @@ class SoloEngine:
         self._require_leader()
         self._append(EntryType.CONF_CHANGE, data, request)
 
-    last_question = 0  # nobody is asked
+    last_question = 0  # a single node sends no ReadIndex requests
 
     def read_index(self, context: object) -> None:
-        """Confirmed at the commit index by the first ready() after an entry of this term is committed.
+        """Queue a read. The first ready() after an entry of this term is committed returns the commit index for it.
 
-        No other member could have been elected since; but before that entry the commit index may lag behind what an
-        earlier run of this member acknowledged.
+        No other member can have been elected. However, until such an entry is committed, the commit index may lag
+        behind the writes that this member acknowledged before its restart.
         """
         self._require_leader()
         self._reads.append(context)
 
     def tick(self) -> None:
-        """Time changes nothing: there is no leader to wait for."""
+        """Do nothing, because a single node has no election timeout."""
 
     def step(self, message: bytes) -> None:
-        """Drop the message, as raft does with those from members it does not know; here that is every one."""
+        """Drop the message. Raft ignores messages from unknown members, and a single node knows no other member."""
 
     def apply_conf_change(self, change: ConfChange) -> None:
-        """Do nothing: no change lets another voter in while this engine runs."""
+        """Do nothing, because no voter can be added while this engine is in use."""
 
     def matched(self) -> dict[int, int]:
         return {self.node_id: self.last_index}
 
     def transfer_leader(self, member: int) -> None:
-        """Do nothing, as all methods below that are about other members."""
+        """Do nothing. This method and the following methods concern other members."""
 
     def process_ended(self, member: int) -> None: ...
     def take_back(self, message: bytes) -> list[tuple[bytes, object]]:
@@ -147,11 +147,11 @@ class SoloEngine:
     def compact(self, index: int) -> None: ...
 
     def persisted(self, ready: Ready) -> None:
-        """Commit the entries of ``ready``, which is on disk; a vote in it makes this voter the leader."""
+        """Commit the entries of ``ready``, which is now on disk. If it has the vote, this member becomes the leader."""
         if ready.entries:
             self._persisted_index = ready.entries[-1].index
         if self.role is Role.LEADER:
-            # Never by an entry of an earlier term alone (thesis 3.6.2): the leader's own first entry commits those.
+            # Entries of earlier terms are committed only together with the leader's own first entry (thesis 3.6.2).
             if self._persisted_index >= self._term_start:
                 self.commit_index = self._persisted_index
         elif self.role is Role.CANDIDATE and ready.hard_state is not None and ready.hard_state.term == self.term:
@@ -159,14 +159,14 @@ class SoloEngine:
         self._release()
 
     def applied(self, index: int) -> None:
-        """Note the applied index.  Raises ValueError if it was not committed, or goes backwards."""
+        """Record the applied index. Raises ValueError if the index is not committed or has decreased."""
         if not self.applied_index <= index <= self.commit_index:
             raise ValueError(f"applied {index} outside {self.applied_index}..{self.commit_index}")
         self.applied_index = index
         if self._election_wanted:
             self._stand_if_due()
 
-    # -- what is to be done ---------------------------------------------------------------------------------------
+    # -- outputs --------------------------------------------------------------------------------------------------
 
     def ready(self) -> Ready | None:
         previous = self._hard_state
@@ -181,7 +181,7 @@ class SoloEngine:
         ready = Ready(self._number, None if state is previous else state, entries, committed, must_sync)
         self._hard_state = state
         self._waiting += entries
-        # New lists even for empty ones: what is handed out must not grow afterwards.
+        # Replace even empty lists, so that the lists in the returned Ready do not grow later.
         self._unstable = []
         self._committed = []
         if reads:
@@ -189,7 +189,7 @@ class SoloEngine:
             self._reads = []
         return ready
 
-    # -- inside ---------------------------------------------------------------------------------------------------
+    # -- internals ------------------------------------------------------------------------------------------------
 
     def _require_leader(self) -> None:
         if self.role is not Role.LEADER:
@@ -213,7 +213,7 @@ class SoloEngine:
         self._append(EntryType.NORMAL, b"", None)
 
     def _release(self) -> None:
-        """Move what is both committed and on disk from waiting to committed."""
+        """Move the entries that are both committed and on disk from ``_waiting`` to ``_committed``."""
         waiting = self._waiting
         count = min(self.commit_index, self._persisted_index) - waiting[0].index + 1 if waiting else 0
         if count <= 0:

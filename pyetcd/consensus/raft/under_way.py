@@ -1,4 +1,4 @@
-"""What a member has asked of the leader, and may never hear of again: proposals and reads."""
+"""Tracks in-flight proposals and reads, which can be lost on their way to the leader."""
 
 from __future__ import annotations
 
@@ -6,25 +6,26 @@ from collections.abc import Iterable
 from typing import Final
 
 LOST_AFTER: Final = 1000
-"""Ticks after which nothing is expected any more; proposals were given up by those who made them long before."""
+"""Ticks after which an in-flight request is discarded. Its caller has timed out long before."""
 ASK_AGAIN_AFTER: Final = 5
-"""Ticks that the answer to a read may take, as in etcd."""
+"""Ticks after which a ReadIndex request is retried, as in etcd."""
 
 MOST_STRAY: Final = 64 << 20
-"""Bytes of other members' proposals that may wait for a leader."""
+"""The maximum bytes of forwarded proposals that may wait for a leader."""
 
 
 class Requests:
-    """The request of each proposal, found again by the bytes of its entry.
+    """Maps the data of each proposed entry to its request.
 
-    Who leads decides where an entry goes, so its index is not known before it comes back; its bytes have an id in them.
+    The leader assigns an entry's index, so the index is not known in advance. The data is unique because it contains a
+    request ID.
     """
 
     __slots__ = ("_doubtful", "_now", "_requests", "_term")
 
     def __init__(self) -> None:
         self._now = self._term = 0
-        self._doubtful: set[bytes] = set()  # passed on to the leader of _term, whose process has ended
+        self._doubtful: set[bytes] = set()  # forwarded to the leader of _term, whose process has exited
         self._requests: dict[bytes, tuple[int, object]] = {}
 
     def add(self, batch: Iterable[tuple[bytes, object]]) -> None:
@@ -33,27 +34,30 @@ class Requests:
             self._requests[data] = (now, request)
 
     def take(self, data: bytes) -> object:
-        """Return the request behind an entry and forget it; None for an entry of another member."""
+        """Remove and return the request of an entry. Return None for an entry that another member proposed."""
         return self._requests.pop(data, (0, None))[1] if self._requests else None
 
     def take_back(self, data: bytes) -> object:
-        """Return and forget the request of a proposal that never got to the leader, and will be made anew."""
+        """Remove and return the request of a proposal that never reached the leader and will be proposed again."""
         self._doubtful.discard(data)
         return self.take(data)
 
     def doubt(self, term: int) -> None:
-        """Mark all requests as possibly lost: the process of this term's leader has ended."""
+        """Mark all requests as possibly lost, because the process of this term's leader has exited."""
         self._doubtful, self._term = set(self._requests), term
 
     def lost(self, term: int) -> list[object]:
-        """Return the requests lost with a leader: behind a committed entry of a later ``term`` no older one follows."""
+        """Return the requests that were lost with a leader, given that an entry of ``term`` is committed.
+
+        No entry of an earlier term can follow a committed entry of a later term.
+        """
         if term <= self._term:
             return []
         doubtful, self._doubtful = self._doubtful, set()
         return [request for data in doubtful if (request := self.take(data)) is not None]
 
     def tick(self) -> None:
-        """Count a tick, and forget requests that must have got lost."""
+        """Count a tick, and discard the requests that are older than LOST_AFTER."""
         self._now += 1
         for data, (since, _) in list(self._requests.items()):
             if since > self._now - LOST_AFTER:
@@ -99,7 +103,7 @@ class SharedReads:
         return bool(self._new)
 
     def ask(self, term: int) -> bytes | None:
-        """Return the context for the new reads, or None while the leader of ``term`` owes the previous response."""
+        """Return the context for the new reads, or None while the previous request in ``term`` is unanswered."""
         if self._term == term and self._newest in self._batches:
             return None
         self._term, self._newest = term, self._new_context(ReadBatch(self._new, self._now))
@@ -148,9 +152,10 @@ class SharedReads:
 
 
 class ProposalsPassedOn:
-    """Proposals that other members have passed on to this one as their leader; they wait for one that can take them.
+    """Holds the proposals that followers have forwarded to this member until a leader can accept them.
 
-    Raft would drop them in between, and their clients hear of a time-out although another member leads long since.
+    Raft would drop these proposals during a leader change. Their clients would then time out, long after a new leader
+    was elected.
     """
 
     __slots__ = ("_size", "_waiting")
@@ -169,6 +174,6 @@ class ProposalsPassedOn:
         return bool(self._waiting)
 
     def take(self) -> list[bytes]:
-        """Return and forget all messages, which are to be tried again."""
+        """Remove and return all messages, so that they can be retried."""
         taken, self._waiting, self._size = self._waiting, [], 0
         return taken

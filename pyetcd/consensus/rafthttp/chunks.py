@@ -1,4 +1,4 @@
-"""HTTP/1.1's chunks around the streams (RFC 9112 §7.1)."""
+"""HTTP/1.1 chunked transfer encoding for the peer streams (RFC 9112 §7.1)."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ def chunk(data: bytes) -> bytes:
 
 
 class Unchunker:
-    """Takes chunks as the network cuts them, and gives what is in them."""
+    """Decodes chunked transfer encoding incrementally."""
 
     __slots__ = ("_left", "_rest", "ended")
 
@@ -21,10 +21,10 @@ class Unchunker:
         self._left = 0
         """Bytes of the current chunk that are still to come, its CRLF included."""
         self.ended = False
-        """The last chunk has come; trailers are not read."""
+        """True after the last chunk. Trailers are not read."""
 
     def feed(self, data: bytes) -> bytes:
-        """Return the contents of the chunks in ``data``; raises ValueError when these are no chunks."""
+        """Return the contents of the chunks in ``data``. Raises ValueError if the encoding is invalid."""
         if self._rest:
             data, self._rest = self._rest + data, b""
         found: list[bytes] = []

@@ -1,15 +1,15 @@
-"""Cuts what arrives into the pieces a decoder asks for, wherever the network has cut it."""
+"""Splits a byte stream into pieces of the sizes that a decoder requests."""
 
 from __future__ import annotations
 
 from collections.abc import Generator
 
 Decoder = Generator[int, bytes, None]
-"""Yields how many bytes it wants next, and is sent exactly these.  ValueError: the bytes are no message."""
+"""A generator that yields a size and receives exactly that many bytes. It raises ValueError for invalid input."""
 
 
 class Cutter:
-    """The bytes of a stream, cut into what its decoder wants next."""
+    """Buffers a byte stream and passes pieces of the requested sizes to a decoder."""
 
     __slots__ = ("_arrived", "_pieces", "_send", "_wanted")
 
@@ -20,7 +20,7 @@ class Cutter:
         self._arrived = 0
 
     def feed(self, data: bytes) -> None:
-        """Give the decoder every piece that is complete now; a large one is joined only once."""
+        """Pass every complete piece to the decoder. The fragments of a large piece are joined only once."""
         if self._pieces:
             self._pieces.append(data)
             self._arrived += len(data)

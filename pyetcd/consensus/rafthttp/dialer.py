@@ -1,4 +1,4 @@
-"""Opens connections to peers, plain and secure."""
+"""Opens plain and TLS connections to peers."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ from pyetcd.transport.net.turns import Reactor
 
 P = TypeVar("P", bound=Protocol)
 _USER_TIMEOUT = 5.0
-"""Seconds sent bytes may stay unacknowledged."""
+"""Seconds for which sent bytes may remain unacknowledged."""
 
 
 class Contexts(Structural):
@@ -35,7 +35,7 @@ class Contexts(Structural):
 class Dialer:
     """Connects to peers.
 
-    ``timeout``: seconds a connection may take to come about (etcd: 1 s and the election timeout).
+    ``timeout`` is the connection timeout in seconds. etcd uses one second plus the election timeout.
     """
 
     def __init__(self, reactor: Reactor, timeout: float, contexts: Contexts | None = None) -> None:
@@ -52,7 +52,7 @@ class Dialer:
         return protocol
 
     async def _open_secure(self, address: Address, protocol: Protocol) -> None:
-        """Connect by TLS, and verify the server before ``protocol`` hears of the connection."""
+        """Connect with TLS, and verify the server before ``protocol`` receives the connection."""
         if self._contexts is None:
             raise ConnectionError(f"no certificates for {address.scheme}")
         handshake = ClientHandshake(self._contexts.current(), address.host)
@@ -75,7 +75,7 @@ class Dialer:
         except ConnectError as error:
             raise _of_the_system(error) from None
         transport: Any = protocol.transport
-        transport.protocol = protocol  # without the endpoint's wrapper around it
+        transport.protocol = protocol  # bypass the endpoint's protocol wrapper
         tune(transport.getHandle(), _USER_TIMEOUT)
 
     def _endpoint(self, address: Address) -> Any:
@@ -85,7 +85,7 @@ class Dialer:
 
 
 class _Once(Factory):
-    """Gives the one connection its protocol, which need not know of this."""
+    """A factory that supplies an existing protocol for one connection, without setting the protocol's ``factory``."""
 
     noisy = False
 
@@ -97,7 +97,7 @@ class _Once(Factory):
 
 
 def _of_the_system(error: ConnectError) -> OSError:
-    """Return the OSError behind Twisted's, which is none: the one that it was, or one with its number."""
+    """Convert Twisted's ConnectError to an OSError: the original cause, or a new error with the same errno."""
     if isinstance(error.__cause__, OSError):
         return error.__cause__
     number = getattr(error, "osError", None)

@@ -1,7 +1,8 @@
-"""Appends that come before those they follow: official 3.7 sends a batch last one first.
+"""Reorders appends that arrive too early. etcd 3.7 sends the appends of a batch in reverse order.
 
-Raft would refuse them, and the leader begin anew: a backlog of 12 MB then costs 80 appends of a megabyte instead of 13
-(docs/protocol/peers.md#faults-of-official-peers).  Here they wait for the gap to be filled.
+Raft would reject such appends, and the leader would start over. A backlog of 12 MB then takes 80 appends of one
+megabyte instead of 13 (docs/protocol/peers.md#faults-of-official-peers). This module holds early appends until the gap
+before them is filled.
 """
 
 from __future__ import annotations
@@ -12,14 +13,17 @@ from pyetcd.consensus.rafthttp.message import index_of
 
 _APPEND = b"\x08\x03"
 MOST_HELD = 64 << 20
-"""Bytes; what comes beyond is for raft to refuse."""
+"""The maximum bytes of held appends. Further appends go to Raft, which rejects them."""
 PATIENCE = 0.05
-"""Seconds in which the gap must become smaller.  A leader that only asks where to begin asks for the same again."""
+"""Seconds within which the gap must shrink. A leader that is only probing the log repeats the same index."""
 
 
 class EarlyAppends:
-    """Between the transport and raft.  ``last_index`` is that of raft's log, which grows as soon as it takes an append;
-    ``later`` calls back after so many seconds."""
+    """A reordering buffer between the transport and Raft.
+
+    ``last_index`` returns the last index of the Raft log, which grows as soon as Raft accepts an append. ``later``
+    schedules a callback after a delay in seconds.
+    """
 
     def __init__(
         self,
@@ -31,13 +35,13 @@ class EarlyAppends:
         self._step = step
         self._later = later
         self._waiting: dict[int, list[bytes]] = {}
-        """By the index they follow, in order of arrival."""
+        """The held appends by their preceding index, in order of arrival."""
         self._size = 0
         self._lowest: int | None = None
         """The lowest index that waited at the last check."""
 
     def take(self, message: bytes) -> None:
-        """Pass a message on to raft, unless it is an append that has to wait for those before it."""
+        """Pass a message to Raft, unless it is an append that must wait for earlier appends."""
         if not message.startswith(_APPEND):
             self._step(message)
             return
@@ -63,7 +67,7 @@ class EarlyAppends:
             self._step(message)
 
     def _check_gap(self) -> None:
-        """Wait on while the gap shrinks; otherwise give raft all that waits."""
+        """Keep waiting while the gap shrinks. Otherwise, pass all held appends to Raft."""
         lowest = min(self._waiting, default=None)
         if lowest is not None and self._lowest is not None and lowest < self._lowest:
             self._lowest = lowest

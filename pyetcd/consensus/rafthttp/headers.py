@@ -1,7 +1,7 @@
-"""Who speaks to whom: headers between members, and what is refused for them.
+"""The HTTP headers of peer requests, and the checks that reject a request because of them.
 
-The rules are in docs/protocol/peers.md#headers-and-versions.  Header names are compared in lower case: Go writes some
-of them in its own way.
+The rules are in docs/protocol/peers.md#headers-and-versions. Header names are compared in lower case, because Go
+changes the capitalization of some names.
 """
 
 from __future__ import annotations
@@ -17,13 +17,13 @@ _UNTOLD_VERSION = "2.0.0"
 _FIRST_WITH_STREAMS = ClusterVersion(2, 1)
 _STREAMS = "/raft/stream/"
 TABLES = "X-Pyetcd-Tables"
-"""The header that official members do not know."""
+"""A pyetcd extension header, which upstream etcd ignores."""
 _KINDS = ("message", "msgapp")
 _HEXADECIMAL = re.compile("[0-9a-fA-F]+")
 
 
 class Refusal(NamedTuple):
-    """The answer to a request of another member that is refused."""
+    """The response that rejects a peer's request."""
 
     status: int
     text: str
@@ -36,9 +36,9 @@ UNKNOWN_SENDER = Refusal(404, "error sender not found")
 
 
 class MemberIdentity(NamedTuple):
-    """This member as its headers show it to other members; ``peer_urls`` are the advertised ones.
+    """The identity that this member sends in its headers. ``peer_urls`` are the advertised URLs.
 
-    ``tables`` names the form in which it takes a whole state beside official etcd's; empty when there is none.
+    ``tables`` names the snapshot format that this member accepts in addition to etcd's format, or is empty.
     """
 
     id: int
@@ -48,7 +48,7 @@ class MemberIdentity(NamedTuple):
     tables: str = ""
 
     def request_headers(self, to: int | None = None) -> dict[str, str]:
-        """Return the headers of a request of raft; ``to`` is named when a stream is asked for."""
+        """Return the headers of a Raft request. Pass ``to`` when requesting a stream."""
         named = {} if to is None else {"X-Raft-To": f"{to:x}"}
         if self.tables:
             named[TABLES] = self.tables
@@ -62,7 +62,10 @@ class MemberIdentity(NamedTuple):
         }
 
     def check_request(self, headers: Mapping[str, str]) -> Refusal | None:
-        """Return why any request of raft would be refused.  Raises ValueError for a junk version: etcd hangs up."""
+        """Return the Refusal for a Raft request with these headers, or None if the headers are acceptable.
+
+        Raises ValueError for a malformed version, for which etcd closes the connection.
+        """
         server = parse_release(headers.get("x-server-version") or _UNTOLD_VERSION)
         minimum = parse_release(headers.get("x-min-cluster-version") or _UNTOLD_VERSION)
         if server < parse_release(MIN_CLUSTER_VERSION) or minimum > parse_release(self.release):
@@ -71,25 +74,28 @@ class MemberIdentity(NamedTuple):
 
 
 def supports_streams(headers: Mapping[str, str]) -> bool:
-    """Tell whether an answer comes from a member that knows streams.  Raises ValueError for a junk version."""
+    """Return whether a response comes from a member that supports streams.
+
+    Raises ValueError for a malformed version.
+    """
     return parse_release(headers.get("x-server-version") or _UNTOLD_VERSION) >= _FIRST_WITH_STREAMS
 
 
 def introduced(headers: Mapping[str, str]) -> tuple[int, tuple[str, ...]] | None:
-    """Return id and peer URLs of the sender when it tells both."""
+    """Return the sender's ID and peer URLs, or None unless the headers contain both."""
     urls = headers.get("x-peerurls")
     sender = parse_id(headers.get("x-server-from", ""))
     return (sender, tuple(urls.split(","))) if urls and sender is not None else None
 
 
 def parse_id(text: str) -> int | None:
-    """Read a member's id in hexadecimal; return None for any other text."""
+    """Parse a hexadecimal member ID. Return None if the text is invalid."""
     number = int(text, 16) if _HEXADECIMAL.fullmatch(text) else 1 << 64
     return number if number < 1 << 64 else None
 
 
 class Known(Protocol):
-    """Knows the members that may send."""
+    """Looks up whether a sender is a current or a removed member."""
 
     def is_removed(self, id: int) -> bool: ...
 
@@ -97,10 +103,7 @@ class Known(Protocol):
 
 
 class StreamRequest(NamedTuple):
-    """A peer's request for a stream.
-
-    ``kind`` of stream that ``sender`` wants to read.
-    """
+    """A request from the peer ``sender`` to read a stream of type ``kind``."""
 
     kind: str
     sender: int
@@ -109,9 +112,9 @@ class StreamRequest(NamedTuple):
 def judge_stream_request(
     path: str, headers: Mapping[str, str], own: MemberIdentity, known: Known
 ) -> StreamRequest | Refusal:
-    """Return why a stream is refused, in etcd's order (docs/protocol/peers.md#streams).
+    """Validate a stream request in the same order as etcd (docs/protocol/peers.md#streams).
 
-    Raises ValueError as ``check_request``.
+    Return the parsed request or a Refusal. Raises ValueError in the same cases as ``check_request``.
     """
     refusal = own.check_request(headers)
     if refusal is not None:

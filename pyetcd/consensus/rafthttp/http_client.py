@@ -1,7 +1,7 @@
-"""HTTP/1.1 as members ask each other: one connection, one request after another.
+"""A minimal HTTP/1.1 client for peer requests, which sends one request at a time on each connection.
 
-Twisted's client would do; but streams come in answers, a chunk for each message, and it takes twice the time to read
-them, 5.1 µs instead of 2.5 µs (tests/consensus/rafthttp/bench_streams.py).
+Streams are responses with one chunk per message. Twisted's client would work, but takes twice as long to read a chunk:
+5.1 µs instead of 2.5 µs (tests/consensus/rafthttp/bench_streams.py).
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ PROGRESS_TIMEOUT = 5.0
 
 
 class Answer(NamedTuple):
-    """Header names in lower case."""
+    """An HTTP response. The header names are in lower case."""
 
     status: int
     headers: dict[str, str]
@@ -33,14 +33,14 @@ class Answer(NamedTuple):
 
 
 def request_head(method: str, url: str, path: str, headers: Mapping[str, str]) -> bytes:
-    """Return all of a request before its body; ``url`` is the peer's."""
+    """Return the request line and the headers. ``url`` is the peer's URL."""
     lines = [f"{method} {path} HTTP/1.1", f"Host: {urlsplit(url).netloc}"]
     lines += [f"{name}: {value}" for name, value in headers.items()]
     return "\r\n".join([*lines, "\r\n"]).encode("latin-1")
 
 
 def read_head(head: bytes) -> Answer:
-    """Status and headers of an answer.  ValueError when it is none."""
+    """Parse the status and the headers of a response. Raises ValueError if they are malformed."""
     first, *lines = head.decode("latin-1").split("\r\n")
     version, _, rest = first.partition(" ")
     if not version.startswith("HTTP/1."):
@@ -50,7 +50,7 @@ def read_head(head: bytes) -> Answer:
 
 
 class AnswerReader:
-    """Puts one answer together."""
+    """Parses one response incrementally."""
 
     def __init__(self) -> None:
         self._answer: Answer | None = None
@@ -59,7 +59,7 @@ class AnswerReader:
         self._unchunker: Unchunker | None = None
 
     def feed(self, data: bytes) -> Answer | None:
-        """Return the answer once it is whole.  Raises ValueError when it is none."""
+        """Return the response once it is complete. Raises ValueError if it is malformed."""
         if self._answer is None:
             head, end, data = (self._data + data).partition(b"\r\n\r\n")
             if not end:
@@ -71,7 +71,7 @@ class AnswerReader:
         return self.end() if ended else None
 
     def end(self) -> Answer | None:
-        """Return the answer as far as it has come; None when its head is not whole."""
+        """Return the response as received so far, or None if its headers are incomplete."""
         return None if self._answer is None else self._answer._replace(body=self._data)
 
     @property
@@ -89,14 +89,14 @@ class AnswerReader:
 
 
 class Exchange(Protocol):
-    """A connection on which one thing is asked after another."""
+    """A connection that carries one request at a time."""
 
     transport: Any
 
     def __init__(self) -> None:
         self.lost = False
         self.drained: Deferred[None] | None = None
-        """Fires when the peer has taken what waited; None while nothing does."""
+        """Fires when the write buffer has drained. None while writing is not paused."""
         self._answered: Deferred[Answer] | None = None
         self._reader = AnswerReader()
 
@@ -104,7 +104,7 @@ class Exchange(Protocol):
         self.transport.registerProducer(self, True)
 
     def expect(self) -> Deferred[Answer]:
-        """Return what fires with the next answer, or with a ConnectionError."""
+        """Return a Deferred that fires with the next response, or fails with ConnectionError."""
         self._reader = AnswerReader()
         self._answered = Deferred()
         return self._answered
@@ -128,7 +128,7 @@ class Exchange(Protocol):
         self._end(answer or Failure(ConnectionError(cause_of(reason) or "unexpected EOF")))
 
     def abort(self) -> None:
-        """Cut the connection; nothing waits for its answer any more."""
+        """Abort the connection and stop waiting for its response."""
         self._answered = None
         self.transport.abortConnection()
 
@@ -151,7 +151,7 @@ class Exchange(Protocol):
 
 
 class PeerConnection:
-    """Opens itself, and again when the peer has closed it; what goes wrong is an OSError."""
+    """A connection that opens on demand and reopens after the peer closes it. All failures raise OSError."""
 
     def __init__(self, dialer: Dialer) -> None:
         self._dialer = dialer
@@ -167,7 +167,10 @@ class PeerConnection:
         body: bytes = b"",
         more: AsyncIterable[bytes] | None = None,
     ) -> Answer:
-        """Send a request and return its answer.  With ``more``, chunks behind ``body``, there is no time limit."""
+        """Send a request and return its response.
+
+        The blocks of ``more`` are sent as chunks after ``body``. Such a request has no timeout.
+        """
         exchange = await self._open(url)
         if more is not None:
             tune(exchange.transport.getHandle())

@@ -1,4 +1,4 @@
-"""A snapshot on its way in: refused, or handed on block by block (docs/protocol/peers.md#snapshot-transfer)."""
+"""Receives a snapshot block by block, or rejects it (docs/protocol/peers.md#snapshot-transfer)."""
 
 from __future__ import annotations
 
@@ -15,11 +15,11 @@ WRONG_TYPE = Refusal(400, "wrong raft message type")
 
 
 UNTOLD = 0
-"""Sender of what cannot be decoded."""
+"""The sender ID under which undecodable snapshots are counted."""
 
 
 class IncomingSnapshot:
-    """The request that brings a state.  ``transfers_of`` finds where the sender's snapshots are counted."""
+    """A request that carries a snapshot. ``transfers_of`` returns the snapshot counters for a sender."""
 
     def __init__(self, raft: Raft, refusal: Refusal | None, transfers_of: Callable[[int], Transfers]) -> None:
         self._raft = raft
@@ -29,7 +29,7 @@ class IncomingSnapshot:
         self._sink: SnapshotSink | None = None
 
     def feed(self, data: bytes, go_on: Callable[[], object]) -> bool:
-        """Take a piece of the body; return False when nothing more may come until ``go_on`` is called."""
+        """Process a piece of the body. Return False if the caller must pause until ``go_on`` is called."""
         if self._refusal is None:
             try:
                 self._body.feed(data)
@@ -38,7 +38,7 @@ class IncomingSnapshot:
         return self._sink is None or self._sink.ready(go_on)
 
     def end(self, done: Callable[[Refusal | None], object]) -> None:
-        """End the body.  ``done`` is called with None once the snapshot is on disk and raft has its message."""
+        """Finish the body. ``done`` receives None once the snapshot is on disk and Raft has its message."""
         if self._refusal is None and self._body.missing:
             self._refusal = self._undecodable(self._body.missing)
         if self._refusal is not None or self._sink is None:
@@ -47,7 +47,7 @@ class IncomingSnapshot:
             self._sink.finish(lambda error: done(self._stored(error)))
 
     def lost(self) -> None:
-        """Discard the snapshot, whose sender went away in the middle."""
+        """Discard the snapshot, because the sender disconnected during the transfer."""
         if self._sink is not None:
             self._count(False)
             self._sink.abort()

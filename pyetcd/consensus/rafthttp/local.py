@@ -11,45 +11,47 @@ from pyetcd.line_log import LineLog
 
 
 class SnapshotSink(Protocol):
-    """Takes the database of a snapshot; disk.received_snapshot has the real one."""
+    """Receives the database of a snapshot. storage.received_snapshot has the implementation."""
 
     def write(self, block: bytes) -> object: ...
 
     def ready(self, go_on: Callable[[], object]) -> bool:
-        """Tell whether more may come; if not, ``go_on`` is called when it may."""
+        """Return whether more blocks may be written. If not, ``go_on`` is called when writing may resume."""
 
     def finish(self, done: Callable[[BaseException | None], object]) -> object:
-        """Take note that the state is complete; ``done`` is called when it is on disk, or with why it is not."""
+        """Mark the snapshot as complete. ``done`` receives None once it is on disk, or the error."""
 
     def abort(self) -> object:
-        """Drop what has come: the rest never will."""
+        """Discard the incomplete snapshot."""
 
 
 class Raft(Protocol):
-    """The member behind the transport: takes messages, and hears what became of those it sent."""
+    """The member that uses the transport. It receives messages, and reports about the messages that it sent."""
 
     def received(self, sender: int, message: bytes) -> object:
-        """Take a raftpb.Message; an exception here ends the sender's connection."""
+        """Process a raftpb.Message. An exception closes the sender's connection."""
 
     def snapshot_begins(self, message: bytes) -> SnapshotSink:
-        """Return the sink for a MsgSnap's database.  Once that is on disk the message comes by ``received``.
-        The sender gets the text of an OSError."""
+        """Return the sink for a MsgSnap's database. Once the database is on disk, ``received`` gets the message.
+
+        If this method raises OSError, the error message is returned to the sender.
+        """
 
     def process_ended(self, id: int) -> object:
-        """Take note that the process of a member has ended; it may start again."""
+        """Record that a member's process has exited. The member may restart."""
 
     def undelivered(self, message: bytes) -> object:
-        """Take back a message that was not sent, because no process listened."""
+        """Take back a message that was not sent because the connection was refused."""
 
     def unreachable(self, id: int) -> object:
-        """Note that a message to this member was lost."""
+        """Record that a message to the member ``id`` was lost."""
 
     def snapshot_sent(self, id: int, arrived: bool) -> object: ...
 
     def is_removed(self, id: int) -> bool: ...
 
     def removed(self) -> object:
-        """Note that, as a peer says, this member does not belong to the cluster any more."""
+        """Handle a peer's report that this member has been removed from the cluster."""
 
 
 class Local(NamedTuple):

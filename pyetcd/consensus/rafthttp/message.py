@@ -1,6 +1,6 @@
-"""The few fields of a raftpb.Message that its way depends on, read without decoding its entries.
+"""Reads the fields of a raftpb.Message that the transport needs, without decoding the entries.
 
-All releases write fields in ascending order (docs/protocol/peers.md#raft-messages), and entries are the seventh.
+All etcd versions write fields in ascending order (docs/protocol/peers.md#raft-messages). The entries are field 7.
 """
 
 from __future__ import annotations
@@ -16,12 +16,12 @@ _ENTRIES = 7
 _ENTRY_INDEX = 0x18
 _VARINT = rb"([\x80-\xff]{0,9}[\x00-\x7f])"
 _HEADER = re.compile(b"".join(rb"(?:\x%02x%b)?" % (number << 3, _VARINT) for number in range(1, _ENTRIES)))
-_match = cast(Callable[[bytes], re.Match[bytes]], _HEADER.match)  # everything in it may be missing
-"""Finds the numbers before the entries: one of them takes 1.5 µs, where walking over all takes 20."""
+_match = cast(Callable[[bytes], re.Match[bytes]], _HEADER.match)  # always matches, because every field is optional
+"""Finds the fields before the entries. Reading one of them takes 1.5 µs, whereas parsing all fields takes 20 µs."""
 
 
 class MessageType(IntEnum):
-    """The messages that the transport treats in ways of their own."""
+    """The message types that the transport handles specially."""
 
     APP = 3
     SNAP = 7
@@ -72,7 +72,7 @@ def log_end(message: bytes) -> tuple[int, int]:
 
 
 def _entry_index(entry: bytes) -> int:
-    """Type, term and index are varints before the data."""
+    """Return the index of an encoded entry. The type, term and index are varints that precede the data."""
     at = 0
     while at < len(entry):
         tag, at = checked_varint(entry, at)

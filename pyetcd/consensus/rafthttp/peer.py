@@ -1,4 +1,4 @@
-"""One other member, and the ways to it (docs/protocol/peers.md#single-messages)."""
+"""A peer and the connections to it (docs/protocol/peers.md#single-messages)."""
 
 from __future__ import annotations
 
@@ -24,7 +24,8 @@ from pyetcd.pb import raft_pb2
 class Peer:
     """The connections to one other member.
 
-    ``remote``: known by its own introduction, not yet by the log.  It is sent single messages and nothing else.
+    A ``remote`` is a peer that has identified itself in request headers but is not in the membership yet. It receives
+    only single messages.
     """
 
     def __init__(
@@ -32,7 +33,7 @@ class Peer:
     ) -> None:
         self.remote = remote
         self.takes_tables = False
-        """It has said so with its last request, and may be another program after its next start."""
+        """Whether the peer's last request advertised RocksDB snapshots. The peer may restart as a different binary."""
         self.status = status
         self.urls = Urls(urls)
         self._local = local
@@ -45,17 +46,17 @@ class Peer:
             self._open_streams()
 
     def become_member(self, urls: Sequence[str]) -> None:
-        """Open the streams of a remote that the log names now; messages under way stay, as a loss costs seconds."""
+        """Open the streams to a remote that is now a member. In-flight messages are kept, as a loss costs seconds."""
         self.remote = False
         self.urls.replace(urls)
         self._open_streams()
 
     def send(self, kind: int, message: bytes) -> None:
-        """Send a message by its stream, by the other one, or alone; raft hears of one that is lost."""
+        """Send a message on its own stream, the general stream or the pipeline. A loss is reported to Raft."""
         writers = self._writers
         writer = (writers.get("msgapp") if kind == MessageType.APP else None) or writers.get("message")
         if writer is None and kind == MessageType.HEARTBEAT_RESP and self._pipeline.has_waiting:
-            return  # a member that took a long time for a state has a hundred of them: they would crowd out the rest
+            return  # after a slow snapshot, about a hundred of these responses would crowd out the other messages
         if not (self._pipeline.send(message) if writer is None else writer.write(message)):
             self.status.sent_failures += 1
             self._log_dropped(kind)
@@ -70,11 +71,11 @@ class Peer:
         )
 
     def send_snapshot(self, message: bytes, database: AsyncIterable[bytes]) -> None:
-        """Send a snapshot on a connection of its own, beside all other messages."""
+        """Send a snapshot on a separate connection, concurrently with all other messages."""
         self._start(self._post_snapshot(message, database))
 
     def attach(self, writer: StreamWriter) -> None:
-        """Send by this stream from now on, and end an earlier one of the same kind."""
+        """Use this stream from now on, and close any earlier stream of the same kind."""
         old = self._writers.get(writer.kind)
         self._writers[writer.kind] = writer
         if old is not None:
@@ -82,7 +83,7 @@ class Peer:
         self.status.activate()
 
     def detach(self, writer: StreamWriter) -> None:
-        """Forget a stream that the peer does not listen to any more."""
+        """Remove a stream that the peer has stopped reading."""
         if self._writers.get(writer.kind) is writer:
             del self._writers[writer.kind]
 
@@ -92,7 +93,7 @@ class Peer:
             writer.beat()
 
     def close(self) -> None:
-        """Ends every connection with it."""
+        """Close all connections to the peer."""
         self._under_way.cancel()
         self._pipeline.close()
         writers, self._writers = self._writers, {}

@@ -1,7 +1,7 @@
-"""Notices that a peer's process has ended.
+"""Detects that a peer's process has exited.
 
-The kernel closes the connections of a process that ends, and refuses new ones at once.  A machine that is switched off
-or cut off, or a process that is frozen, refuses nothing: of these only silence tells.
+When a process exits, the kernel closes its connections and immediately refuses new connections. A machine that is
+powered off or partitioned, or a process that is paused, refuses nothing. Only a timeout can detect those failures.
 """
 
 from __future__ import annotations
@@ -12,14 +12,14 @@ from pyetcd.consensus.rafthttp.urls import Urls
 
 
 class PeerProcess:
-    """Behind the streams that one peer sends: ``ended`` is called once all have ended and every URL refuses."""
+    """Tracks the streams from one peer. Calls ``ended`` once all are closed and every URL refuses connections."""
 
     def __init__(self, urls: Urls, ended: Callable[[], object]) -> None:
         self._urls = urls
         self._ended = ended
         self._streams = 0
         self._known = False
-        """Whether there was a stream since it ended last: what was never reached may run all the same."""
+        """Whether a stream was open since the last detected exit. A peer that was never reached may be running."""
         self._refused: set[str] = set()
 
     def stream_begins(self) -> None:
@@ -31,7 +31,7 @@ class PeerProcess:
         self._streams -= 1
 
     def refuses(self, url: str) -> None:
-        """Note that a connection was refused: nothing listens there."""
+        """Record that a connection to ``url`` was refused, which means that no process listens there."""
         self._refused.add(url)
         if self._known and not self._streams and self._refused.issuperset(self._urls.all):
             self._known = False

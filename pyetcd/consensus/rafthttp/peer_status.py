@@ -1,4 +1,4 @@
-"""Whether a peer answers, since when, and what was exchanged with it: plain numbers for the metrics."""
+"""Tracks whether and since when a peer is reachable, and counts its traffic for the metrics."""
 
 from __future__ import annotations
 
@@ -9,12 +9,12 @@ from pyetcd.line_log import LineLog
 
 
 class Transfers:
-    """Snapshots in one direction."""
+    """Counts the snapshot transfers in one direction."""
 
     def __init__(self) -> None:
         self.in_flight = self.successes = self.failures = 0
         self.durations = Histogram(exponential_buckets(0.1, 10))
-        """Of the successful ones."""
+        """The durations of successful transfers."""
 
     def begin(self) -> None:
         self.in_flight += 1
@@ -29,16 +29,16 @@ class Transfers:
 
 
 class PeerStatus:
-    """The state of the connections to a peer, in plain numbers.
+    """The status and the counters of the connections to a peer.
 
-    ``active_since`` is None while the peer does not answer.
+    ``active_since`` is None while the peer is unreachable.
     """
 
     def __init__(self, id: int, log: LineLog, now: Callable[[], float]) -> None:
         self.id = id
         self.active_since: float | None = None
         self.disconnected = 0
-        """How often it stopped answering."""
+        """The number of times that the peer became unreachable."""
         self.sent_bytes = self.received_bytes = self.sent_failures = 0
         self.round_trips = Histogram(exponential_buckets(0.0001, 16))
         self.sent_snapshots, self.received_snapshots = Transfers(), Transfers()
@@ -46,7 +46,7 @@ class PeerStatus:
         self._now = now
 
     def activate(self) -> None:
-        """Mark the peer as active: a connection came about, or a message arrived."""
+        """Mark the peer as active, because a connection was established or a message arrived."""
         if self.active_since is None:
             self._log.info("peer became active", peer_id=f"{self.id:x}")
             self.active_since = self._now()

@@ -1,4 +1,4 @@
-"""Single messages to a peer, by POST: for want of a stream."""
+"""Sends single messages to a peer as POST requests when no stream is available."""
 
 from __future__ import annotations
 
@@ -16,13 +16,13 @@ _CONNECTIONS = 4
 
 
 def check_taken(answer: Answer) -> None:
-    """Raises ConnectionError when the peer has not taken what was sent."""
+    """Raise ConnectionError if the peer did not accept the request."""
     if answer.status != 204:
         raise ConnectionError(answer.body.decode("latin-1").strip() or f"unexpected http status {answer.status}")
 
 
 class Pipeline:
-    """Messages sent by a request each, four at a time at most; ``lost`` is called for each that fails."""
+    """Sends each message in its own request, at most four at a time. ``lost`` is called for each failure."""
 
     def __init__(self, local: Local, status: PeerStatus, urls: Urls, lost: Callable[[], object]) -> None:
         self._local = local
@@ -35,7 +35,7 @@ class Pipeline:
 
     @property
     def has_waiting(self) -> bool:
-        """Tell whether a message waits for its turn."""
+        """Whether any message is queued."""
         return bool(self._waiting)
 
     def send(self, message: bytes) -> bool:
@@ -54,7 +54,7 @@ class Pipeline:
             connection.close()
 
     async def _work(self, connection: PeerConnection) -> None:
-        """Sends what waits; a connection that lies idle for long is closed by the peer."""
+        """Send the queued messages. The peer closes a connection that stays idle for a long time."""
         try:
             while self._waiting:
                 await self._post(connection, self._waiting.popleft())

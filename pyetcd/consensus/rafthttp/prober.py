@@ -1,4 +1,4 @@
-"""Asks a peer every few seconds whether it is there, how long that takes, and what time it has."""
+"""Probes a peer every few seconds for reachability, round-trip time and clock drift."""
 
 from __future__ import annotations
 
@@ -15,11 +15,11 @@ from pyetcd.consensus.rafthttp.urls import Urls
 
 INTERVAL = 4.0
 _DRIFT = 1.0
-"""Seconds two clocks may differ without a warning."""
+"""The clock drift in seconds above which a warning is logged."""
 
 
 class Prober:
-    """Measures the time to a peer, and how far its clock is off."""
+    """Measures the round-trip time to a peer and the drift of its clock."""
 
     def __init__(self, local: Local, status: PeerStatus, urls: Urls) -> None:
         self._local = local
@@ -28,7 +28,7 @@ class Prober:
         self._connection = PeerConnection(local.dialer)
 
     async def run(self) -> None:
-        """Probe until this is cancelled."""
+        """Probe until this is canceled."""
         try:
             while True:
                 await deferLater(self._local.dialer.reactor, INTERVAL)

@@ -1,24 +1,24 @@
-"""The body of a snapshot request: the raft message, then the database (docs/protocol/peers.md#snapshot-transfer)."""
+"""The body of a snapshot request: the Raft message, then the database (docs/protocol/peers.md#snapshot-transfer)."""
 
 from __future__ import annotations
 
 from collections.abc import Callable
 
 LARGEST_MESSAGE = 64 << 20
-"""Bytes the message may have; the database may have any number."""
+"""The maximum size of the message in bytes. The database has no size limit."""
 
 Write = Callable[[bytes], object]
 
 
 def encode_snapshot_message(message: bytes) -> bytes:
-    """Return the bytes that stand before the database in the body of a snapshot."""
+    """Return the bytes that precede the database in the body of a snapshot request."""
     return len(message).to_bytes(8) + message
 
 
 class SnapshotBody:
-    """Takes the body of a snapshot request apart.
+    """Parses the body of a snapshot request.
 
-    ``begin`` is given the message once it is there, and returns what takes the blocks of the database.
+    ``begin`` receives the complete message and returns the function that receives the blocks of the database.
     """
 
     def __init__(self, begin: Callable[[bytes], Write]) -> None:
@@ -28,13 +28,13 @@ class SnapshotBody:
 
     @property
     def missing(self) -> str:
-        """Return what Go's reader says if the body ends now; empty when the message is complete."""
+        """The error that Go's reader reports if the body ends now, or an empty string if the message is complete."""
         if self._write is not None:
             return ""
         return "unexpected EOF" if self._message else "EOF"
 
     def feed(self, data: bytes) -> None:
-        """Take a piece of the body; raises ValueError when the message at its head is too large."""
+        """Process a piece of the body. Raises ValueError if the leading message is too large."""
         if self._write is not None:
             self._write(data)
             return

@@ -1,7 +1,8 @@
-"""What the two streams between members carry, as bytes and back (docs/protocol/peers.md#streams).
+"""Encodes and decodes the two peer streams (docs/protocol/peers.md#streams).
 
-``message`` takes every message; ``msgapp`` takes appends only, and shortens those that continue the one before.  We
-write appends whole, which costs 30 bytes each and saves taking the message apart.
+The ``message`` stream carries any message. The ``msgapp`` stream carries only appends, and has a short form for an
+append that continues the previous append. pyetcd always writes the full form, which costs 30 bytes per append but
+avoids parsing the message.
 """
 
 from __future__ import annotations
@@ -13,7 +14,7 @@ from pyetcd.consensus.rafthttp.message import log_end
 from pyetcd.pb.varint import varint
 
 LARGEST = 512 << 20
-"""Bytes a message may have."""
+"""The maximum size of a message in bytes."""
 APPEND_HEARTBEAT = b"\x00"
 MESSAGE_HEARTBEAT = b"\x00\x00\x00\x00\x00\x00\x00\x02\x08\x08"
 _HEARTBEAT = b"\x08\x08"
@@ -33,7 +34,7 @@ def encode_message(message: bytes) -> bytes:
 
 
 def is_link_heartbeat(message: bytes) -> bool:
-    """Tell whether this heartbeat is the stream's own: raft would take it for member 0's, and forget its leader."""
+    """Return whether this is a link heartbeat. Raft would attribute it to member 0 and lose track of its leader."""
     return message.startswith(_HEARTBEAT) and message[2:4] in (b"", b"\x10\x00")
 
 
@@ -71,7 +72,7 @@ def decode_appends(deliver: Deliver, local: int, remote: int) -> Decoder:
 
 
 def _head(ends: bytes, term: int) -> bytes:
-    """Return a continued append up to its index: both its terms are those of the message before."""
+    """Return the fields of a continued append that precede its index. Both terms come from the previous message."""
     return b"%b\x20%b\x28%b\x30" % (ends, varint(term), varint(term))
 
 

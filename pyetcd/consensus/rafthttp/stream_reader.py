@@ -1,4 +1,4 @@
-"""Reads one stream of a peer: the endless answer to a GET, asked for again whenever it ends."""
+"""Reads one stream from a peer. A stream is an unbounded response to a GET, which is repeated whenever it ends."""
 
 from __future__ import annotations
 
@@ -24,10 +24,10 @@ from pyetcd.transport.net.lost_connection import cause_of
 from pyetcd.transport.net.turns import Reactor, cancel
 
 REDIAL = 0.1
-"""Seconds between two attempts, at least; the first one after a long-lived stream comes at once, as etcd's."""
+"""The minimum seconds between attempts. As in etcd, the first attempt after a long-lived stream is immediate."""
 _LARGEST_HEAD = 1 << 16
 NAMES = {"msgapp": "stream MsgApp v2", "message": "stream Message"}
-"""As etcd logs them."""
+"""The stream names that etcd uses in its log."""
 _IGNORED = {
     OTHER_CLUSTER.text: "cluster ID mismatch",
     INCOMPATIBLE.text: "server version incompatibility",
@@ -35,7 +35,7 @@ _IGNORED = {
 
 
 class StreamRefused(ConnectionError):
-    """The peer has another answer than its stream."""
+    """The peer responded with an error instead of a stream."""
 
     def __init__(self, answer: Answer, text: str) -> None:
         super().__init__(text)
@@ -44,7 +44,7 @@ class StreamRefused(ConnectionError):
 
 
 class StreamAnswer(Protocol):
-    """A stream.  ``ended`` fires when it is over: with the reason, or None when the peer has ended it."""
+    """Reads a stream response. ``ended`` fails with the reason, or fires with None if the peer closed the stream."""
 
     transport: Any
 
@@ -78,7 +78,7 @@ class StreamAnswer(Protocol):
         self._end(ConnectionError(cause) if cause else None)
 
     def _read_head(self, data: bytes) -> bytes:
-        """Read the head of the answer, and return the part of the body that came with it."""
+        """Read the response headers, and return the part of the body that arrived with them."""
         self._head += data
         head, end, body = self._head.partition(b"\r\n\r\n")
         if not end:
@@ -97,7 +97,7 @@ class StreamAnswer(Protocol):
         return self._unchunk(body)
 
     def _check(self) -> None:
-        """End a stream that was silent since the last check: even an idle peer sends heartbeats."""
+        """Close the stream if nothing has arrived since the last check. Even an idle peer sends heartbeats."""
         if self._received:
             self._received = False
             self._watch = self._reactor.callLater(PROGRESS_TIMEOUT, self._check)
@@ -127,7 +127,8 @@ class StreamReader:
         self._complaint = ""
 
         def deliver(message: bytes) -> object:
-            return local.raft.received(status.id, message)  # found anew each time: a test may cut the member off there
+            # Looked up on each call, so that a test can partition the member by replacing the method.
+            return local.raft.received(status.id, message)
 
         self._decoder: Callable[[], Decoder] = (
             partial(decode_appends, deliver, local.own.id, status.id)
@@ -136,7 +137,7 @@ class StreamReader:
         )
 
     async def run(self) -> None:
-        """Keep a stream open until this is cancelled, or the peer says that this member was removed."""
+        """Keep a stream open until this coroutine is canceled or the peer reports that this member was removed."""
         while True:
             url, began = self._urls.current, time.monotonic()
             try:
@@ -170,7 +171,7 @@ class StreamReader:
         self._tell(self._local.log.info, "established TCP streaming connection with remote peer")
 
     def _failed(self, url: str, error: Exception) -> None:
-        """Note a failed attempt; a refusal is logged once, not each time."""
+        """Record a failed attempt. A repeated rejection is logged only once."""
         self._urls.failed(url)
         if isinstance(error, ConnectionRefusedError):
             self._process.refuses(url)

@@ -1,4 +1,4 @@
-"""Writes one stream: the endless answer to a peer's GET."""
+"""Writes one stream, which is an unbounded response to a peer's GET request."""
 
 from __future__ import annotations
 
@@ -9,18 +9,18 @@ from pyetcd.consensus.rafthttp.peer_status import PeerStatus
 from pyetcd.consensus.rafthttp.stream_codecs import APPEND_HEARTBEAT, MESSAGE_HEARTBEAT, encode_append, encode_message
 
 MOST_PENDING = 64 << 20
-"""Bytes that may wait for a peer that reads slowly; etcd lets 4096 messages wait, of any size."""
+"""The maximum bytes buffered for a slow peer. etcd buffers 4096 messages of any size."""
 BEAT = 5 / 3
 """Seconds between two heartbeats of a stream."""
 _SILENT_BEATS = 3
 
 
 class Channel(Protocol):
-    """The connection below the answer."""
+    """The connection that carries the stream."""
 
     @property
     def pending(self) -> int:
-        """Bytes that wait because the peer does not read."""
+        """The bytes that are buffered because the peer has not read them."""
 
     def write(self, data: bytes) -> None: ...
 
@@ -31,7 +31,7 @@ class Channel(Protocol):
 
 
 class StreamWriter:
-    """Messages of this member to one peer; ``kind`` is ``msgapp`` or ``message``."""
+    """Sends this member's messages to one peer. ``kind`` is ``msgapp`` or ``message``."""
 
     def __init__(self, kind: str, channel: Channel, status: PeerStatus) -> None:
         self.kind = kind
@@ -45,7 +45,7 @@ class StreamWriter:
         self._silent = 0
 
     def write(self, message: bytes) -> bool:
-        """Send a message; return False when it is dropped because too much waits already."""
+        """Send a message. Return False if the message is dropped because the buffer is full."""
         if self._channel.pending > MOST_PENDING:
             return False
         self._put(chunk(self._encode(message)))
@@ -53,7 +53,7 @@ class StreamWriter:
         return True
 
     def beat(self) -> None:
-        """Send a heartbeat, or cut off a peer that has read nothing of what waits for three of them."""
+        """Send a heartbeat, or disconnect a peer that has read no buffered data for three heartbeats."""
         pending = self._channel.pending
         taken = self._written - pending
         self._silent = self._silent + 1 if pending and taken == self._taken else 0
@@ -64,7 +64,7 @@ class StreamWriter:
             self._put(self._heartbeat)
 
     def close(self) -> None:
-        """Ends the stream in order."""
+        """Close the stream gracefully."""
         self._channel.write(LAST_CHUNK)
         self._channel.close()
 

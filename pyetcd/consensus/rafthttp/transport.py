@@ -1,7 +1,7 @@
-"""The transport: every other member by its id, messages to them, and what they ask of this one.
+"""The peer transport, which sends messages to the other members and handles their requests.
 
-It runs on the server's event loop.  Whatever one peer does, or fails to do, costs the others nothing: each has its own
-connections and its own bounded queues, and what does not fit is dropped, as raft expects of a network.
+The transport runs on the server's event loop. Each peer has its own connections and bounded queues, so a slow or failed
+peer does not affect the others. Messages that do not fit into a queue are dropped, which Raft tolerates.
 """
 
 from __future__ import annotations
@@ -30,16 +30,16 @@ from pyetcd.consensus.rafthttp.stream_writer import BEAT, Channel, StreamWriter
 from pyetcd.transport.net.turns import cancel
 
 MOST_REMOTES = 64
-"""Unknown members that may introduce themselves: the cluster's id is no secret."""
+"""The maximum number of unknown members that may register as remotes. The cluster ID is not a secret."""
 MALFORMED = Refusal(400, "error unmarshalling raft message")
 MISDIRECTED = Refusal(500, "error processing raft message")
 
 
 class Transport:
-    """Carries raft's messages to the other members and back.
+    """Carries Raft messages to and from the other members.
 
-    ``peers`` by member id; this member is not among them.  ``departed``: how those did that were removed, since counts
-    of an exchange stay when the peer goes.
+    ``peers`` maps member IDs to peers and excludes this member. ``departed`` keeps the status of removed peers, because
+    their counters remain in the metrics.
     """
 
     def __init__(self, local: Local) -> None:
@@ -47,7 +47,7 @@ class Transport:
         self.departed: list[PeerStatus] = []
         self.undecodable_snapshots = Transfers()
         self.refused_snapshots = 0
-        """Before they were read."""
+        """The number of snapshots that were rejected before their body was read."""
         self.own = local.own
         self._local = local
         self._reactor = local.dialer.reactor
@@ -56,7 +56,7 @@ class Transport:
         self._closed = False
         self._beat = self._reactor.callLater(BEAT, self._send_heartbeats)
 
-    # -- who there is ----------------------------------------------------------------------------------------------
+    # -- membership ------------------------------------------------------------------------------------------------
 
     def add_peer(self, id: int, urls: Sequence[str]) -> None:
         """Connect to a member of the cluster, which may have been a remote so far."""
@@ -68,13 +68,13 @@ class Transport:
             self._tell("added remote peer", id, urls)
 
     def add_remote(self, id: int, urls: Sequence[str]) -> None:
-        """Make a member reachable that the log does not name yet."""
+        """Make a member reachable before it appears in the local membership."""
         remotes = sum(peer.remote for peer in self.peers.values())
         if id not in self.peers and id != self.own.id and remotes < MOST_REMOTES and not self._closed:
             self._add(id, urls, remote=True)
 
     def update_peer(self, id: int, urls: Sequence[str]) -> None:
-        """Connections that there are remain; new ones go to these URLs."""
+        """Use these URLs for new connections. Existing connections stay open."""
         if self.peers[id].urls.replace(urls):
             self._tell("updated remote peer", id, urls)
 
@@ -86,7 +86,7 @@ class Transport:
         self._tell("removed remote peer", id)
 
     def close(self) -> None:
-        """Ends every connection and stream; what the peer port still takes in goes to raft."""
+        """Close all connections and streams. Messages that still arrive on the peer port are passed to Raft."""
         cancel(self._beat)
         self._closed = True
         for peer in self.peers.values():
@@ -104,7 +104,7 @@ class Transport:
                 peer.send(kind, message)
 
     def send_snapshot(self, to: int, message: bytes, database: AsyncIterable[bytes]) -> None:
-        """Send a snapshot; raft hears of its end by ``snapshot_sent``."""
+        """Send a snapshot, and report the result to Raft through ``snapshot_sent``."""
         peer = self.peers.get(to)
         if peer is None:
             self._reactor.callLater(0, self._local.raft.snapshot_sent, to, False)
@@ -114,7 +114,7 @@ class Transport:
     # -- in --------------------------------------------------------------------------------------------------------
 
     def judge_stream(self, path: str, headers: Mapping[str, str]) -> StreamRequest | Refusal:
-        """Check a request for a stream; raises ValueError when the connection is to be closed without an answer."""
+        """Validate a stream request. Raises ValueError if the connection must be closed without a response."""
         judged = judge_stream_request(path, headers, self.own, self)
         if judged == UNKNOWN_SENDER:
             self._introduce(headers)
@@ -127,14 +127,14 @@ class Transport:
         return judged
 
     def open_stream(self, request: StreamRequest, channel: Channel) -> StreamWriter:
-        """Send the requested stream by ``channel``, until ``close_stream``."""
+        """Send the requested stream on ``channel`` until ``close_stream`` is called."""
         peer = self.peers[request.sender]
         writer = StreamWriter(request.kind, channel, peer.status)
         peer.attach(writer)
         return writer
 
     def close_stream(self, request: StreamRequest, writer: StreamWriter) -> None:
-        """Forget the stream of a peer that has gone away."""
+        """Remove the stream of a peer that has disconnected."""
         peer = self.peers.get(request.sender)
         if peer is not None:
             peer.detach(writer)
@@ -150,7 +150,7 @@ class Transport:
         return refusal
 
     def take_message(self, message: bytes) -> Refusal | None:
-        """Give a single message to raft, or return why not."""
+        """Pass a single message to Raft, or return the reason for rejecting it."""
         try:
             header = read_header(message)
         except ValueError:
@@ -176,7 +176,7 @@ class Transport:
         peer = self.peers.get(id)
         return peer is not None and not peer.remote
 
-    # -- inside ----------------------------------------------------------------------------------------------------
+    # -- internals -------------------------------------------------------------------------------------------------
 
     def _add(self, id: int, urls: Sequence[str], *, remote: bool) -> None:
         status = PeerStatus(id, self._local.log, time.monotonic)
@@ -200,7 +200,7 @@ class Transport:
             peer.takes_tables = bool(self.own.tables) and headers.get(TABLES.lower()) == self.own.tables
 
     def _lost(self, id: int) -> None:
-        """Report lost messages to raft in a turn of its own, once for many: it may be about to send."""
+        """Report lost messages to Raft once per peer, in a later event loop iteration, as Raft may be sending now."""
         if not self._unreachable:
             self._reactor.callLater(0, self._report)
         self._unreachable.add(id)

@@ -1,4 +1,4 @@
-"""Coroutines on a reactor: some that end together, and one that must end in time."""
+"""Helpers that cancel coroutines as a group, run them concurrently, or run them with a timeout."""
 
 from __future__ import annotations
 
@@ -16,20 +16,20 @@ T = TypeVar("T")
 
 
 class UnderWay:
-    """The coroutines that somebody has started and may have to end."""
+    """A group of running coroutines that can be canceled together."""
 
     def __init__(self, reactor: Reactor) -> None:
         self._reactor = reactor
         self._all: set[Deferred[Any]] = set()
 
     def start(self, work: Coroutine[Any, Any, None]) -> None:
-        """Begin in the next turn: who starts it may be in the middle of something."""
+        """Start ``work`` in the next event loop iteration, so that it cannot reenter the caller."""
         running: Deferred[Any] = deferLater(self._reactor, 0, Deferred.fromCoroutine, work)
         self._all.add(running)
 
         def ended(result: Any) -> Any:
             self._all.discard(running)
-            work.close()  # it may never have begun
+            work.close()  # the coroutine may never have started
             return None if isinstance(result, Failure) and result.check(CancelledError) else result
 
         running.addBoth(ended)
@@ -40,7 +40,7 @@ class UnderWay:
 
 
 async def together(works: Iterable[Coroutine[Any, Any, T]]) -> list[T]:
-    """Return what each of ``works`` does.  Raises the first error as it is, so that a cancellation stays one."""
+    """Return the results of all ``works``. The first error is raised unwrapped, which preserves a cancellation."""
     try:
         return await gatherResults([Deferred.fromCoroutine(work) for work in works], consumeErrors=True)
     except FirstError as first:
@@ -48,7 +48,7 @@ async def together(works: Iterable[Coroutine[Any, Any, T]]) -> list[T]:
 
 
 async def within(reactor: Reactor, seconds: float, work: Coroutine[Any, Any, T]) -> T:
-    """Return what ``work`` does.  Raises the TimeoutError that is an OSError."""
+    """Return the result of ``work``. Raises the built-in TimeoutError, which is an OSError, after ``seconds``."""
     try:
         return await Deferred.fromCoroutine(work).addTimeout(seconds, reactor)
     except Late:

@@ -16,7 +16,7 @@ class Urls:
         self._at = 0
 
     def replace(self, urls: Sequence[str]) -> bool:
-        """Take these URLs; return False when the peer has them already."""
+        """Replace the URLs. Return False if they are unchanged."""
         if tuple(urls) == self._urls:
             return False
         self._urls = tuple(urls)
@@ -32,6 +32,6 @@ class Urls:
         return self._urls[self._at]
 
     def failed(self, url: str) -> None:
-        """Several connections may fail at one URL: only the first moves on."""
+        """Switch to the next URL. If several connections fail at the same URL, only the first failure has an effect."""
         if url == self.current:
             self._at = (self._at + 1) % len(self._urls)
