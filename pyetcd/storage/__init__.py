@@ -1,6 +1,6 @@
-"""The disk: the log in etcd's format, the state in RocksDB, the data directory, and the thread that writes.
+"""Persistent storage: the WAL in etcd's format, the database in RocksDB, the data directory and the writer thread.
 
-All of it survives a power cut.  The log is the truth and the state a checkpoint of it: an acknowledged write is in a
-synced log record, and the state on disk is the result of some prefix of the log (:mod:`pyetcd.storage.recovery` has the
-rule that joins the two).
+All stored data survives a power loss. The WAL is authoritative, and the database is a checkpoint of it. Every
+acknowledged write is in a synced WAL record, and the database on disk reflects a prefix of the log.
+:mod:`pyetcd.storage.recovery` reconciles the two at startup.
 """

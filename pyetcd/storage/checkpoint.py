@@ -1,11 +1,17 @@
-"""Checkpoints: the state is flushed, the log says so, old segments go.
+"""Checkpoints, which flush the database so that old WAL segments can be removed.
 
-The order makes each step safe to lose: flush the state up to index A; write A's .snap file; write the log's snapshot
-record of A, synced; let go of the segments before A.  A crash in between leaves a longer replay, nothing else.
+A checkpoint at index A has four steps:
 
-Measured: a restart spends 4 µs on every record of the segments it reads and about 30 µs on every entry it applies
-again, so a checkpoint every 50,000 entries or 32 MiB of log keeps kill -9 within two seconds of a clean stop.  More
-often would make RocksDB write more, smaller tables.
+1. Flush the database up to index A.
+2. Write the .snap file for A.
+3. Write and sync the WAL's snapshot record for A.
+4. Release the segments before A.
+
+A crash between any two steps only makes the next replay longer.
+
+A restart was measured at 4 µs per WAL record read and about 30 µs per entry reapplied. With a checkpoint every 50,000
+entries or 32 MiB of WAL, a restart after kill -9 takes at most two seconds longer than after a clean shutdown. More
+frequent checkpoints would make RocksDB write more and smaller tables.
 """
 
 from __future__ import annotations
@@ -34,11 +40,12 @@ class Flushable(Protocol):
 
 
 class Checkpointer:
-    """Decides when a checkpoint is due, and makes it.
+    """Decides when a checkpoint is due, and performs it.
 
-    background  its own worker: a flush takes a tenth of a second, the log's writer must not wait behind it
-    failed      called with the DiskFailure that ended a checkpoint; the log still has everything
-    saved       called with the index of each one that is on disk
+    Args:
+        background: A separate worker. A flush takes about 0.1 seconds and must not delay WAL writes.
+        failed: Receives the DiskFailure that aborted a checkpoint. The WAL still has all entries.
+        saved: Receives the index of each checkpoint that is on disk.
     """
 
     def __init__(
@@ -73,7 +80,7 @@ class Checkpointer:
         self._running = False
 
     def applied(self, index: int, term: int, members: Callable[[], ConfState]) -> None:
-        """Note that entries up to ``index`` are committed to the backend; begin a checkpoint when one is due."""
+        """Record that entries up to ``index`` are committed to the backend, and start a checkpoint if one is due."""
         if self._running:
             return
         wal_bytes = self._wal.bytes_written - self._bytes_at_last
@@ -81,7 +88,7 @@ class Checkpointer:
             self.start(SnapshotRecord(index, term, members()))
 
     def restart(self, index: int) -> None:
-        """Go on with another state, which is on disk up to ``index``, as the log says."""
+        """Continue with a replaced state. The WAL records that this state is on disk up to ``index``."""
         self.last_index = index
         self._bytes_at_last = self._wal.bytes_written
         self._wal.release(index)
@@ -99,9 +106,9 @@ class Checkpointer:
         self._wal.save_snapshot(snapshot, None, lambda e: self._recorded(snapshot, e))
 
     def _save(self, snapshot: SnapshotRecord) -> None:
-        """Flush the state and write the .snap file, on the background's thread.
+        """Flush the database and write the .snap file, on the background thread.
 
-        The log may be on another disk, and must not end because this one is full.
+        The WAL may be on another disk, and must not fail because the database's disk is full.
         """
         self._state.flush()
         began = perf_counter()

@@ -1,10 +1,10 @@
-"""The data directory: etcd's layout (docs/protocol/files.md#data-directory), its permissions, and one server at a time.
+"""Creates and locks the data directory, which has etcd's layout (docs/protocol/files.md#data-directory).
 
 member/            0700
   lock             flock, held while a server runs
-  wal/             the log; --wal-dir moves it elsewhere
+  wal/             the WAL, unless --wal-dir is set
   snap/            %016x-%016x.snap, written at checkpoints
-  snap/rocks/      the state (official etcd has a bbolt file, snap/db)
+  snap/rocks/      the database (etcd uses the bbolt file snap/db instead)
 """
 
 from __future__ import annotations
@@ -21,23 +21,24 @@ from pyetcd.storage.state_folder import PARTIAL, STATE, settle
 from pyetcd.storage.wal_reader import list_segments
 
 HANDED_ON: Final = "PYETCD_HELD_DIRECTORY"
-"""The variable that tells a process begun by execv which descriptor locks its directory."""
+"""The environment variable that passes the directory's lock descriptor to a process started with execv."""
 LOCK_LOOKUPS: Final = 5
 
 
 class DirectoryInUse(Exception):
-    """Another process works on this data directory."""
+    """Another process is using this data directory."""
 
 
 class DataDirectory:
-    """An opened, locked data directory; made when missing.
+    """An open and locked data directory, which is created if it is missing.
 
-    Raises DirectoryInUse, and OSError when it cannot be made.  ``member``, ``wal``, ``snap`` and ``state`` lead into
-    the directory that was locked, whatever becomes of its name; held.readable() turns them into names for people.
+    Raises DirectoryInUse, or OSError if the directory cannot be created. The paths ``member``, ``wal``, ``snap`` and
+    ``state`` refer to the locked directory even if it is renamed. held.readable() converts them to human-readable
+    paths.
     """
 
     def __init__(self, path: str, wal_dir: str = "", member: str = "") -> None:
-        """Take another folder in place of member/ if ``member`` names one (server/datadir/import_official.py)."""
+        """If ``member`` is set, use that directory instead of member/ (server/datadir/import_official.py)."""
         self.path = path
         self._name = member or os.path.join(path, "member")
         _make(path)
@@ -58,32 +59,32 @@ class DataDirectory:
             self.wal = os.path.join(self._hold(folder), name)
 
     def _hold(self, path: str) -> str:
-        """Open a directory, made when missing, and return a path that always leads to it."""
+        """Open a directory, creating it if necessary. Return a path that stays valid if the directory is renamed."""
         _make(path)
         self._held.append(HeldDirectory(path))
         return self._held[-1].path
 
     def new_state(self) -> str:
-        """Return the path of an empty folder for another state.
+        """Return the path of an empty directory for a new database.
 
-        state_folder.accept() puts it in the place of the old one.
+        state_folder.accept() replaces the old database with the new one.
         """
         shutil.rmtree(os.path.join(self.snap, PARTIAL), ignore_errors=True)
         return self._hold(os.path.join(self.snap, PARTIAL))
 
     @property
     def is_new(self) -> bool:
-        """True when no member ever ran here: there is no log."""
+        """True if no member has run in this directory, which means that there is no WAL."""
         return not list_segments(self.wal)
 
     @property
     def is_ours(self) -> bool:
-        """True while the lock is where files would be written; otherwise they would be another server's, or lost."""
+        """True while the lock file is in place. Otherwise, writes would be lost or would affect another server."""
         return leads_to(os.path.join(self.member, "lock"), self._lock)
 
     @property
     def fate(self) -> str:
-        """The change that was made to the directory behind the server's back, "" when it is where it was."""
+        """A description of any external change to the directory, or "" if the directory is still in place."""
         if not self.is_ours:
             return f"{self._name} was removed or replaced while the server ran: nothing more is written there"
         if not leads_to(self._name, self._held[0].descriptor):
@@ -94,7 +95,7 @@ class DataDirectory:
         return ""
 
     def must_be_ours(self) -> None:
-        """Raise OSError when the directory is not ours any more."""
+        """Raise OSError if the directory has been removed or replaced."""
         if not self.is_ours:
             raise OSError(ESTALE, "removed or replaced while the server ran", self._name)
 
@@ -106,7 +107,7 @@ class DataDirectory:
 
 
 def lock(path: str, member: str, flags: int = os.O_RDWR | os.O_CREAT) -> int:
-    """Return a descriptor that keeps other servers out of ``path`` until closed; raises DirectoryInUse, OSError."""
+    """Return a descriptor that locks ``path`` until it is closed. Raises DirectoryInUse or OSError."""
     name = os.path.join(member, "lock")
     fd = os.open(name, flags, 0o600)
     try:
@@ -118,7 +119,7 @@ def lock(path: str, member: str, flags: int = os.O_RDWR | os.O_CREAT) -> int:
 
 
 def _make(directory: str) -> None:
-    """Make a directory with mode 0700, durably; one that is there keeps its permissions."""
+    """Create a directory durably with mode 0700. An existing directory keeps its permissions."""
     if os.path.isdir(directory):
         return
     os.makedirs(directory, 0o700)
@@ -129,12 +130,12 @@ def _make(directory: str) -> None:
 
 
 def lock_directory(path: str) -> int:
-    """Return a descriptor that keeps all other processes from working on the directory until it is closed.
+    """Return a descriptor that locks the directory against all other processes until it is closed.
 
-    Every program that serves, moves, restores or checks a directory locks it before reading what is in it.  The lock is
-    on the directory itself and on no file in it: folders in it may be replaced, it may be renamed, and nothing is left
-    behind when the process ends, however that happens.  The directory is made when missing.  Raises DirectoryInUse,
-    OSError.
+    Every command that serves, migrates, restores or checks a directory takes this lock before reading the directory.
+    The lock is on the directory itself, not on a file. It therefore survives a rename or the replacement of
+    subdirectories, and it leaves nothing behind however the process exits. A missing directory is created. Raises
+    DirectoryInUse or OSError.
     """
     fd = _handed_on(path)
     while fd is None:
@@ -152,7 +153,7 @@ def lock_directory(path: str) -> int:
 
 
 def pass_on_lock(fd: int) -> None:
-    """Keep the directory locked over the execv that comes next: ``lock_directory`` there goes on with it."""
+    """Keep the directory locked across the next execv. ``lock_directory`` in the new program reuses the lock."""
     os.set_inheritable(fd, True)
     os.environ[HANDED_ON] = str(fd)
 
@@ -181,7 +182,7 @@ def _is_at(fd: int, path: str) -> bool:
 
 
 def lock_holder(path: str) -> int:
-    """Return the id of the process that works on the directory; 0 when none does, or the kernel does not tell."""
+    """Return the PID of the process that has locked the directory, or 0 if there is none or it is unknown."""
     fd = os.open(path, os.O_RDONLY | os.O_DIRECTORY)
     try:
         return _holder(fd)

@@ -1,7 +1,7 @@
-"""Revisions that are written to RocksDB in parts, before the commit from which they count.
+"""Writes revisions to RocksDB in parts, ahead of the commit that makes them valid.
 
-A row beside them names the first one; it is written with the first part and goes with the last.  A start that finds it
-removes them: the log has the entry they belong to.
+A marker row contains the key of the first such revision. The marker is written with the first part and deleted with the
+last part. If startup finds the marker, it removes the revisions, because the WAL still has their entry.
 """
 
 from __future__ import annotations
@@ -15,12 +15,13 @@ from pyetcd.storage.page_account import share, shares
 class RocksEarlyBatch:
     """An mvcc.backend.EarlyBatch in RocksDB.
 
-    Rows that cannot be written are kept: the commit at the end says why, or has them all.
+    Rows that cannot be written early are kept in memory. The final commit either writes them or reports the error.
 
-    prefix  of the bucket of revisions
-    get     returns a value of the backend
-    write   writes some rows, or returns False: not now
-    join    takes the last rows, and the size of all for the page account
+    Args:
+        prefix: The key prefix of the revision bucket.
+        get: Reads a value from the backend.
+        write: Writes some rows, or returns False if the write must be retried later.
+        join: Receives the remaining rows, and the total size for the page account.
     """
 
     def __init__(

@@ -1,4 +1,4 @@
-"""The few file operations that durability rests on, in one place, so that tests can make each of them fail or tear."""
+"""The file operations that durability depends on. Tests replace them to inject failures and torn writes."""
 
 from __future__ import annotations
 
@@ -12,14 +12,14 @@ from pyetcd.errors import naming
 
 _CHUNK = 1 << 20
 _UNKNOWN_HERE = frozenset((EINVAL, ENOSYS, ENOTTY, EOPNOTSUPP, EPERM))
-"""The answers of systems, file systems and sandboxes to calls that they do not have."""
+"""The errors that operating systems, file systems and sandboxes return for unsupported system calls."""
 
 
 class Files:
-    """The file operations of a real disk; ``durable=False`` (--unsafe-no-fsync) leaves out every sync.
+    """File operations on a real disk. ``durable=False`` (--unsafe-no-fsync) skips every sync.
 
-    ``may_change`` is called before a name is made, changed or removed, and raises OSError when that would be in another
-    server's directory (directory.py).
+    ``may_change`` is called before a file is created, renamed or removed. It raises OSError if the change would affect
+    another server's directory (directory.py).
     """
 
     def __init__(self, *, durable: bool = True, may_change: Callable[[], None] = lambda: None) -> None:
@@ -28,10 +28,9 @@ class Files:
         self._sync_flag = getattr(os, "RWF_DSYNC", 0) if durable else 0
 
     def write(self, fd: int, data: bytes, offset: int) -> None:
-        """Write all of ``data`` at ``offset`` and return when it is on disk; raises OSError when that fails.
+        """Write all of ``data`` at ``offset`` and return when it is on disk. Raises OSError.
 
-        It is one system call where the kernel can sync with the write: the lock of the interpreter is given away and
-        taken back once, not twice.
+        If the kernel can write and sync in one system call, the GIL is released and reacquired only once.
         """
         if self._sync_flag:
             try:
@@ -39,7 +38,7 @@ class Files:
             except OSError as error:
                 if error.errno not in _UNKNOWN_HERE:
                     raise _named(error, fd) from None
-                self._sync_flag = 0  # gVisor, and Linux before 4.7: two calls from now on
+                self._sync_flag = 0  # unsupported on gVisor and Linux before 4.7, so use two system calls from now on
                 return self.write(fd, data, offset)
             if written == len(data):
                 return
@@ -85,12 +84,12 @@ class Files:
             os.ftruncate(fd, size)
 
     def rename(self, source: str, target: str) -> None:
-        """Give the file another name, replacing the one that had it."""
+        """Rename a file, replacing any existing ``target``."""
         self.may_change()
         os.rename(source, target)
 
     def remove(self, path: str) -> None:
-        """Remove a file; it may be gone already."""
+        """Remove a file if it exists."""
         self.may_change()
         with suppress(FileNotFoundError):
             os.unlink(path)
@@ -113,7 +112,7 @@ class Files:
 
 @contextmanager
 def _naming(fd: int) -> Iterator[None]:
-    """Put the name of the file into errors: a call on a descriptor leaves it out."""
+    """Add the file name to any OSError, because system calls on a descriptor omit it."""
     try:
         yield
     except OSError as error:
@@ -130,12 +129,12 @@ def _named(error: OSError, fd: int) -> OSError:
 
 
 def _sync(fd: int, sync: Callable[[int], None]) -> None:
-    """Sync a file; macOS leaves the data in the drive's own memory after fsync, unless it is asked for more."""
+    """Sync a file. On macOS, fsync leaves the data in the drive's cache, so F_FULLFSYNC is used."""
     if hasattr(fcntl, "F_FULLFSYNC"):
         try:
             fcntl.fcntl(fd, fcntl.F_FULLFSYNC)
             return
-        except OSError as error:  # a network's file system, for one
+        except OSError as error:  # for example, on a network file system
             if error.errno not in _UNKNOWN_HERE:
                 raise
     sync(fd)

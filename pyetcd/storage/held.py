@@ -1,9 +1,10 @@
-"""Directories by their descriptor: a server writes only into the directory it has opened.
+"""Refers to directories by descriptor, so that a server writes only into the directory that it opened.
 
-A path leads to whatever has that name by now: after ``rm -rf data`` and another start to another server's files.  On
-Linux a path may begin at an open descriptor, /proc/self/fd/7/wal, also for a library that takes nothing but paths and
-opens them on threads of its own (RocksDB).  Where there is no /proc the names are used as they are; then only
-DataDirectory.must_be_ours() keeps this server from a successor's files.
+An ordinary path resolves to whatever currently has that name. After ``rm -rf data`` and another start, the path would
+refer to another server's files. On Linux, a path can start at an open descriptor, as in /proc/self/fd/7/wal. This also
+works for RocksDB, which accepts only paths and opens them on its own threads.
+
+Without /proc, ordinary paths are used. Only DataDirectory.must_be_ours() then protects another server's files.
 """
 
 from __future__ import annotations
@@ -18,8 +19,7 @@ _WAY: Final = re.compile(r"/proc/self/fd/\d+")
 class HeldDirectory:
     """A directory that is kept open.
 
-    ``path`` leads to this directory until ``close``, also when it is renamed, mounted over or replaced.  Raises
-    OSError.
+    Until ``close``, ``path`` refers to this directory even if it is renamed, mounted over or replaced. Raises OSError.
     """
 
     def __init__(self, path: str) -> None:
@@ -28,12 +28,12 @@ class HeldDirectory:
         self.path = way if leads_to(way, self.descriptor) else path
 
     def close(self) -> None:
-        """Close the descriptor; ``path`` leads nowhere from then on."""
+        """Close the descriptor, which invalidates ``path``."""
         os.close(self.descriptor)
 
 
 def leads_to(path: str, descriptor: int) -> bool:
-    """Tell whether ``path`` names the very file that is open as ``descriptor``."""
+    """Return whether ``path`` refers to the file that is open as ``descriptor``."""
     try:
         return os.path.samestat(os.stat(path), os.fstat(descriptor))
     except OSError:
@@ -41,7 +41,7 @@ def leads_to(path: str, descriptor: int) -> bool:
 
 
 def readable(text: object) -> str:
-    """Return a text with the present names of directories where it has descriptors; call it before they are closed."""
+    """Replace the descriptor paths in ``text`` with current directory names. The descriptors must still be open."""
     return _WAY.sub(_name, str(text))
 
 

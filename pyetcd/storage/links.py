@@ -13,9 +13,9 @@ _ATTEMPTS: Final = 20
 
 
 class LinkedFolder:
-    """A folder with links to the present files of ``original`` but one, at ``path`` until ``close``.
+    """A temporary directory at ``path``, with links to all current files of ``original`` except ``leave_out``.
 
-    New files may be made in it.  Raises OSError.
+    New files may be created in the directory, which exists until ``close``. Raises OSError.
     """
 
     def __init__(self, original: str, leave_out: str) -> None:

@@ -1,11 +1,11 @@
-"""The size that etcd's database file would have: quota, Status and metrics count its pages (docs/protocol/kv.md#quota).
+"""Estimates the size of etcd's database file for the quota, Status and the metrics (docs/protocol/kv.md#quota).
 
-Every entry is charged for its share of a leaf page, by its size alone, so that deleting it gives the same back.  For
-entries of one size that is the result of storage/bbolt/tree.py.  Official etcd has some pages more, depending on when
-its background commit ran: an old copy of the last leaf, which counts as in use until the next commit.
+Each entry is charged a share of a leaf page. The share depends only on the entry's size, so a deletion refunds the same
+amount. For entries of equal size, the total matches the result of storage/bbolt/tree.py. etcd uses a few more pages,
+depending on when its background commit ran, because an old copy of the last leaf stays in use until the next commit.
 
-Measured on the same writes as official etcd: within 1 % after 4,000 puts of 20 B to 4 KB, after a compaction and after
-a defragmentation; values of 1 MB, of which a leaf has up to four, leave it 10 % above us.
+For the same writes, the estimate was within 1% of etcd's size after 4,000 puts of 20 B to 4 KB, after a compaction, and
+after a defragmentation. With values of 1 MB, of which a leaf holds up to four, etcd's file is 10% larger.
 """
 
 from __future__ import annotations
@@ -20,23 +20,23 @@ from pyetcd.state.mvcc.backend import Bucket
 PAGE: Final = 4096
 COUNTED: Final = (Bucket.KEY, Bucket.LEASE)  # the buckets whose size is worth counting
 _HEADER: Final = 16
-_FILL: Final = PAGE * 9 // 10  # bytes of a leaf page in use when keys only ever grow
+_FILL: Final = PAGE * 9 // 10  # the bytes used in a leaf page when keys are inserted in ascending order
 _FIXED: Final = 4  # two meta pages, the root, one leaf for all the small buckets
-_LEAST: Final = 2  # entries of a leaf, even when they need more pages than one
-_LEAVES: Final = (_FILL - _HEADER) // (16 + 17)  # leaves that one branch page leads to
+_LEAST: Final = 2  # the minimum entries per leaf, even if they need more than one page
+_LEAVES: Final = (_FILL - _HEADER) // (16 + 17)  # leaves per branch page
 _ENTRY: Final = 16  # a leaf element's header
-SMALL: Final = _FILL - _HEADER - _ENTRY + 1  # entries of fewer bytes have their share in SHARES
+SMALL: Final = _FILL - _HEADER - _ENTRY + 1  # SHARES has the precomputed share of smaller entries
 
 
 def share(size: int) -> int:
-    """Return the bytes of leaf pages, ``_FILL`` of them a page, for an entry with ``size`` bytes of key and value."""
+    """Return the leaf bytes charged for ``size`` bytes of key and value. A page counts as ``_FILL`` bytes."""
     need = _ENTRY + size
     entries = max((_FILL - _HEADER) // need, _LEAST)
     pages = -(-(_HEADER + entries * need) // PAGE)
     return -(-pages * _FILL // entries)
 
 
-# Looked up in 0.05 µs, worked out in 0.35 (`make micro`).
+# A lookup takes 0.05 µs, whereas computing a share takes 0.35 µs (`make micro`).
 SHARES: Final = tuple(share(size) for size in range(SMALL))
 
 
@@ -47,7 +47,7 @@ def shares(keys: Sequence[bytes], values: Sequence[bytes]) -> int:
 
 
 class PageAccount:
-    """Shares of entries in the buckets that grow, as pages; ``high_water`` never shrinks, as the file does not."""
+    """Converts the shares of the counted buckets to pages. Like the file, ``high_water`` does not shrink on deletes."""
 
     __slots__ = ("bytes", "high_water")
 
@@ -62,11 +62,11 @@ class PageAccount:
         return PAGE * (_FIXED + leaves + (-(-leaves // _LEAVES) if leaves > 1 else 0))
 
     def grow(self) -> None:
-        """Raise the high-water mark to the pages in use and one to copy into (a fresh etcd: 5 pages, 4 in use)."""
+        """Raise the high-water mark to the pages in use plus one for copy-on-write. A new etcd uses 4 of 5 pages."""
         self.high_water = max(self.high_water, self.in_use + PAGE)
 
     def shrink(self) -> None:
-        """Give the free pages back, as a defragmentation does."""
+        """Release the free pages, as a defragmentation does."""
         self.high_water = self.in_use + PAGE
 
     def encode(self) -> bytes:

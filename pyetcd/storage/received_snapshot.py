@@ -1,4 +1,4 @@
-"""The database of a snapshot from another member, on its way to disk (docs/protocol/peers.md#snapshot-transfer)."""
+"""Writes the database of a received snapshot to disk (docs/protocol/peers.md#snapshot-transfer)."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from pyetcd.storage.file_ops import Files
 from pyetcd.storage.worker import Done, Worker
 
 _MOST_PENDING: Final = 4 << 20
-"""Bytes that may wait for a slow disk before the sender has to."""
+"""The maximum bytes buffered for a slow disk before the sender is paused."""
 
 
 def database_name(index: int) -> str:
@@ -20,7 +20,7 @@ def database_name(index: int) -> str:
 
 
 class Target(Protocol):
-    """Where the blocks go; ``path`` has all of them in the end.  Every method may block."""
+    """The destination of the blocks. The complete data ends up at ``path``. Every method may block."""
 
     path: str
 
@@ -29,14 +29,14 @@ class Target(Protocol):
     def write(self, block: bytes) -> None: ...
 
     def keep(self) -> None:
-        """Return when everything is on disk under its own name."""
+        """Return when all data is on disk under its final name."""
 
     def drop(self) -> None:
-        """Remove what there is."""
+        """Remove the partial data."""
 
 
 class DatabaseFile:
-    """The database as official members send it: one file, which has a passing name until it is whole."""
+    """A database in the form that etcd sends: a single file, which has a temporary name until it is complete."""
 
     def __init__(self, directory: str, index: int, files: Files) -> None:
         self.path = os.path.join(directory, database_name(index))
@@ -75,7 +75,7 @@ class ReceivedSnapshot:
     """Hands blocks to a target on the worker's thread; ``size`` counts the bytes that were written."""
 
     def __init__(self, directory: str, index: int, files: Files, worker: Worker, target: Target | None = None) -> None:
-        """Without ``target`` the blocks are a database file."""
+        """If ``target`` is None, the blocks are written to a DatabaseFile."""
         self._target = target or DatabaseFile(directory, index, files)
         self.path = self._target.path
         self._worker = worker
@@ -90,14 +90,14 @@ class ReceivedSnapshot:
         self._submit(partial(self._write, block), partial(self._wrote, len(block)))
 
     def ready(self, go_on: Callable[[], object]) -> bool:
-        """Tell whether more blocks may come; if not, ``go_on`` is called when they may."""
+        """Return whether more blocks may be written. If not, ``go_on`` is called when writing may resume."""
         if self._pending <= _MOST_PENDING:
             return True
         self._go_on = go_on
         return False
 
     def finish(self, done: Done) -> None:
-        """Call ``done`` when all is on disk under its name, or with why it is not; then ``abort`` is due."""
+        """Call ``done`` with None once all data is on disk, or with an error. After an error, call ``abort``."""
         self._submit(self._target.keep, done)
 
     def abort(self) -> None:
@@ -116,7 +116,7 @@ class ReceivedSnapshot:
     # -- on the worker's thread ------------------------------------------------------------------------------------
 
     def _attempt(self, job: Callable[[], object]) -> None:
-        """Run a job unless one before has failed: there would be a gap."""
+        """Run a job unless an earlier job has failed, which would leave a gap in the data."""
         if self._failure is not None:
             raise self._failure
         try:

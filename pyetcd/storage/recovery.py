@@ -26,9 +26,9 @@ from pyetcd.storage.wal_reader import CorruptWal, TornTail, WalContents, read_wa
 def recover(
     directory: str, applied: int, files: Files, repaired: Callable[[TornTail], object] = lambda torn: None
 ) -> WalContents:
-    """Read the log for a state at index ``applied``, mending a torn tail once.
+    """Read the WAL for a state at index ``applied``, and repair a torn tail once.
 
-    Raises CorruptWal when rule 4 says so, WalLocked when another process writes it.
+    Raises CorruptWal in the cases of rule 4, or WalLocked if another process is writing the WAL.
     """
     try:
         contents = read_wal(directory, applied)
@@ -59,7 +59,7 @@ def _check_no_snapshot_is_missing(contents: WalContents, applied: int) -> None:
 
 
 def check_nothing_committed_after(path: str, offset: int, last_index: int) -> None:
-    """Raise CorruptWal when entries behind ``offset`` were committed, and so may have been acknowledged.
+    """Raise CorruptWal if entries after ``offset`` were committed, and so may have been acknowledged.
 
     The WAL marks an entry as committed only in a later write, except for the first entry of a single-node cluster.
     Without this check, a lost sector in the middle of the WAL would look like a torn write.

@@ -1,16 +1,16 @@
-"""The mvcc Backend in RocksDB.
+"""The RocksDB implementation of the MVCC Backend.
 
-One column family; a byte before the key names the bucket.  RocksDB's own log is off, so the only way to the disk is a
-flush of a memtable; a batch never straddles two memtables and they are flushed in order: whatever a crash leaves is
-the state after some commit, whole.  (With a family per bucket this needs atomic flushes of all families together, and
-rocksdict can only flush one.)  The write-ahead log has the rest.
+There is one column family, and a prefix byte on each key identifies the bucket. RocksDB's own WAL is disabled, so data
+reaches the disk only when a memtable is flushed. A batch never spans two memtables, and memtables are flushed in order.
+A crash therefore leaves the complete state of some commit, and pyetcd's WAL has the later entries. With one column
+family per bucket, all families would have to be flushed atomically, but rocksdict can flush only one at a time.
 
-The bucket of revisions comes first: its keys only grow, so the tables of different times do not overlap in it, and the
-few keys behind it that every commit rewrites touch only the last table of a level.  Compaction then moves tables
-instead of merging them.
+The revision bucket sorts first. Its keys only increase, so tables written at different times do not overlap in that
+range. The few later keys that every commit rewrites affect only the last table of a level. RocksDB's compaction can
+therefore move tables instead of merging them.
 
-Measured, 350 B entries: a commit of one put 3.2 µs, in batches of 50 0.6 µs a put; a million revisions scanned in
-0.45 s; flush() of 32 MB 0.1 s, without the interpreter's lock.
+Measured with entries of 350 B, committing a single put takes 3.2 µs, and batches of 50 take 0.6 µs per put. Scanning a
+million revisions takes 0.45 s. Flushing 32 MB takes 0.1 s and does not hold the GIL.
 """
 
 from __future__ import annotations
@@ -36,20 +36,20 @@ from pyetcd.storage.rocks_reader import RocksReader, Row
 
 _PREFIX: Final = {bucket: bytes((n,)) for n, bucket in enumerate(Bucket, start=1)}
 _AFTER: Final = {bucket: bytes((n + 1,)) for n, bucket in enumerate(Bucket, start=1)}
-_ACCOUNT: Final = b"\xff"  # the key of the page account, behind all buckets
-_UNFINISHED: Final = b"\xfe"  # the key from which on revisions do not count (early_batch)
-_BUSY: Final = 2  # memtables on their way to the disk; with one more a write would wait, and the loop with it
+_ACCOUNT: Final = b"\xff"  # the key of the page account, which sorts after all buckets
+_UNFINISHED: Final = b"\xfe"  # stores the key of the first uncommitted revision (early_batch)
+_BUSY: Final = 2  # memtables being flushed; with one more, a write would block the event loop
 
 
 class RocksBackend:
-    """An mvcc.backend.Backend in directory ``path``, created when missing.
+    """An mvcc.backend.Backend in the directory ``path``, which is created if it is missing.
 
-    commit() makes a batch atomic, not durable; flush() makes every commit before it durable and may run on a thread
-    while the loop goes on.  DiskFailure when RocksDB cannot write: nothing committed later will reach the disk.
-    Everything that reads raises DamagedState when the tables are bad (rocks_reader.py); ``damaged`` logs it.
+    commit() writes a batch atomically, but not durably. flush() makes all earlier commits durable, and may run on
+    another thread. If RocksDB cannot write, these methods raise DiskFailure, and no later commit reaches the disk. All
+    reads raise DamagedState if the tables are corrupt (rocks_reader.py), and pass the error to ``damaged`` for logging.
 
-    RocksDB opens files by path, on threads of its own, as long as it runs: a server gives it one that always leads to
-    the same directory (directory.py).
+    RocksDB keeps opening files by path on its own threads. A server therefore passes a path that always refers to the
+    same directory (directory.py).
     """
 
     def __init__(
@@ -60,10 +60,10 @@ class RocksBackend:
         read_only: bool = False,
         may_change: Callable[[], None] = lambda: None,
     ) -> None:
-        """Open the tables.
+        """Open the database.
 
-        With ``read_only`` nothing in ``path`` changes: use neither commit() nor close(), but abandon().  ``may_change``
-        is called before a flush, as in file_ops.py.
+        With ``read_only``, nothing in ``path`` is modified. In that mode, call abandon() instead of commit() or
+        close(). ``may_change`` is called before each flush, as in file_ops.py.
         """
         self.path = path
         self.commit_timings = Histogram()
@@ -75,7 +75,7 @@ class RocksBackend:
         self._in_use: set[None] = set()  # shared with snapshots; any object that supports weak references would do
         opened = path
         try:
-            if read_only:  # rocksdict writes its settings beside the tables even then
+            if read_only:  # rocksdict writes its settings to the directory even in read-only mode
                 self._links = LinkedFolder(path, leave_out="rocksdict-config.json")
                 opened = self._links.path
             self._db = _open(opened, read_only)
@@ -113,9 +113,9 @@ class RocksBackend:
         self._pending.update(zip([prefix + key for key in keys], values, strict=True))
 
     def delete(self, bucket: Bucket, key: bytes, value: bytes | None = None) -> None:
-        """Remove one entry; absent keys are ignored.
+        """Remove one entry. A missing key is ignored.
 
-        Without its ``value`` the account must look up how large it was: 1.4 µs instead of 0.6 (`make micro`).
+        Without ``value``, the entry's size must be looked up, which takes 1.4 µs instead of 0.6 µs (`make micro`).
         """
         if value is not None and bucket in COUNTED:
             self._account.bytes -= share(len(key) + len(value))
@@ -148,7 +148,7 @@ class RocksBackend:
         return found[:limit] if limit else found
 
     def columns(self, bucket: Bucket, size: int) -> tuple[int, Iterator[Rows]]:
-        """Return the bucket as two columns for a load; the keys carry their prefix byte."""
+        """Return the bucket as key and value columns for bulk loading. The keys include their prefix byte."""
         if self._pending:
             return 0, scan_columns(self, bucket, size)
         return 1, self._tables.columns(_PREFIX[bucket], self._end(bucket), size)
@@ -175,7 +175,7 @@ class RocksBackend:
         self.commit_timings.add(perf_counter() - started)
 
     def snapshot(self) -> RocksSnapshot:
-        """Return everything as it is now, to be read later, whatever is written meanwhile."""
+        """Return a snapshot of all buckets, which later writes do not affect."""
         self.commit()
         return RocksSnapshot(self._tables, self._end, self._in_use)
 
@@ -197,7 +197,7 @@ class RocksBackend:
         return {os.path.basename(table["name"]) for table in self._db.live_files()}
 
     def take_over(self, other: RocksBackend) -> RocksBackend:
-        """Take all rows of ``other`` at once; the result has the earlier ones, and is to be closed."""
+        """Swap databases with ``other``. Return ``other``, which now has the old database and must be closed."""
         names = ("path", "_db", "_tables", "_account", "_pending", "_unfinished", "_in_use")
         for name in names:
             own, new = getattr(self, name), getattr(other, name)
@@ -213,7 +213,7 @@ class RocksBackend:
         return RocksEarlyBatch(_PREFIX[Bucket.KEY], self.get, self.write_early, self._join_early)
 
     def write_early(self, rows: dict[bytes, bytes]) -> bool:
-        """Write some rows of the early batch; return False when the disk has enough to do already."""
+        """Write some rows of the early batch. Return False without writing if too many flushes are pending."""
         number = self._db.property_int_value
         if (number("rocksdb.num-immutable-mem-table") or 0) >= _BUSY and not number("rocksdb.background-errors"):
             return False
@@ -225,18 +225,18 @@ class RocksBackend:
         return True
 
     def _join_early(self, rows: dict[bytes, bytes], size: int) -> None:
-        """Add the last rows of the early batch, so that all count, with ``size`` bytes in the account."""
+        """Add the early batch's last rows, which make the batch valid, and charge ``size`` bytes to the account."""
         self._pending.update(rows)
         self._pending[_UNFINISHED] = None
         self._account.bytes += size
         self._unfinished = None
 
     def _end(self, bucket: Bucket) -> bytes:
-        """Return the key behind the last row of a bucket that counts."""
+        """Return the exclusive upper bound of a bucket's valid rows."""
         return self._unfinished if bucket is Bucket.KEY and self._unfinished else _AFTER[bucket]
 
     def _forget_unfinished(self, start: bytes) -> None:
-        """Remove an early batch that an earlier process has not finished; the log has the entry."""
+        """Remove an early batch that a previous process did not finish. The WAL still has its entry."""
         batch = WriteBatch(raw_mode=True)
         batch.delete_range(start, _AFTER[Bucket.KEY])
         batch.delete(_UNFINISHED)
@@ -246,7 +246,7 @@ class RocksBackend:
     # -- durability and space -------------------------------------------------------------------------------------
 
     def flush(self) -> None:
-        """Return when every commit before this call is on disk.  Blocks; runs beside the loop on any thread."""
+        """Return when all earlier commits are on disk. This blocks, and may run on any thread."""
         try:
             self._may_change()
             self._db.flush(True)
@@ -254,7 +254,7 @@ class RocksBackend:
             raise DiskFailure(readable(f"cannot flush the state: {error}")) from error
 
     def compact_files(self) -> None:
-        """Rewrite all tables without deleted rows.  Blocks; any thread.  Raises DamagedState."""
+        """Rewrite all tables without the deleted rows. This blocks, and may run on any thread. Raises DamagedState."""
         how = CompactOptions()
         how.set_exclusive_manual_compaction(False)
         self.flush()
@@ -289,14 +289,14 @@ class RocksBackend:
         self._close_files()
 
     def retire(self, unused: Callable[[], object]) -> None:
-        """Close a state that was replaced.  ``unused`` is called, on any thread, once no snapshot reads its files."""
+        """Close a replaced database. ``unused`` is called, on any thread, once no snapshot reads its files."""
         self.abandon()
         finalizer: Any = weakref.finalize(self._in_use, unused)
         finalizer.atexit = False
         self._in_use = set()
 
     def _close_files(self) -> None:
-        """Close the files, also when RocksDB says afterwards that its last flush failed."""
+        """Close the files, even if RocksDB then reports that its last flush failed."""
         with suppress(Exception):
             self._db.close()
         self._drop_links()
@@ -308,26 +308,26 @@ class RocksBackend:
     def _discount(self, bucket: Bucket, key: bytes) -> None:
         try:
             value = self.get(bucket, key)
-        except DamagedState:  # a write must not fail half done for the sake of an account
+        except DamagedState:  # a write must not fail halfway just to keep the size estimate exact
             return
         if value is not None:
             self._account.bytes -= share(len(key) + len(value))
 
 
 def _open(path: str, read_only: bool) -> Rdict:
-    """Open the database with our options: columns that are there keep those of their first start unless named."""
+    """Open the database. The column family is named explicitly, because it would otherwise keep its first options."""
     os.makedirs(path, 0o700, exist_ok=True)
     access = AccessType.read_only(False) if read_only else AccessType.read_write()
     return Rdict(path, options(), column_families={"default": options()}, access_type=access)
 
 
 class RocksSnapshot:
-    """All buckets at one moment; RocksDB cannot close until this and its rows are gone."""
+    """A snapshot of all buckets. RocksDB cannot close until the snapshot and its iterators are released."""
 
     def __init__(self, tables: RocksReader, end: Callable[[Bucket], bytes], in_use: object) -> None:
         self._in_use = in_use
         self._walks = {bucket: tables.opened(_PREFIX[bucket], end(bucket), 1) for bucket in Bucket}
 
     def rows(self, bucket: str) -> Iterator[Row]:
-        """Yield all entries of a bucket, ascending; any number of walks, one at a time.  Raises DamagedState."""
+        """Yield a bucket's entries in ascending order. Only one iteration may run at a time. Raises DamagedState."""
         return self._walks[Bucket(bucket)]()

@@ -10,9 +10,9 @@ _MEMTABLE: Final = 32 << 20
 
 
 def options() -> Options:
-    """Return options for little memory and cheap growth.
+    """Return options that use little memory and keep the cost of growth low.
 
-    Values are as good as incompressible here, and official etcd does not try either.
+    Compression is disabled because the values are nearly incompressible. etcd does not compress them either.
     """
     chosen = Options(raw_mode=True)
     chosen.create_if_missing(True)
@@ -23,7 +23,7 @@ def options() -> Options:
     chosen.set_max_open_files(256)
     chosen.set_target_file_size_base(2 * _MEMTABLE)
     chosen.set_bytes_per_sync(1 << 20)
-    # The last read from a memtable that was flushed would free its 32 MB: 20 ms of the loop.
+    # Otherwise, the last read from a flushed memtable would free its 32 MB and block the event loop for 20 ms.
     chosen.set_avoid_unnecessary_blocking_io(True)
     chosen.set_keep_log_file_num(2)
     chosen.set_max_log_file_size(1 << 20)

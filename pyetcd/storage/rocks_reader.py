@@ -1,10 +1,10 @@
-"""Reading the tables of a RocksDB so that damage is an error, and never an end or an absence.
+"""Reads RocksDB tables so that corruption raises an error instead of looking like missing data.
 
-rocksdict 0.3.29 ends an iteration at a bad block as if nothing came behind it.  So whenever one ends by itself, another
-iterator is placed behind the last row and asked: it says that nothing follows, or why it cannot tell (3 µs; asking
-after every row, which rocksdict's raw iterators allow, makes a scan a third slower).
+rocksdict 0.3.29 silently ends an iteration at a corrupt block. Whenever an iteration ends, a second iterator therefore
+seeks past the last row. Its status either confirms that no rows follow or reports the error. This check takes 3 µs.
+Checking after every row, which rocksdict's raw iterators allow, would make a scan a third slower.
 
-RocksDB checks the checksum of every block it reads; its messages name the file and the offset.
+RocksDB verifies the checksum of every block that it reads. Its error messages give the file and the offset.
 """
 
 from __future__ import annotations
@@ -25,13 +25,12 @@ Row = tuple[bytes, bytes]
 
 
 class RocksReader:
-    """Reads tables, and raises where they are damaged.
+    """Reads RocksDB tables. All methods and the iterators that they return raise DamagedState on corruption.
 
-    path     where they are
-    damaged  called with every error raised here, to log it
-    opened   the other name by which RocksDB knows ``path``
-
-    All methods, and the iterators they return, raise DamagedState.
+    Args:
+        path: The directory of the tables.
+        damaged: Receives every raised error for logging.
+        opened: The alternative path under which RocksDB has opened ``path``.
     """
 
     def __init__(self, db: Rdict, path: str, damaged: Callable[[DamagedState], object], opened: str) -> None:
@@ -57,9 +56,9 @@ class RocksReader:
         return rows
 
     def columns(self, low: bytes, high: bytes, size: int) -> Iterator[Rows]:
-        """Yield all rows of ``[low, high)``, up to ``size`` at a time as two columns.
+        """Yield all rows of ``[low, high)`` as key and value columns, up to ``size`` rows at a time.
 
-        Nothing may be written meanwhile.
+        The database must not be written during the iteration.
         """
         options = _below(high)
         options.set_readahead_size(_READAHEAD)
@@ -72,24 +71,25 @@ class RocksReader:
         self._must_end(low, high)
 
     def opened(self, low: bytes, high: bytes, skip: int) -> Callable[[], Iterator[Row]]:
-        """Return a walk over the rows of ``[low, high)`` as they are now, their keys without ``skip`` bytes.
+        """Return a function that iterates over the current rows of ``[low, high)``, without ``skip`` key prefix bytes.
 
-        It may be begun later and again, one walk at a time.  It uses a raw iterator, because rocksdict's own snapshots
-        show later writes; RocksDB keeps the files of this moment, and cannot close, until it is gone.
+        The function can be called later and repeatedly, for one iteration at a time. It uses a raw iterator, because
+        rocksdict's own snapshots show later writes. Until the function is released, RocksDB keeps the current files and
+        cannot close.
         """
         at: Any = self._db.iter(_below(high))
         return lambda: self._walk(at, low, skip)
 
     def check_background(self) -> None:
-        """Raise DamagedState if one of RocksDB's own compactions has met a bad block.
+        """Raise DamagedState if a background compaction of RocksDB has found a corrupt block.
 
-        It does so in silence, and takes no write from then on.
+        RocksDB does not report such a failure, but rejects all later writes.
         """
         if self._db.property_int_value("rocksdb.background-errors"):
             raise self.failure("rewriting its files failed; see LOG there")
 
     def failure(self, reason: object) -> DamagedState:
-        """Return the error of a read that failed, after ``damaged`` has got it."""
+        """Build the error for a failed read, pass it to ``damaged``, and return it."""
         text = f"cannot read the state in {self._path}: {reason}".replace(self._opened, self._path)
         error = DamagedState(readable(text))
         self._damaged(error)

@@ -1,9 +1,9 @@
-"""A segment's bytes, without reading the space reserved behind them: that would be 64 MB for nothing at every start.
+"""Reads a WAL segment, but skips its preallocated space, which would cost 64 MB of reads at every start.
 
-They lie in anonymous memory, which costs nothing where it is never touched and reads as zero there, as the file does.
-Mapping the file itself would end the process where the disk cannot be read, instead of raising.
+The data is read into anonymous memory. Untouched pages cost nothing and read as zeros, like the file. Mapping the file
+itself would crash the process on a disk error instead of raising an exception.
 
-3 MB of records in 64 MB take 1 ms, reading all of it 30 (`make micro`).
+Reading 3 MB of records from a 64 MB segment takes 1 ms, whereas reading the entire file takes 30 ms (`make micro`).
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ Bytes = bytes | mmap.mmap
 
 
 def read_segment(path: str) -> Bytes:
-    """Return the whole of a file that has nothing behind its last data; raises OSError."""
+    """Return the contents of a file, without reading the hole after its last data. Raises OSError."""
     with open(path, "rb", buffering=0) as file:
         size = os.fstat(file.fileno()).st_size
         if not size:
@@ -45,7 +45,7 @@ def _fill(file: FileIO, view: memoryview) -> None:
 
 
 def end_of_data(fd: int, size: int) -> int:
-    """Return where the last data ends that the file system knows of, ``size`` when it does not tell."""
+    """Return the offset at which the file's last data ends, or ``size`` if the file system does not report it."""
     end = 0
     try:
         while end < size:

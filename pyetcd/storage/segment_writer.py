@@ -1,4 +1,4 @@
-"""The segment being written, as the writer thread sees it: write, cut, prepare the next one, remove old ones."""
+"""The writer thread's operations on WAL segments: write, cut, preallocate and remove."""
 
 from __future__ import annotations
 
@@ -12,12 +12,12 @@ from pyetcd.storage.file_ops import Files
 from pyetcd.storage.held import HeldDirectory, readable
 from pyetcd.storage.wal_reader import Segment, TornTail, list_segments, segment_name
 
-#: Bytes reserved per segment; the batch that reaches it still goes in whole.
+#: The bytes preallocated for each segment. The batch that reaches this limit is still written in full.
 SEGMENT_SIZE: Final = 64_000_000
 
 
 class WalLocked(Exception):
-    """Another process has the log open."""
+    """Another process has the WAL open."""
 
 
 def open_locked(path: str, flags: int = os.O_RDWR) -> int:
@@ -32,15 +32,15 @@ def open_locked(path: str, flags: int = os.O_RDWR) -> int:
 
 
 def check_unlocked(directory: str) -> None:
-    """Raise WalLocked while another process writes a log there."""
+    """Raise WalLocked if another process is writing a WAL in ``directory``."""
     for segment in list_segments(directory):
         os.close(open_locked(segment.path))
 
 
 def repair(torn: TornTail, files: Files) -> None:
-    """Cut the torn tail off, after copying the segment to ``<name>.broken``.
+    """Copy the segment to ``<name>.broken``, and then truncate its torn tail.
 
-    Raises WalLocked when another process has the log: its newest record looks torn while it is being written.
+    Raises WalLocked if another process has the WAL open, because a record looks torn while it is being written.
     """
     fd = open_locked(torn.path)
     try:
@@ -52,10 +52,11 @@ def repair(torn: TornTail, files: Files) -> None:
 
 
 class SegmentWriter:
-    """The files of a log opened for writing; every method may block and runs on the writer thread.
+    """The files of a WAL that is open for writing. Every method may block and runs on the writer thread.
 
-    All segments that a restart could need stay open and locked; :meth:`release` closes older ones.  The directory is
-    kept open, too: whatever takes its name, new segments belong beside the old ones.
+    All segments that a restart could need stay open and locked, and :meth:`release` closes older segments. The
+    directory also stays open, so new segments are created next to the old segments even if the directory is renamed or
+    replaced.
     """
 
     def __init__(self, directory: str, segments: list[Segment], files: Files, segment_size: int) -> None:
@@ -79,11 +80,11 @@ class SegmentWriter:
         return self._open[-1][0]
 
     def continue_at(self, offset: int) -> None:
-        """Make everything from ``offset`` on zero again, and the segment its full size.
+        """Zero the segment from ``offset`` on, and restore its full size.
 
-        Behind the last readable record there may be sectors of a torn write; new records must not meet them.  What was
-        read may be in memory only (the process was killed before its sync), and the synced write of a new record syncs
-        that record alone: so the whole segment is synced here, and its name.
+        Sectors of a torn write may follow the last readable record, and must not mix with new records. The records that
+        were read may exist only in the page cache, if the process was killed before it synced them. A synced write
+        covers only its own record, so this method syncs the entire segment and its directory.
         """
         fd = self._open[-1][1]
         self.files.truncate(fd, offset)
@@ -94,9 +95,9 @@ class SegmentWriter:
     def write(self, data: bytes, offset: int) -> None:
         """Write ``data`` at ``offset`` and return when it is synced.
 
-        Data that a failed sync leaves in memory is never written again, but the next start would read it as if it were
-        on disk, and go on behind it.  So it is cut off; synced, because parts may have reached the disk, and callers
-        hear that nothing was stored.
+        After a failed sync, the data stays in the page cache and is never written. The next start would read it as if
+        it were on disk, and would append after it. The data is therefore truncated. The truncation is synced, because
+        parts of the data may have reached the disk, and callers are told that nothing was stored.
         """
         fd = self._open[-1][1]
         try:
@@ -119,15 +120,15 @@ class SegmentWriter:
             self.files.allocate(fd, self.segment_size)
         except OSError:
             os.close(fd)
-            self.files.remove(path)  # it may hold all that was free, and the state needs space, too
+            self.files.remove(path)  # the file may use all free space, and the database needs space too
             raise
         self._prepared = path, fd
         self._prepared_count += 1
 
     def cut(self, size: int, segment: Segment, header: bytes) -> None:
-        """End the current segment at ``size`` bytes and go on in ``segment``, which starts with ``header``.
+        """Truncate the current segment to ``size`` bytes and continue in ``segment``, which starts with ``header``.
 
-        The new one gets its name only when its header is on disk: a log never has a segment without a head.
+        The new segment gets its final name only after its header is on disk, so every segment has a header.
         """
         fd = self._open[-1][1]
         self.files.truncate(fd, size)
@@ -142,9 +143,9 @@ class SegmentWriter:
         self.files.sync_directory(self.directory)
 
     def release(self, index: int, keep: int, all_segments: list[Segment]) -> list[Segment]:
-        """Close the segments that no restart from ``index`` needs; return those that were removed.
+        """Close the segments that a restart from ``index`` does not need, and return the removed segments.
 
-        ``keep`` is --max-wals: that many files stay even when they are not needed, 0 removes none.
+        ``keep`` is --max-wals, the number of files to retain even if they are not needed. 0 retains all files.
         """
         while len(self._open) > 1 and self._open[1][0].index <= index:
             os.close(self._open.popleft()[1])

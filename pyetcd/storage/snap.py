@@ -1,8 +1,8 @@
-"""The .snap files beside the state: raft's snapshot metadata in etcd's wrapper.
+"""Reads and writes .snap files, which contain Raft's snapshot metadata in etcd's wrapper format.
 
-The format is in docs/protocol/files.md#snapshot-records-and-files.  Official tools and releases before 3.7 look for the
-file that belongs to the newest snapshot record of the log.  Our state is in the directory itself, so ``data`` may be
-empty; official etcd puts its v2 membership tree there.
+The format is in docs/protocol/files.md#snapshot-records-and-files. etcd's tools and etcd versions before 3.7 look for
+the file that matches the newest snapshot record in the WAL. pyetcd keeps its database separately, so ``data`` may be
+empty. etcd stores its v2 membership tree in ``data``.
 """
 
 from __future__ import annotations
@@ -54,12 +54,12 @@ def decode_snap(file: bytes, name: str) -> tuple[SnapshotRecord, bytes]:
 
 
 def write_snap(directory: str, snapshot: SnapshotRecord, files: Files, data: bytes = b"") -> None:
-    """Write the file of a snapshot, synced and under its name."""
+    """Write and sync the file of a snapshot, and sync its directory."""
     write_encoded(directory, snapshot, files, encode_snap(snapshot, data))
 
 
 def write_encoded(directory: str, snapshot: SnapshotRecord, files: Files, file: bytes) -> None:
-    """Write a file that is encoded already, synced and under its name."""
+    """Write and sync an already encoded snapshot file, and sync its directory."""
     files.write_file(os.path.join(directory, snap_name(snapshot)), file)
     files.sync_directory(directory)
 

@@ -2,7 +2,7 @@
 
     rocks.partial   is the received state while it is being loaded
     rocks.received  is the received state once it is complete and the WAL has its snapshot record
-    rocks.replaced  is the previous state, until nothing reads it any more
+    rocks.replaced  is the previous state, until its last reader has finished
 
 A crash at any point leaves exactly one valid state, which settle() finds at the next start.
 """

@@ -1,9 +1,10 @@
-"""A state as the tables it has on disk, on its way between two members of ours.
+"""Transfers a snapshot between two pyetcd members as RocksDB tables.
 
-    size of the list, eight bytes · the list, JSON: [[name, size], ...] · the files, one behind another
+The stream consists of the size of the file list (eight bytes), the list as JSON (``[[name, size], ...]``), and the
+concatenated files.
 
-Official members send and take one bbolt file instead.  To write that out of a million keys and to read them in again
-took 13 s of CPU; tables are copied.  RocksDB checks every block of them when it is read.
+etcd sends and accepts a single bbolt file instead. For a million keys, writing and loading that file takes 13 s of CPU
+time, whereas tables only need to be copied. RocksDB verifies each block of a table when it reads the block.
 """
 
 from __future__ import annotations
@@ -19,17 +20,17 @@ from typing import Final
 from pyetcd.storage.file_ops import Files
 
 FORMAT: Final = "rocksdb-1"
-"""Named by members that take tables.  Another number when those of a newer RocksDB cannot be read by an older."""
+"""The format that a member advertises. Increase the number if an older RocksDB cannot read newer tables."""
 SENT: Final = "rocks.sent."
 INCOMING: Final = "rocks.incoming."
-"""How folders beside the state begin whose tables are on their way; what a crash has left of them is removed."""
+"""The name prefixes of directories with tables in transfer. Directories left by a crash are removed."""
 _NAME: Final = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]{0,63}")
 _LONGEST_LIST: Final = 1 << 20
 _UNUSED: Final = ("LOG", "LOCK", "IDENTITY")
 
 
 class SentTables:
-    """The files of a folder that nobody else changes, piece by piece.  Every method may block; any thread."""
+    """Streams the files of a directory that nothing else modifies. Every method may block and may run on any thread."""
 
     def __init__(self, folder: str) -> None:
         self._folder = folder
@@ -42,12 +43,12 @@ class SentTables:
         self._lock = Lock()
 
     def read(self, size: int) -> bytes:
-        """Return the next ``size`` bytes at most; none are left when it is empty."""
+        """Return up to ``size`` more bytes. An empty result marks the end."""
         with self._lock:
             return self._read(size)
 
     def close(self) -> None:
-        """Remove the folder."""
+        """Remove the directory."""
         with self._lock:
             if self._descriptor >= 0:
                 self._end_file()
@@ -73,9 +74,9 @@ class SentTables:
 
 
 class TableFolder:
-    """A received_snapshot.Target: ``path`` is a folder with the files of the sender.
+    """A received_snapshot.Target that stores the sender's files in the directory ``path``.
 
-    An OSError, as of a disk that fails, also says that what comes is no such list or does not agree with it.
+    OSError is raised for disk failures, and also if the file list is invalid or the data does not match the list.
     """
 
     def __init__(self, directory: str, index: int, files: Files) -> None:
@@ -116,7 +117,7 @@ class TableFolder:
         shutil.rmtree(self._passing, ignore_errors=True)
 
     def _read_list(self, head: bytes) -> bytes:
-        """Return what follows the list, once it is whole."""
+        """Parse the file list once it is complete, and return the bytes that follow it."""
         size = int.from_bytes(head[:8])
         if len(head) >= 8 and size > _LONGEST_LIST:
             raise _malformed("a list of that size")
@@ -136,7 +137,7 @@ class TableFolder:
             self._descriptor = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600)
 
     def _end_files(self) -> None:
-        """Sync the present file if it is whole, and those behind it that are empty."""
+        """Sync the current file if it is complete, and any empty files that follow it."""
         while self._descriptor >= 0 and not self._missing:
             self._files.sync(self._descriptor)
             self._close()
@@ -149,26 +150,26 @@ class TableFolder:
 
 
 def incoming_tables(directory: str, index: int) -> str:
-    """Return the folder of the tables that were received for the snapshot at ``index``."""
+    """Return the directory of the tables that were received for the snapshot at ``index``."""
     return os.path.join(directory, f"{INCOMING}{index:016x}")
 
 
 def move_tables(source: str, target: str, files: Files) -> None:
-    """Move the files into an empty folder, and remove theirs."""
+    """Move the files from ``source`` into the empty directory ``target``, and remove ``source``."""
     for name in os.listdir(source):
         files.rename(os.path.join(source, name), os.path.join(target, name))
     os.rmdir(source)
 
 
 def remove_leftovers(directory: str) -> None:
-    """Remove what transfers have left that a crash has ended."""
+    """Remove the directories of transfers that a crash interrupted."""
     for name in os.listdir(directory):
         if name.startswith((SENT, INCOMING)):
             shutil.rmtree(os.path.join(directory, name), ignore_errors=True)
 
 
 def _listed(data: bytes) -> list[tuple[str, int]]:
-    """Return names and sizes; a name is never a path."""
+    """Return the file names and sizes in a list. Names that are paths are rejected."""
     try:
         listed = [(str(name), int(size)) for name, size in json.loads(data)]
     except (ValueError, TypeError) as error:

@@ -1,14 +1,15 @@
-"""The write-ahead log, as the member uses it: save a Ready, hear when it is on disk.
+"""The write-ahead log (WAL), which saves each Ready and reports when it is on disk.
 
-Encoding happens on the loop (the rolling checksum, offsets and cuts are plain arithmetic), the writer thread does
-system calls only.  What need not be synced, a commit index alone, waits here for the next synced write and shares it,
-as in etcd's page buffer; losing it costs nothing (consensus/raft/ready.py, rule 2).
+The event loop does the encoding and computes the rolling checksum, the offsets and the segment cuts. The writer thread
+only makes system calls. A change of only the commit index needs no sync, and waits for the next synced write, as in
+etcd's page buffer. Losing that change is harmless (consensus/raft/ready.py, rule 2).
 
-A few entries are written on the spot when nothing else is under way: the thread would have to wait for a CPU, and the
-loop once more for its answer, which beside a busy API server on two cores halved the rate of writes.  As long as writes
-are slow they take the thread, so that a stalling disk stalls only writers.
+A small batch is written directly on the event loop if no other write is in progress. Otherwise, the thread would have
+to wait for a CPU, and the event loop would have to wait again for the result. On two cores shared with a busy API
+server, those waits halved the write rate. While writes are slow, they use the thread, so that a stalled disk blocks
+only writers.
 
-After the first failed write nothing is written any more: what a failed sync left in the kernel is unknowable.
+After the first failed write, nothing more is written, because the kernel's state after a failed sync is unknown.
 """
 
 from __future__ import annotations
@@ -39,21 +40,22 @@ from pyetcd.storage.wal_reader import (
 )
 from pyetcd.storage.worker import Done, Job, Worker
 
-_PREPARE_AT: Final = 0.5  # the part of a segment after which the next one is prepared
+_PREPARE_AT: Final = 0.5  # the fraction of a segment after which the next segment is preallocated
 _INLINE_BYTES: Final = 65536
-_FEW: Final = 8  # entries; the loop would not get much else done while the thread writes them
-_SLOW: Final = 0.001  # seconds of one write; beside them two changes of threads are nothing
+_FEW: Final = 8  # the maximum entries of an inline write; the event loop could do little else during such a short write
+_SLOW: Final = 0.001  # seconds; for a slower write, the cost of two thread switches is negligible
 SLOW_SYNC_SECONDS: Final = 1.0
 _TOO_SLOW: Final = 0.04
-"""Seconds of slow writes in a row: a single one may have waited for the CPU and not for the disk."""
+"""The total seconds of consecutive slow writes. A single slow write may have waited for the CPU, not the disk."""
 
 
 class WriteAheadLog:
-    """An open log.  Use :func:`create_wal` once and :meth:`open` afterwards.
+    """An open WAL. Create the WAL once with :func:`create_wal`, and then use :meth:`open`.
 
-    worker  runs the writes, in order
-    soon    runs an action in a later turn of the loop; every ``done`` comes this way or through a worker
-    now     returns seconds, to tell a slow disk from a quick one
+    Args:
+        worker: Runs the writes in order.
+        soon: Runs an action in a later event loop iteration. Every ``done`` runs through ``soon`` or the worker.
+        now: Returns the time in seconds, which is used to detect a slow disk.
     """
 
     def __init__(
@@ -103,7 +105,7 @@ class WriteAheadLog:
         segment_size: int = SEGMENT_SIZE,
         now: Callable[[], float] = time.perf_counter,
     ) -> WriteAheadLog:
-        """Go on behind the records that read_wal() found; raises WalLocked, and blocks for a moment."""
+        """Open the WAL to append after the records that read_wal() found. Blocks briefly, and raises WalLocked."""
         directory = os.path.dirname(contents.segments[0].path)
         tail = SegmentWriter(directory, contents.segments, files or Files(), segment_size)
         tail.continue_at(contents.tail_offset)
@@ -112,11 +114,11 @@ class WriteAheadLog:
     # -- writing --------------------------------------------------------------------------------------------------
 
     def save(self, ready: Ready, done: Done) -> bool:
-        """Write entries and hard state of ``ready``, entries first.
+        """Write the entries and then the hard state of ``ready``.
 
-        True: they are synced now (or, without must_sync, kept for the next write), and ``done`` is not called.
-        Otherwise it runs on the loop, never inside this call: with None when they are, with DiskFailure when they are
-        not and never will be.
+        Return True if they are already synced or, without must_sync, buffered for the next write. In that case,
+        ``done`` is not called. Otherwise, ``done`` runs on the event loop after this call has returned. It receives
+        None on success, or DiskFailure if the write has failed permanently.
         """
         pending = self._pending
         if ready.entries:
@@ -130,15 +132,15 @@ class WriteAheadLog:
         if not ready.must_sync and len(pending) <= 10_000:
             return True
         if self._commit_withheld and any(entry.type for entry in ready.entries):
-            # A follower knows whose votes count before it acknowledges anything: it takes a second write.
+            # A follower must know the set of voters before it acknowledges anything, which requires a second write.
             self._write_pending(_leave_to_the_next, False)
             self._note_state(())
         return self._write_pending(done, len(ready.entries) <= _FEW)
 
     def save_snapshot(self, snapshot: SnapshotRecord, before: Job | None, done: Done) -> None:
-        """Record that the state up to ``snapshot.index`` is on disk; ``before`` (its .snap file) runs first.
+        """Record that the state up to ``snapshot.index`` is on disk. ``before`` runs first to write the .snap file.
 
-        The commit index goes with it: readers ignore a snapshot record beyond the commit index they know.
+        The commit index is written too, because readers ignore a snapshot record beyond the known commit index.
         """
         if self._commit_withheld:
             self._note_state(())
@@ -147,7 +149,7 @@ class WriteAheadLog:
         self._write_pending(done, False, before)
 
     def release(self, index: int) -> None:
-        """Remove segments before ``index``, where a restart will begin at the earliest (--max-wals files stay)."""
+        """Remove the segments before ``index``, the earliest point of a restart. --max-wals files are retained."""
         segments, keep = list(self._segments), self._max_files
         removed: list[Segment] = []
 
@@ -170,7 +172,7 @@ class WriteAheadLog:
         """Bytes of all segments, without the space reserved in the last one."""
         return self._offset + sum(os.path.getsize(segment.path) for segment in self._segments[:-1])
 
-    # -- inside ---------------------------------------------------------------------------------------------------
+    # -- internals ------------------------------------------------------------------------------------------------
 
     def _note_state(self, entries: Sequence[Entry]) -> None:
         """Add the hard state after the ``entries`` of the same write.
@@ -204,7 +206,7 @@ class WriteAheadLog:
         return False
 
     def _cut(self) -> Job:
-        """Begin the next segment with the checksum so far, metadata and hard state."""
+        """Start the next segment with the current checksum, the metadata and the hard state."""
         size, encoder = self._offset, self._encoder
         header = encoder.record(RecordType.CRC) + encoder.record(RecordType.METADATA, self.metadata)
         if self._hard_state != HardState():
@@ -234,7 +236,7 @@ class WriteAheadLog:
         if cut is not None:
             try:
                 cut()
-            except OSError as error:  # the next segment failed: this write is on disk, later ones have no place
+            except OSError as error:  # this write is on disk, but later writes have no segment
                 self._fail(error)
 
     def _fail(self, error: OSError) -> DiskFailure:
@@ -254,15 +256,15 @@ class WriteAheadLog:
         done(error)
 
     def _ignore_prepare_error(self, error: BaseException | None) -> None:
-        """Do nothing: a full disk is reported when the segment is needed; space may be back by then."""
+        """Ignore the error. A full disk is reported when the segment is needed, and space may be free by then."""
 
 
 def _leave_to_the_next(error: BaseException | None) -> None:
-    """Do nothing: after a write that failed the next one fails too."""
+    """Ignore the error, because the next write also fails and reports it."""
 
 
 def encode_snapshot_record(snapshot: SnapshotRecord) -> bytes:
-    """Return walpb.Snapshot: index and term always, then the members."""
+    """Encode a walpb.Snapshot. The index and the term are always present, followed by the membership if known."""
     data = b"\x08" + varint(snapshot.index) + b"\x10" + varint(snapshot.term)
     if snapshot.conf_state is None:
         return data
@@ -278,10 +280,10 @@ def create_wal(
     *,
     index: int = 0,
 ) -> None:
-    """Make a new log that has nothing but its metadata; it appears under its name complete or not at all.
+    """Atomically create a WAL that contains only its metadata.
 
-    ``index`` is that of the first entry it will have; other than 0 when it goes on behind a state that came from
-    elsewhere.  Raises DiskFailure when something is in its place (official etcd removes whatever is there).
+    ``index`` is the index of its first entry. It is nonzero if the WAL continues from an imported state. Raises
+    DiskFailure if the directory contains other data, whereas etcd would remove that data.
     """
     files = files or Files()
     temporary = directory.rstrip("/") + ".tmp"
@@ -303,7 +305,7 @@ def create_wal(
 
 
 def _make_room(directory: str) -> None:
-    """Empty the folder of a log that never got an entry, or was never complete; any other file there stays."""
+    """Empty the directory of a WAL that is incomplete or has no entries. Raises DiskFailure for any other content."""
     if not os.path.exists(directory):
         return
     names = os.listdir(directory)

@@ -1,10 +1,11 @@
-"""The framing of etcd's log (docs/protocol/files.md#log-records): records to bytes and back.  No files here.
+"""Encodes and decodes the records of etcd's WAL (docs/protocol/files.md#log-records). This module does no I/O.
 
-A record is an eight-byte little-endian length field, a protobuf message {type=1, crc=2, data=3}, and zero bytes up to a
-multiple of eight.  The length field has the message's size in its low 56 bits; when padding follows, its top byte is
-0x80 plus the number of pad bytes.  So a length never straddles a sector and a torn one reads as zero.
+A record consists of an eight-byte little-endian length field, a protobuf message {type=1, crc=2, data=3}, and zero
+padding to a multiple of eight bytes. The low 56 bits of the length field contain the message size. If there is padding,
+the top byte is 0x80 plus the number of padding bytes. A length field therefore never spans two sectors, and a torn
+length field reads as zero.
 
-``crc`` is CRC-32C over the data of every record since the log began, rolling on across segments.
+``crc`` is a rolling CRC-32C over the data of all records since the start of the WAL, across segments.
 """
 
 from __future__ import annotations
@@ -48,8 +49,8 @@ def length_field(size: int) -> bytes:
     return (size | (0x80 | pad) << 56 if pad else size).to_bytes(8, "little")
 
 
-# Ready for usual sizes.  Fifty entries are written in 31 µs and read in 79; with record() and the long way of next()
-# they take 94 and 138 (`make micro`).
+# Precomputed for common sizes. With these tables, 50 entries are encoded in 31 µs and decoded in 79 µs. With record()
+# and the slow path of next(), they take 94 µs and 138 µs (`make micro`).
 _COMMON: Final = 4096
 _ENTRY_HEADS: Final = [length_field(size) + b"\x08\x02\x10" for size in range(_COMMON)]
 _PADS: Final = [bytes(-size & 7) for size in range(8)]
@@ -99,7 +100,7 @@ class RecordEncoder:
 
 
 class BadRecord(Exception):
-    """The bytes at ``offset`` are no record.  ``torn``: they look like a write that a power cut interrupted."""
+    """The record at ``offset`` is invalid. ``torn`` is true if it looks like a write interrupted by a power loss."""
 
     def __init__(self, offset: int, reason: str, torn: bool) -> None:
         super().__init__(reason)
@@ -112,10 +113,10 @@ _SECTOR: Final = 512
 
 
 class RecordDecoder:
-    """Reads the records of one segment, checking the rolling checksum.
+    """Reads the records of one segment and verifies the rolling checksum.
 
-    ``crc`` is the checksum before the segment, None when it is not known (the first segment read tells it).
-    Lengths that reach past ``size`` bytes and messages that cannot be parsed raise :class:`BadRecord`.
+    ``crc`` is the checksum before the segment, or None to take it from the segment's first record. A length that
+    extends past the end of the data, or a message that cannot be parsed, raises :class:`BadRecord`.
     """
 
     __slots__ = ("crc", "data", "offset")
@@ -126,7 +127,7 @@ class RecordDecoder:
         self.offset = 0
 
     def next(self) -> LogRecord | None:
-        """Return the record at ``offset``, which moves behind it; None at the end or where preallocated zeros begin."""
+        """Return the record at ``offset`` and advance. Return None at the end or at the preallocated zeros."""
         data, offset = self.data, self.offset
         if offset and (record := self._usual_entry(data, offset)):
             return record
@@ -145,10 +146,9 @@ class RecordDecoder:
         return record
 
     def _usual_entry(self, data: Bytes, offset: int) -> LogRecord | None:
-        """Return the entry at ``offset`` if it has a usual size and the expected bytes, at once.
+        """Decode the entry at ``offset`` on the fast path, if it has a common size and the expected bytes.
 
-        A restart reads entries by the hundred thousand.  None says nothing about the record but that it takes the long
-        way.
+        A restart reads hundreds of thousands of entries. None means only that the record needs the slow path.
         """
         head = data[offset : offset + 11]
         size = int.from_bytes(head[:2], "little")
@@ -189,11 +189,14 @@ class RecordDecoder:
         return BadRecord(offset, reason, self._is_torn(offset + 8, end))
 
     def _is_torn(self, start: int, end: int) -> bool:
-        """Tell whether an unreadable record may be one that never reached the disk whole.
+        """Return whether an unreadable record may have been written only partially.
 
-        As etcd judges: one of its sectors is all zero, or the file ends inside it.  We add two things.  It is torn too
-        when it ends in zeros and so does the file behind it (the tail of a record is not zero, but for padding). And it
-        is not when another record begins before the missing part: then its length is wrong, not its end lost.
+        As in etcd, a record is torn if one of its sectors is all zeros or if the file ends inside the record. pyetcd
+        adds two rules:
+
+        - A record is also torn if its end and the rest of the file are zeros. A complete record does not end in zeros,
+          except for its padding.
+        - A record is not torn if another record begins before the missing part. In that case, its length is corrupt.
         """
         data = self.data
         edges = [start, *range((start // _SECTOR + 1) * _SECTOR, min(end, len(data)), _SECTOR), min(end, len(data))]
@@ -210,12 +213,11 @@ class RecordDecoder:
 
 
 def framed_records(data: Bytes, start: int, limit: int, kind: RecordType) -> Iterator[LogRecord]:
-    """Yield everything that looks like a record of this kind and begins in ``data[start:limit]``.
+    """Yield every correctly framed record of this kind that begins in ``data[start:limit]``.
 
-    Its framing is right.  Records begin at eights; their contents are not checked, because the checksum before them is
-    not known.
+    Records begin at multiples of eight. Their contents are not verified, because the preceding checksum is unknown.
     """
-    # Python 3.11.2 reads one byte behind what it searches, also behind a mapping's end.  No record is missed.
+    # Python 3.11.2 reads one byte past the searched range, even past the end of a mapping. This limit misses no record.
     limit = min(limit, len(data) - 1)
     at = data.find(b"\x08%c\x10" % kind, start, limit)
     while at >= 0:
@@ -236,7 +238,7 @@ def _framed(data: Bytes, message: int) -> LogRecord | None:
 
 
 def _message(data: bytes) -> tuple[int, int, bytes]:
-    """Return type, crc and data of the record message; raises ValueError when it is none."""
+    """Return the type, CRC and data of a record message. Raises ValueError if the message is invalid."""
     if data[:1] == b"\x08" and data[2:3] == b"\x10":
         crc, offset = checked_varint(data, 3)
         if offset == len(data):

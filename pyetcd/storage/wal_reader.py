@@ -39,9 +39,9 @@ class CorruptWal(Exception):
 
 
 class TornTail(Exception):
-    """The last record of the last segment is incomplete: everything from ``offset`` of ``path`` on may go.
+    """The last record of the last segment is incomplete, and ``path`` may be truncated at ``offset``.
 
-    ``last_index`` is the last entry before it.
+    ``last_index`` is the index of the last entry before that record.
     """
 
     def __init__(self, path: str, offset: int, reason: str, last_index: int) -> None:
@@ -53,7 +53,7 @@ class TornTail(Exception):
 
 @dataclass(frozen=True, slots=True)
 class Segment:
-    """One file: its place in the sequence, and the index of the first entry it may hold."""
+    """A WAL file, with its sequence number and the index of the first entry that it may contain."""
 
     sequence: int
     index: int
@@ -294,7 +294,7 @@ class LogReplay:
 
 
 def decode_snapshot_record(data: bytes) -> SnapshotRecord:
-    """Return the record in walpb.Snapshot bytes; raises ValueError when there is none."""
+    """Decode a walpb.Snapshot. Raises ValueError if the data is invalid."""
     index = term = 0
     conf_state = None
     for number, value in fields(data):

@@ -1,9 +1,10 @@
-"""Work that blocks, off the loop: one thread per worker, jobs in the order they were given.
+"""Runs blocking jobs off the event loop. Each worker has one thread and runs its jobs in order.
 
-Measured on two cores, uvloop: a job there and its answer back cost 38 µs of waiting and 28 µs of CPU when the loop is
-idle; eventfds instead of the queue and call_soon_threadsafe made no difference.  While the loop is busy the thread must
-wait for the interpreter's lock: for one switch interval, so SWITCH_INTERVAL is short (5 ms by default would keep the
-disk idle that long; with it a write overlaps with the turn that follows it).
+Measured on two cores with an idle uvloop, the round trip of a job costs 38 µs of latency and 28 µs of CPU time. Using
+eventfds instead of the queue and call_soon_threadsafe made no difference.
+
+While the event loop is busy, the thread waits one switch interval for the GIL. The default of 5 ms would leave the disk
+idle for that long. The short SWITCH_INTERVAL lets a write overlap with the next event loop iteration.
 """
 
 from __future__ import annotations
@@ -14,7 +15,7 @@ from collections.abc import Callable
 from queue import SimpleQueue
 from typing import Final, Protocol
 
-#: Seconds, for sys.setswitchinterval; the assembly sets it, once per process.
+#: The value for sys.setswitchinterval, in seconds. The server sets it once per process.
 SWITCH_INTERVAL: Final = 0.0002
 
 Job = Callable[[], object]
@@ -23,13 +24,13 @@ Done = Callable[[BaseException | None], object]
 
 
 class Worker(Protocol):
-    """A place to run jobs in order."""
+    """Runs jobs in order."""
 
     def submit(self, job: Job, done: Done) -> None:
-        """Run ``job`` elsewhere; ``done`` runs on the loop afterwards."""
+        """Run ``job`` off the event loop. ``done`` then runs on the event loop."""
 
     def close(self) -> None:
-        """Finish what was submitted, then end; what ``done`` would do is still handed to the loop."""
+        """Finish the submitted jobs and stop. Their ``done`` callbacks are still scheduled on the event loop."""
 
 
 class ThreadWorker:
@@ -81,7 +82,7 @@ class SteppedWorker:
         self.jobs.append((job, done))
 
     def step(self) -> bool:
-        """Run the oldest job and tell its ``done``; False when there was none."""
+        """Run the oldest job and call its ``done``. Return False if there was no job."""
         if not self.jobs:
             return False
         job, done = self.jobs.popleft()

@@ -1,6 +1,6 @@
-"""bbolt's file format (docs/protocol/files.md#bbolt-pages): official etcd's state, and every snapshot.
+"""The bbolt file format of etcd's database and of snapshot files (docs/protocol/files.md#bbolt-pages).
 
-page.py has the layout of one page, tree.py cuts ordered entries into the nodes of a B+tree, writer.py makes a whole
-file of buckets.  meta.py, nodes.py and reader.py read files, which may be damaged; snapshot_file.py says what is in a
-snapshot.  Our own state lives in RocksDB: this is for exchange with official servers and tools.
+page.py defines the page layout, tree.py builds a B+tree from ordered entries, and writer.py writes a complete file.
+meta.py, nodes.py and reader.py read files, which may be corrupt. snapshot_file.py inspects a snapshot. pyetcd keeps its
+own state in RocksDB, and uses bbolt only to exchange data with etcd and its tools.
 """

@@ -1,4 +1,4 @@
-"""The meta page that counts, of the two a file has: the valid one of the later transaction."""
+"""Selects the current meta page. Of a file's two meta pages, this is the valid page with the later transaction."""
 
 from __future__ import annotations
 
@@ -8,12 +8,12 @@ from typing import Final
 from pyetcd.storage.bbolt.page import HEADER, META_BYTES, NO_FREELIST, Meta, decode_meta
 
 _PAGE_SIZES: Final = tuple(1 << bits for bits in range(9, 17))
-"""Places where the second meta page may be when the first is broken."""
+"""The possible offsets of the second meta page, which are searched if the first meta page is corrupt."""
 _FIRST_DATA_PAGE: Final = 2
 
 
 def read_meta(fd: int) -> Meta:
-    """Return the meta page in force; raises ValueError naming the fault of each when none can be trusted."""
+    """Return the current meta page. Raises ValueError with the reason if neither meta page is valid."""
     size = os.fstat(fd).st_size
     first, trouble = _try(fd, 0)
     places = [first.page_size] if first is not None else _PAGE_SIZES

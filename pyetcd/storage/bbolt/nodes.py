@@ -1,4 +1,4 @@
-"""The elements of a leaf or a branch, read with every length and position checked."""
+"""Decodes the elements of a leaf or a branch, and validates every length and offset."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ from pyetcd.storage.bbolt.page import BRANCH_ELEMENT, ELEMENT_BYTES, LEAF_ELEMEN
 
 
 class BadNode(Exception):
-    """An element of a node cannot be what it says."""
+    """A node contains an invalid element."""
 
 
 def leaf_rows(data: bytes, count: int, flags: int) -> list[Row]:

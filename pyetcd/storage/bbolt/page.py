@@ -1,7 +1,7 @@
-"""One page of a bbolt file: header, elements, then keys and values; the two meta pages.
+"""The layout of bbolt pages. A data page has a header, the elements, and then the keys and values.
 
-The layout is in docs/protocol/files.md#bbolt-pages.  All numbers are little-endian.  A page that needs more room than
-PAGE_SIZE goes on in the pages behind it (overflow).
+docs/protocol/files.md#bbolt-pages describes data pages and the two meta pages. All numbers are little-endian. A page
+that is larger than PAGE_SIZE continues in the following overflow pages.
 """
 
 from __future__ import annotations
@@ -23,9 +23,9 @@ VERSION: Final = 2
 NO_FREELIST: Final = 0xFFFFFFFFFFFFFFFF  # etcd never stores the list of free pages; it is derived by a walk
 
 HEADER: Final = Struct("<QHHI")  # id, flags, count of elements, overflow pages
-BUCKET: Final = Struct("<QQ")  # root page (0: the page follows inline), sequence
-LEAF_ELEMENT: Final = Struct("<IIII")  # flags, position of the key from here, key bytes, value bytes
-BRANCH_ELEMENT: Final = Struct("<IIQ")  # position of the key from here, key bytes, child page
+BUCKET: Final = Struct("<QQ")  # root page (0 for an inline bucket), sequence
+LEAF_ELEMENT: Final = Struct("<IIII")  # flags, key offset from this element, key size, value size
+BRANCH_ELEMENT: Final = Struct("<IIQ")  # key offset from this element, key size, child page
 ELEMENT_BYTES: Final = 16
 _META: Final = Struct("<IIIIQQQQQ")  # magic, version, page size, flags, root, sequence, freelist, high-water mark, txid
 _CHECKSUM: Final = Struct("<Q")
@@ -63,7 +63,7 @@ def encode_meta(page: int, meta: Meta) -> bytes:
 
 
 def decode_meta(data: bytes) -> Meta:
-    """Return the meta fields in the first ``META_BYTES`` of ``data``; raises ValueError saying what is wrong."""
+    """Decode the meta fields in the first ``META_BYTES`` of ``data``. Raises ValueError if they are invalid."""
     if len(data) < META_BYTES:
         raise ValueError("the file ends inside the meta page")
     fields = data[: _META.size]
@@ -91,7 +91,7 @@ def encode_leaf(page: int, rows: Sequence[Row], flags: int = 0) -> bytes:
 
 
 def encode_branch(page: int, children: Sequence[tuple[bytes, int]]) -> bytes:
-    """Return a branch over first key and page of each child, padded to whole pages."""
+    """Encode a branch from the first key and the page of each child, padded to whole pages."""
     count = len(children)
     elements: list[int] = []
     at = count * ELEMENT_BYTES

@@ -1,9 +1,9 @@
-"""Reading a bbolt file without trusting it: every fault is an error that names the page and what is wrong there.
+"""Reads and validates a bbolt file. Each error names the corrupt page and the problem.
 
-Reads with pread, a node at a time: a file of any size, nothing of it kept, and a disk that fails raises instead of
-ending the process.
+The reader uses pread to read one node at a time and caches nothing, so it handles files of any size. A disk error
+raises an exception instead of crashing the process.
 
-Measured, rows of 300 B: 0.7 µs each.
+Reading a row of 300 B was measured at 0.7 µs.
 """
 
 from __future__ import annotations
@@ -18,11 +18,11 @@ from pyetcd.storage.bbolt.meta import read_meta
 from pyetcd.storage.bbolt.nodes import BadNode, branch_children, leaf_rows
 from pyetcd.storage.bbolt.page import BRANCH, BUCKET, FREELIST, HEADER, LEAF, NO_FREELIST, SUB_BUCKET, Row
 
-_DEEPEST: Final = 64  # levels of a tree; a real one with more has more pages than a disk
+_DEEPEST: Final = 64  # the maximum tree depth; a deeper tree would not fit on any disk
 
 
 class BrokenFile(Exception):
-    """The file is damaged or no bbolt file; the text says which file, where, and what does not hold."""
+    """The file is corrupt or is not a bbolt file. The message gives the file, the location and the problem."""
 
 
 class _Bucket(NamedTuple):
@@ -31,7 +31,7 @@ class _Bucket(NamedTuple):
 
 
 class BboltReader:
-    """An open file.  Raises BrokenFile whenever something in it does not hold, OSError when it cannot be read."""
+    """An open bbolt file. Methods raise BrokenFile if the file is corrupt, and OSError if it cannot be read."""
 
     def __init__(self, path: str) -> None:
         self.path = path
@@ -59,7 +59,7 @@ class BboltReader:
 
     @property
     def size(self) -> int:
-        """Bytes of the pages there are; the file may be longer."""
+        """The total size of all pages in bytes. The file may be longer."""
         return self.meta.pages * self.meta.page_size
 
     @property
@@ -79,7 +79,7 @@ class BboltReader:
         return dropwhile(lambda row: row[0] < key, rows)
 
     def check(self) -> None:
-        """Read everything: every page is reached exactly once or free, every key is in its place."""
+        """Verify that every page is either referenced exactly once or free, and that all keys are in order."""
         self._seen = bytearray(self.meta.pages)
         try:
             self._read_root()
@@ -153,7 +153,7 @@ class BboltReader:
                 yield from self._leaves(child, key, next_key, flags, depth + 1, backwards, since)
 
     def _node(self, page: int) -> tuple[int, int, bytes]:
-        """Return kind, count of elements and the bytes behind the header of a node that no other one leads to."""
+        """Return the kind, element count and body of a node. The node must not have been visited before."""
         data = self._pages(page, 1)
         number, kind, count, overflow = HEADER.unpack_from(data)
         if number != page:
@@ -185,7 +185,7 @@ class BboltReader:
     # -- free pages -------------------------------------------------------------------------------------------------
 
     def _check_free_pages(self) -> None:
-        """Check that free pages and reached ones are all there are, if the file lists the free ones; etcd's do not."""
+        """Check that every page is either in use or free, if the file has a freelist. etcd's files have none."""
         if self.meta.freelist == NO_FREELIST:
             return
         try:

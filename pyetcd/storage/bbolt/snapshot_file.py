@@ -1,4 +1,4 @@
-"""A snapshot as a file: a bbolt database, usually with its SHA-256 behind it.
+"""Inspects a snapshot file, which is a bbolt database that is usually followed by its SHA-256 digest.
 
 See docs/protocol/files.md#snapshots-for-clients.
 """
@@ -21,7 +21,7 @@ from pyetcd.storage.bbolt.page import Row
 from pyetcd.storage.bbolt.reader import BboltReader, BrokenFile
 
 DIGEST_BYTES: Final = 32
-_SECTOR: Final = 512  # pages are multiples of it, so the digest shows in the size
+_SECTOR: Final = 512  # page sizes are multiples of this, so the file size reveals a digest
 _CHUNK: Final = 1 << 20
 _BATCH: Final = 1000
 STORAGE_VERSION: Final = b"storageVersion"
@@ -29,7 +29,7 @@ STORAGE_VERSION: Final = b"storageVersion"
 
 @dataclass(frozen=True, slots=True)
 class SnapshotStatus:
-    """The facts that etcdutl tells of a snapshot; ``hash`` is CRC-32C over every bucket's name, keys and values."""
+    """The status that etcdutl reports for a snapshot. ``hash`` is a CRC-32C of all bucket names, keys and values."""
 
     hash: int
     revision: int
@@ -39,12 +39,12 @@ class SnapshotStatus:
 
 
 def has_digest(path: str) -> bool:
-    """Tell whether the file ends with a SHA-256 of the bytes before it."""
+    """Return whether the file size indicates a trailing SHA-256 digest."""
     return os.path.getsize(path) % _SECTOR == DIGEST_BYTES
 
 
 def check_digest(path: str) -> None:
-    """Raise BrokenFile unless the last 32 bytes are the digest of the others."""
+    """Raise BrokenFile unless the last 32 bytes are the digest of the preceding bytes."""
     digest = hashlib.sha256()
     left = os.path.getsize(path) - DIGEST_BYTES
     with open(path, "rb") as file:
@@ -57,7 +57,7 @@ def check_digest(path: str) -> None:
 
 
 def read_status(path: str) -> SnapshotStatus:
-    """Check the whole file, with every revision in it, and return its facts; raises BrokenFile, OSError."""
+    """Verify the entire file, including every revision, and return its status. Raises BrokenFile or OSError."""
     with BboltReader(path) as reader:
         reader.check()
         crc, keys, version = 0, _Keys(), ""
@@ -78,7 +78,7 @@ def _batches(rows: Iterator[Row]) -> Iterator[list[Row]]:
 
 
 class _Keys:
-    """Live keys and the last revision, counted in the order of revisions."""
+    """Tracks the live keys and the last revision while rows are added in revision order."""
 
     def __init__(self) -> None:
         self.revision = 0
@@ -88,7 +88,7 @@ class _Keys:
         for raw, body in rows:
             try:
                 packed = from_key(raw)
-                key = key_of_body(body) if body else b""  # restoring to a higher revision leaves one without a key
+                key = key_of_body(body) if body else b""  # a restore with a revision bump leaves a row without a key
             except (ValueError, IndexError):
                 raise BrokenFile(f"{path}: bucket key: {raw.hex()} is no revision of a key") from None
             self.revision = main_of(packed)

@@ -1,8 +1,8 @@
-"""Cutting ordered rows into the nodes of a B+tree, bottom up, each node finished before its pages are given out.
+"""Builds a B+tree from ordered rows, bottom up. Each node is complete before its pages are allocated.
 
-Memory holds one node per level, whatever the number of rows.  Nodes are filled as far as bbolt fills them when keys
-only grow, so a tree is as large as official etcd's after a defragmentation.  Every branch has at least two children:
-bbolt's rebalancing counts on it.
+Only one node per level is kept in memory, regardless of the number of rows. Nodes are filled as bbolt fills them for
+ascending keys, so a tree has the same size as etcd's after a defragmentation. Every branch has at least two children,
+because bbolt's rebalancing relies on that.
 """
 
 from __future__ import annotations
@@ -13,7 +13,7 @@ from typing import Final, NamedTuple
 from pyetcd.storage.bbolt.page import ELEMENT_BYTES, HEADER, PAGE_SIZE, Row, page_count
 
 FILL_BYTES: Final = PAGE_SIZE * 9 // 10
-LEAST: Final = 2  # keys per node before it may be closed
+LEAST: Final = 2  # the minimum number of keys in a node
 
 Child = tuple[bytes, int]  # first key, page
 
@@ -59,7 +59,7 @@ class Tree:
         return page, pages
 
     def _place(self, child: Child, height: int) -> Iterator[Node]:
-        """Give a finished node to the branch above it, which may finish that one."""
+        """Add a finished node to its parent branch, which may finish that branch too."""
         if height == len(self._levels):
             self._levels.append(_Level())
         full = self._levels[height].add(child)
@@ -72,7 +72,7 @@ class Tree:
         yield from self._place((children[0][0], page), height + 1)
 
     def _finish(self) -> Iterator[Node]:
-        """Close what is open from the bottom up, until a single node is left: the root."""
+        """Finish the open nodes from the bottom up, until only the root remains."""
         height = 0
         while height < len(self._levels):
             nodes = self._levels[height].rest()
@@ -99,7 +99,7 @@ class _Level:
         self._used = HEADER.size
 
     def add(self, child: Child) -> list[Child] | None:
-        """Add one more child; return a branch that is finished by it."""
+        """Add a child. Return a branch if the addition finishes one."""
         need = ELEMENT_BYTES + len(child[0])
         finished = None
         if self._used + need > FILL_BYTES and len(self._children) >= LEAST:
@@ -121,7 +121,7 @@ class _Level:
 
 
 def cut(rows: Iterable[Row]) -> Iterator[tuple[list[Row], int]]:
-    """Yield the rows of one leaf after the other, with the bytes they use there."""
+    """Yield the rows of each leaf, together with the number of bytes that the leaf uses."""
     node: list[Row] = []
     used = HEADER.size
     for row in rows:

@@ -1,9 +1,10 @@
-"""A whole bbolt file from ordered rows: its size first, then its bytes from the first page to the last.
+"""Writes a bbolt file from ordered rows. The size is computed first, and the pages are then produced in order.
 
-The first two pages say where the root is and how many pages there are, so the rows are walked twice: once to count
-pages, once to write them.  Both walks hold a few nodes in memory, never the file.
+The first two pages contain the root's location and the page count, so the rows are traversed twice: once to count the
+pages and once to write them. Each traversal keeps only a few nodes in memory.
 
-Measured, rows of 300 B: counting 0.2 µs a row, writing 0.6 µs; reading them from RocksDB costs 0.4 µs each time.
+Measured with rows of 300 B, counting takes 0.2 µs per row and writing takes 0.6 µs. Reading a row from RocksDB adds 0.4
+µs to each traversal.
 """
 
 from __future__ import annotations
@@ -28,16 +29,16 @@ from pyetcd.storage.bbolt.page import (
 )
 from pyetcd.storage.bbolt.tree import LeafNode, Node, Tree
 
-INLINE_BYTES: Final = PAGE_SIZE // 4  # a bucket whose page is larger has pages of its own
+INLINE_BYTES: Final = PAGE_SIZE // 4  # a larger bucket gets its own pages
 _FIRST_PAGE: Final = 2
-_TXID: Final = 2  # in the first meta page; the second one is a transaction older, as in any file that bbolt copies
+_TXID: Final = 2  # the transaction ID of the first meta page; the second is one lower, as in any file that bbolt copies
 
 Rows = Callable[[str], Iterable[Row]]
-"""Returns the rows of a bucket by its name, ascending; they must be the same each time."""
+"""Returns the rows of the named bucket in ascending order. Every call must return the same rows."""
 
 
 class Image:
-    """The file of ``buckets``, whose rows ``rows`` returns.  Walk measure() to its end before pages()."""
+    """A bbolt file with ``buckets``, whose contents ``rows`` returns. Exhaust measure() before calling pages()."""
 
     def __init__(self, buckets: Iterable[str], rows: Rows) -> None:
         self._names = sorted(name.encode() for name in buckets)
@@ -51,7 +52,7 @@ class Image:
         return self._pages * PAGE_SIZE
 
     def measure(self) -> Iterator[int]:
-        """Count pages; yield the number just counted, for slicing."""
+        """Count the pages. Yield the page count of each node, so that the caller can split the work into slices."""
         walk = _Walk(self._names, self._rows)
         for node, _ in walk:
             yield node.pages
@@ -72,7 +73,7 @@ class Image:
 
 
 class _Walk:
-    """All nodes of all buckets, those of the root bucket last, each with the flags of its elements."""
+    """Yields the nodes of all buckets with the flags of their elements. The root bucket comes last."""
 
     def __init__(self, names: list[bytes], rows: Rows) -> None:
         self.next_page = _FIRST_PAGE
