@@ -1,1 +1,1 @@
-"""The state that members agree on.  Pure: no I/O, no clock."""
+"""The replicated state machine. This package does no I/O and uses no clock."""

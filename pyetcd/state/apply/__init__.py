@@ -1,1 +1,1 @@
-"""Applying: committed log entries change the state, deterministically, and nothing else changes the store."""
+"""Applies committed log entries deterministically. No other code changes the store."""

@@ -1,7 +1,7 @@
-"""Authentication when entries are applied: the caller's permissions, and the entries that change users and roles.
+"""Authorizes entries when they are applied, and applies the entries that change users and roles.
 
-The caller is the one the entry's header names.  Whether it may is judged here, on the state the entry meets, so that a
-role taken away between proposal and apply counts (docs/protocol/auth.md#order-of-checks).
+The entry's header identifies the caller. The caller is authorized against the state at apply time, so a role that is
+revoked after the proposal no longer grants access (docs/protocol/auth.md#order-of-checks).
 """
 
 from __future__ import annotations
@@ -29,9 +29,9 @@ ROOT_ONLY: Final = frozenset(
 
 
 class PermissionChecks:
-    """Decides whether a caller may make a request; each check raises the refusal.
+    """Authorizes requests. Each check raises an error if the caller lacks permission.
 
-    ``keys_of_lease`` returns the keys attached to the lease with this id.
+    ``keys_of_lease`` returns the keys that are attached to a lease ID.
     """
 
     def __init__(self, auth: AuthStore, keys_of_lease: Callable[[int], Iterable[bytes]]) -> None:
@@ -48,7 +48,7 @@ class PermissionChecks:
         }
 
     def check(self, field: str, r: Any, caller: Caller) -> None:
-        """Check the request of one log entry; fields not named here need no permission of their own when applied."""
+        """Authorize the request of one log entry. Request types without a check need no permission at apply time."""
         if field in ROOT_ONLY:
             self.auth.check_root(caller)
         elif (check := self._checks.get(field)) is not None:
@@ -58,7 +58,7 @@ class PermissionChecks:
         self.auth.check_read(caller, r.key, r.range_end)
 
     def put(self, caller: Caller, r: Put) -> None:
-        """Check the key, the previous value if asked for, and every other key that the lease will delete one day."""
+        """Check access to the key, to its previous value if requested, and to every other key of the lease."""
         self.auth.check_write(caller, r.key)
         self.lease_keys(caller, r.lease)
         if r.prev_kv:
@@ -70,7 +70,7 @@ class PermissionChecks:
             self.auth.check_read(caller, r.key, r.range_end)
 
     def txn(self, caller: Caller, r: Txn) -> None:
-        """Check all compares and both branches, with everything nested in them: a compare tells as much as a read."""
+        """Check all compares and both branches recursively. A compare needs read permission because it reveals data."""
         for compare in r.compare:
             self.auth.check_read(caller, compare.key, compare.range_end)
         for branch in (r.success, r.failure):
@@ -89,17 +89,17 @@ class PermissionChecks:
             self.txn(caller, op.request_txn)
 
     def lease_keys(self, caller: Caller, lease_id: int) -> None:
-        """Check every key attached to the lease, because the end of the lease deletes it."""
+        """Check write access to every key of the lease, because revoking the lease deletes those keys."""
         if not self.auth.is_root(caller):
             for key in self._keys_of_lease(lease_id):
                 self.auth.check_write(caller, key)
 
     def user_get(self, caller: Caller, r: rpc.AuthUserGetRequest) -> None:
-        """Let root ask, and the user itself."""
+        """Allow the ``root`` role and the requested user."""
         self._root_or(caller, r.name == caller.username)
 
     def role_get(self, caller: Caller, r: rpc.AuthRoleGetRequest) -> None:
-        """Let root ask, and a user who has the role."""
+        """Allow the ``root`` role and users who have the requested role."""
         self._root_or(caller, self.auth.has_role(caller.username, r.role))
 
     def _root_or(self, caller: Caller, allowed: bool) -> None:
@@ -111,14 +111,14 @@ class PermissionChecks:
 
 
 class Revisions(Protocol):
-    """The store as answers about users need it."""
+    """The part of the store that auth responses need."""
 
     @property
     def revision(self) -> int: ...
 
 
 class AuthApplier:
-    """Carries out the entries of the Auth service."""
+    """Applies the entries of the Auth service."""
 
     def __init__(self, auth: AuthStore, store: Revisions) -> None:
         self.auth = auth
@@ -150,7 +150,7 @@ class AuthApplier:
         return lambda r, now: ApplyResult(self.store.revision, verb(r) or b"")
 
     def authenticate(self, r: internal.InternalAuthenticateRequest, index: int) -> ApplyResult | EtcdError:
-        """Return the token; a simple one has the number of the entry before its own, ``index``, on all members."""
+        """Return a response with a new token. On every member, a simple token ends with ``index`` - 1."""
         try:
             token = self.auth.authenticate(r.name, r.simple_token, index - 1).encode()
         except EtcdError as error:

@@ -1,8 +1,8 @@
-"""The transaction of every write of Kubernetes: put a key if its mod revision is the expected one, else get it.
+"""A fast path for Kubernetes writes: put a key if its mod revision matches, and otherwise get the key.
 
-It is read from its bytes and carried out in one step.  Everything about it is also true of the general way (txn.py),
-which takes every transaction that differs in the least; the tests run both.  This one takes 14 µs, the general one 45
-(`make micro`).
+The transaction is parsed directly from its bytes and executed in one step. The general path (txn.py) gives the same
+result and handles every other transaction. The tests run both paths. The fast path takes 14 µs, and the general path
+takes 45 µs (`make micro`).
 """
 
 from __future__ import annotations
@@ -20,12 +20,12 @@ from pyetcd.state.mvcc.record import mod_of
 _MOD_OF_KEY: Final = b"\x10\x02\x1a"  # Compare: result EQUAL is left out, target MOD, then the key
 _SHORTEST: Final = 26  # bytes of such a transaction with a key and a value of one byte
 _LONGEST_KEY: Final = 100  # so that lengths take one byte
-_LONGEST_NUMBER: Final = 9  # bytes of a varint that is not negative
+_LONGEST_NUMBER: Final = 9  # the maximum size of a non-negative varint
 _TOO_LONG: Final = 1 << 62
 
 
 class CompareAndPut:
-    """One such transaction; ``compare``, ``success`` and ``failure`` are for code that expects a TxnRequest."""
+    """A parsed transaction. ``compare``, ``success`` and ``failure`` exist for code that expects a TxnRequest."""
 
     __slots__ = ("_body", "expected", "key", "lease", "value")
 
@@ -49,7 +49,7 @@ class CompareAndPut:
         return rpc.TxnRequest.FromString(self._body).failure
 
     def write(self, writes: KVApplier) -> ApplyResult:
-        """Carry the transaction out; raises LeaseNotFound before anything is changed."""
+        """Execute the transaction. Raises LeaseNotFound before anything is changed."""
         store, key, lease = writes.store, self.key, self.lease
         found = store.get(key)
         if (0 if found is None else mod_of(found)) != self.expected:
@@ -62,7 +62,7 @@ class CompareAndPut:
         operations = writes.operations
         operations.puts += 1
         operations.put_bytes += len(key) + len(self.value)
-        operations.ranges += 1  # the comparison: etcd counts it, and a transaction of one operation as that alone
+        operations.ranges += 1  # the compare counts as a range; etcd does not count a single operation as a transaction
         return ApplyResult(store.revision, _done(varint(store.revision)), (change,))
 
 
@@ -82,7 +82,7 @@ def _got(revision: bytes, found: bytes | None) -> bytes:
 
 
 def parse(body: bytes) -> CompareAndPut | None:
-    """Read ``body`` as such a transaction, in the bytes that encoders make of it; return None for any other."""
+    """Parse ``body`` if it is a compare-and-put transaction in the standard encoding. Otherwise, return None."""
     if len(body) < _SHORTEST or body[0] != 0x0A or body[2:5] != _MOD_OF_KEY or not 0 < body[5] <= _LONGEST_KEY:
         return None
     size = body[5]
@@ -119,7 +119,7 @@ def _parse_put(body: bytes, at: int, end: int, key: bytes, expected: int) -> Com
 
 
 def _length(body: bytes, at: int) -> tuple[int, int]:
-    """Return a length of one or two bytes and where it ends; a longer one counts as too long."""
+    """Return a one-byte or two-byte length and the offset after it. A longer length is returned as _TOO_LONG."""
     low, high = body[at], body[at + 1]
     if low < 0x80:
         return low, at + 1

@@ -1,6 +1,6 @@
-"""Requests about very many keys, worked on in slices of a few milliseconds: see SlicedWork in result.py.
+"""Applies requests that affect very many keys in slices of a few milliseconds. See SlicedWork in result.py.
 
-Each does the same as its short form (kv.py), on a draft of the next revision instead of the store.
+Each function has the same effect as its counterpart in kv.py, but works on a draft of the next revision.
 """
 
 from __future__ import annotations
@@ -21,11 +21,11 @@ if TYPE_CHECKING:
     from pyetcd.state.apply.kv import KVApplier
 
 AT_ONCE: Final = 1000
-"""Keys that are deleted without slices."""
+"""The maximum number of keys that are deleted without slicing."""
 DETACHED: Final = 2000
-"""Keys that leave their leases, or are freed, in one slice."""
+"""The number of keys that one slice detaches from leases or frees."""
 SHOWN: Final = 16
-"""Previous values in one piece of an answer: they may be large."""
+"""The number of previous values in one piece of a response. The values may be large."""
 
 
 def delete_range(writes: KVApplier, r: rpc.DeleteRangeRequest) -> SlicedWork | None:
@@ -52,7 +52,7 @@ def _delete_range(writes: KVApplier, r: rpc.DeleteRangeRequest, work: SlicedWork
 
 
 def size_of(entries: list[bytes]) -> Generator[None, None, int]:
-    """Return the bytes of all entries."""
+    """Return the total size of the entries in bytes, yielding between slices."""
     size = 0
     for at in range(0, len(entries), DETACHED):
         size += sum(map(len, entries[at : at + DETACHED]))
@@ -69,7 +69,7 @@ def shown(prevs: list[bytes]) -> Iterator[bytes]:
 
 
 def revoke(writes: KVApplier, lease_id: int) -> SlicedWork | None:
-    """Return the work of ending a lease with more than AT_ONCE keys, None for any other."""
+    """Return the work of revoking a lease with more than AT_ONCE keys, or None for a smaller lease."""
     keys = writes.lessor.keys_of(lease_id)
     if len(keys) <= AT_ONCE:
         return None
@@ -88,7 +88,7 @@ def _revoke(writes: KVApplier, lease_id: int, work: SlicedWork) -> Iterator[Appl
 
 
 def paced(draft: RevisionDraft, steps: Iterator[None]) -> Iterator[None]:
-    """Send each slice to the disk at its end; the next one waits until the disk has room."""
+    """Write each slice's rows to the backend, and delay the next slice until the backend accepts them."""
     for _ in steps:
         yield
         while not draft.early.write():
@@ -96,7 +96,7 @@ def paced(draft: RevisionDraft, steps: Iterator[None]) -> Iterator[None]:
 
 
 def detach(writes: KVApplier, keys: Sequence[bytes]) -> Iterator[None]:
-    """Take deleted keys from their leases, a little before they are gone, as in etcd."""
+    """Detach deleted keys from their leases. As in etcd, this happens shortly before the deletion is visible."""
     for at in range(0, len(keys), DETACHED):
         writes.detach(keys[at : at + DETACHED])
         yield
@@ -105,7 +105,7 @@ def detach(writes: KVApplier, keys: Sequence[bytes]) -> Iterator[None]:
 def _accepted(
     draft: RevisionDraft, changes: Deletions, body: bytes, work: SlicedWork, *, with_prev: bool = False
 ) -> ApplyResult:
-    """Have the draft count from now on; ``with_prev`` when the answer still needs the previous values."""
+    """Make the draft the current revision. Set ``with_prev`` if the response still needs the previous values."""
     draft.store.revision += 1
     work.rest += (free_tree(draft.accept()), free_list(changes.keys))
     if not with_prev:

@@ -44,7 +44,7 @@ def range_tail(result: RangeResult) -> bytes:
 
 
 def split(framed: bytes) -> list[bytes]:
-    """Return the single entries of joined framed KeyValues."""
+    """Split concatenated framed KeyValues into separate entries."""
     entries, at = [], 0
     while at < len(framed):
         size, start = read_varint(framed, at + 1)
@@ -60,7 +60,7 @@ def compact(store: Store, r: rpc.CompactionRequest) -> ApplyResult:
 
 
 class Operations:
-    """Counts of operations on the store, for the metrics; those of a transaction count one by one, too."""
+    """Counts store operations for the metrics. Each operation in a transaction is also counted."""
 
     __slots__ = ("deletes", "put_bytes", "puts", "ranges", "txns")
 
@@ -74,7 +74,7 @@ class Operations:
 
 
 class KVApplier:
-    """Single puts and deletes, with the lease attachments that go with them."""
+    """Applies single puts and deletes, and updates the lease attachments."""
 
     def __init__(self, store: Store, lessor: Lessor) -> None:
         self.store = store
@@ -103,7 +103,7 @@ class KVApplier:
         return resolve_ignored(r, self.store.get(r.key))
 
     def attach(self, key: bytes, lease: int) -> None:
-        """Move ``key`` to ``lease`` (0: to none)."""
+        """Attach ``key`` to ``lease``, or detach it if ``lease`` is 0."""
         old = self.lessor.lease_of_key(key)
         if old != lease:
             if old:
@@ -119,12 +119,12 @@ class KVApplier:
         return ApplyResult(self.store.revision, deleted_body(changes, r.prev_kv), changes)
 
     def detach(self, keys: Sequence[bytes]) -> None:
-        """Take deleted keys from their leases."""
+        """Detach deleted keys from their leases."""
         for key, lease in self.lessor.attached(keys):
             self.lessor.detach(lease, key)
 
     def revoke(self, lease_id: int) -> ApplyResult:
-        """End a lease and delete its keys as one revision, ascending; raises LeaseNotFound."""
+        """Revoke a lease and delete its keys in ascending order, as one revision. Raises LeaseNotFound."""
         changes = self.store.erase_keys(self.lessor.revoke(lease_id))
         self.count_revoked(len(changes))
         return ApplyResult(self.store.revision, b"", changes)

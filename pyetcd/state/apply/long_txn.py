@@ -1,7 +1,7 @@
-"""Write transactions about very many keys, or with very many operations, worked on in slices.
+"""Executes write transactions with very many keys or operations in slices.
 
-The meaning of each part is in txn.py; the tests run both ways.  Compares and checks read the store as it is, because
-nothing else is applied meanwhile; the operations read and write a draft, so that no reader sees half of them.
+txn.py defines the semantics, and the tests run both paths. Compares and checks read the store directly, because no
+other entry is applied in the meantime. Operations read and write a draft, so no reader sees a partial transaction.
 """
 
 from __future__ import annotations
@@ -28,13 +28,13 @@ if TYPE_CHECKING:
     from pyetcd.state.mvcc.store import Store
 
 NOTED: Final = 500
-"""Deleted keys that a transaction notes in one slice."""
+"""The number of deleted keys that a transaction records in one slice."""
 
 Path = list[bool]
 
 
 class Body:
-    """Bytes of an answer that are not joined: ``size`` of them in ``pieces``."""
+    """A response body of ``size`` bytes that is kept as separate ``pieces``."""
 
     def __init__(self, *pieces: bytes) -> None:
         self.size = sum(map(len, pieces))
@@ -53,7 +53,7 @@ class Body:
 
 
 def write(writes: KVApplier, r: Txn) -> SlicedWork:
-    """Return the work of a transaction that txn.write cannot do at once."""
+    """Return the work for a transaction that is too large for txn.write."""
     return SlicedWork(partial(_write, writes, r))
 
 

@@ -1,6 +1,6 @@
-"""Applying the changes of another cluster: its transactions, leases, users and roles, as they were there.
+"""Applies the transactions, leases, users and roles that are replicated from another cluster.
 
-Alarms, quota and permissions do not judge these entries: the other cluster has accepted them.
+Alarms, the quota and permissions do not apply to these entries, because the other cluster has already accepted them.
 """
 
 from __future__ import annotations
@@ -20,11 +20,11 @@ from pyetcd.state.mvcc.query import Change
 from pyetcd.state.mvcc.replay import replay_revision, replay_steps
 
 PROVISIONAL_TTL: Final = 60
-"""Seconds of a lease that an event names and no request has described; the next poll of the leases corrects them."""
+"""The TTL in seconds of a lease that is known only from an event. The next lease poll corrects the TTL."""
 
 
 class MirrorApplier:
-    """Carries out MirrorRequests (mirror.proto)."""
+    """Applies MirrorRequests (mirror.proto)."""
 
     def __init__(self, writes: KVApplier, auth: AuthStore) -> None:
         self.store = writes.store
@@ -33,9 +33,9 @@ class MirrorApplier:
         self.auth = auth
 
     def apply(self, r: MirrorRequest, now: float) -> ApplyResult | SlicedWork:
-        """Apply a MirrorRequest; a transaction at or before the store's revision is there already.
+        """Apply a MirrorRequest. A transaction at or before the store's revision is skipped as a duplicate.
 
-        The outcome's body has the keys that came out otherwise than there, in hex, separated by newlines.
+        The result's body lists the keys whose state differs from the other cluster, in hex and separated by newlines.
         """
         for lease in r.leases:
             self.lessor.mirror(lease.ID, lease.TTL, now)

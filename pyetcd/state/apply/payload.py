@@ -1,8 +1,8 @@
-"""The payload of a log entry: InternalRaftRequest bytes around a request's own bytes.
+"""Encodes and decodes the payload of a log entry, which is an InternalRaftRequest that wraps a request.
 
-Its fields are in docs/protocol/files.md#entry-payload.  A proposal embeds the client's request bytes as they came, so
-nothing is encoded twice; the request header with the proposal's id follows, because field 100 comes after the requests
-of the hot path (and readers accept any order).
+The fields are listed in docs/protocol/files.md#entry-payload. A proposal embeds the client's request bytes unchanged,
+so nothing is encoded twice. The request header with the proposal's ID comes last, because its field number, 100, is
+higher than those of the common requests. Readers accept any order.
 """
 
 from __future__ import annotations
@@ -39,7 +39,7 @@ def encode(field: str, request: bytes, request_id: int, caller: Caller | None = 
 
 @lru_cache(maxsize=4)
 def _high_bits(number: int) -> bytes:
-    """Return the end of an id's nine bytes: ids count up, so it stays the same for thousands of them."""
+    """Return the high bytes of an ID's nine-byte varint. IDs are sequential, so thousands share these bytes."""
     return varint(number)
 
 

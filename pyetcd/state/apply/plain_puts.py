@@ -1,7 +1,7 @@
-"""Many puts in one transaction, each of key and value and perhaps a lease: carried out together.
+"""A fast path for transactions with many plain puts, each with only a key, a value and an optional lease.
 
-Bulk loads consist of them, and a member that catches up applies all of them again.  With a hundred new keys in a
-transaction one takes 9 µs instead of 14 (a loaded machine).
+Bulk loads consist of such transactions, and a member that catches up applies all of them again. With 100 new keys per
+transaction, each put takes 9 µs instead of 14 µs, measured on a loaded machine.
 """
 
 from __future__ import annotations
@@ -14,11 +14,11 @@ from pyetcd.state.apply.kv import KVApplier
 from pyetcd.state.mvcc.store import WriteTxn
 
 LEAST: Final = 8
-"""Operations from which on it is worth a try."""
+"""The minimum number of operations for which the fast path is tried."""
 
 
 def plain_puts(operations: Sequence[rpc.RequestOp]) -> list[rpc.PutRequest]:
-    """Return the operations as such puts; none when one of them is anything else."""
+    """Return the operations as PutRequests, or an empty list if there are too few or any is not a plain put."""
     if len(operations) < LEAST:
         return []
     puts = [op.request_put for op in operations if op.WhichOneof("request") == "request_put"]

@@ -1,4 +1,4 @@
-"""The backend quota: the cost of a request, and whether that still fits (docs/protocol/kv.md#quota)."""
+"""The backend quota, which estimates the cost of a request and checks that it fits (docs/protocol/kv.md#quota)."""
 
 from __future__ import annotations
 
@@ -10,26 +10,28 @@ from pyetcd.state.apply.requests import Put, Txn
 
 DEFAULT_BYTES: Final = 2 * 1024 * 1024 * 1024
 LEASE_COST: Final = 64
-PUT_COST: Final = 256  # beside its key and value
+PUT_COST: Final = 256  # in addition to the key and the value
 _COST_PER_REQUEST_BYTE: Final = PUT_COST // 4 + 1  # no put in a transaction is encoded in less than four bytes
 
 Size = Callable[[], int]
 
 
 class Quota:
-    """The limit to the size of the database.
+    """The limit on the size of the database.
 
-    While ``near`` is False every request of any size fits, so the hot path reads only that.  ``refresh`` sets it and
-    must be called whenever the size may have changed.
+    While ``near`` is False, any request fits, so the hot path checks only that flag. Call ``refresh`` to update the
+    flag whenever the size may have changed.
     """
 
     __slots__ = ("_limit", "_margin", "_size", "near")
 
     def __init__(self, size: Size, flag: int, largest_request: int) -> None:
-        """Take ``flag`` as --quota-backend-bytes has it: 0 is 2 GiB, a negative one switches the quota off.
+        """Create a quota.
 
-        size             returns the bytes of the database file, which never shrinks
-        largest_request  bytes of a request the server takes
+        Args:
+            size: Returns the size of the database file in bytes. The file never shrinks.
+            flag: The value of --quota-backend-bytes. 0 means 2 GiB, and a negative value disables the quota.
+            largest_request: The maximum request size in bytes that the server accepts.
         """
         self._size = size
         self._limit = DEFAULT_BYTES if flag == 0 else max(flag, 0)
@@ -38,11 +40,11 @@ class Quota:
         self.refresh()
 
     def refresh(self) -> None:
-        """Set ``near`` by the present size."""
+        """Update ``near`` from the current size."""
         self.near = self._limit > 0 and self._size() + self._margin >= self._limit
 
     def fits(self, cost: int) -> bool:
-        """Tell whether a request of this cost is let in; one that costs nothing always is."""
+        """Return whether a request of this cost fits. A request without cost always fits."""
         return not cost or not self._limit or self._size() + cost < self._limit
 
 
@@ -64,9 +66,9 @@ def put_cost(r: Put) -> int:
 
 
 def txn_cost(r: Txn) -> int:
-    """Return the cost of a TxnRequest: that of its dearer branch, where only puts count.
+    """Return the cost of a TxnRequest, which is the cost of the puts in its more expensive branch.
 
-    It works without recursion, because transactions may be nested 5,000 deep.
+    The function is iterative, because transactions may be nested 5,000 levels deep.
     """
     outer = [_Transaction(r, 0)]
     while True:
@@ -86,7 +88,7 @@ def txn_cost(r: Txn) -> int:
 
 
 class _Transaction:
-    """One transaction whose costs are being added up; ``branch`` is where it stands in the one around it."""
+    """A transaction whose costs are being summed. ``branch`` is the branch of its parent that contains it."""
 
     __slots__ = ("branch", "costs", "ops")
 

@@ -1,4 +1,4 @@
-"""Requests as the state machine reads them: decoded messages, or those that simple_put and compare_and_put make."""
+"""Interfaces that both decoded protobuf requests and the results of simple_put and compare_and_put implement."""
 
 from __future__ import annotations
 

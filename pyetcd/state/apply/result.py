@@ -10,14 +10,15 @@ from pyetcd.state.mvcc.query import Change
 
 
 class ApplyResult:
-    """The answer to one applied request, as values for the code that acts on them.
+    """The result of one applied request.
 
-    revision     of the response header: the store's revision after this request
-    body         the response's bytes without its header field
-    changes      for watchers, in sub order; all of one revision
-    compaction   the background pass that a compaction has started
-    fits         False when it is refused all the same: the quota was used up by the time it was carried out
-    returned     of a read-only transaction, and there alone: how many keys each of its ranges gave
+    Attributes:
+        revision: The store's revision after this request, for the response header.
+        body: The encoded response without its header field.
+        changes: The changes for watchers, in sub-revision order. All belong to one revision.
+        compaction: The background pass, if the request started a compaction.
+        fits: False if the request was applied but must return an error, because it exceeded the quota.
+        returned: The number of keys that each range returned. Set only for a read-only transaction.
     """
 
     __slots__ = ("body", "changes", "compaction", "fits", "returned", "revision")
@@ -35,7 +36,7 @@ class ApplyResult:
 
 
 class MembershipResult(ApplyResult):
-    """The answer to an applied membership change: the members right after it, by ascending id."""
+    """The result of a membership change, with the members after the change in ascending order of ID."""
 
     __slots__ = ("members",)
 
@@ -45,7 +46,7 @@ class MembershipResult(ApplyResult):
 
 
 class LongApplyResult(ApplyResult):
-    """An answer too large to be put together at once: behind ``body`` come ``size`` bytes in ``pieces``."""
+    """A result that is too large to assemble in one step. ``body`` is followed by ``size`` bytes in ``pieces``."""
 
     __slots__ = ("pieces", "size")
 
@@ -58,18 +59,19 @@ class LongApplyResult(ApplyResult):
 
 
 class SlicedWork:
-    """The work on a request in slices, instead of an outcome: otherwise all other calls would wait for it.
+    """A request that must be applied in slices, so that it does not block all other requests.
 
-    steps   yield None between the slices, the outcome last; raise EtcdError as long as nothing is changed.
-            Reads meanwhile see the state before the request, and nothing else may be applied
-    rest    frees in slices the memory that the request has used, once its outcome has been dealt with
-    fits    as in ApplyResult
+    Attributes:
+        steps: Yields None between slices, and then the result. It raises EtcdError only before anything has changed.
+            Until it ends, reads see the previous state, and no other entry may be applied.
+        rest: Iterators that free the request's memory in slices, after the result has been handled.
+        fits: See ApplyResult.
     """
 
     __slots__ = ("fits", "rest", "steps")
 
     def __init__(self, work: Callable[[SlicedWork], Iterator[ApplyResult | None]]) -> None:
-        """Take the function that makes the steps, and may add to ``rest``."""
+        """``work`` creates the steps, and may append to ``rest``."""
         self.rest: list[Iterator[None]] = []
         self.fits = True
         self.steps = work(self)

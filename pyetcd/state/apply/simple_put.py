@@ -1,7 +1,7 @@
-"""The put of key and value, perhaps with a lease, and nothing else: read from its bytes instead of decoded.
+"""A fast path that parses a put with only a key, a value and an optional lease directly from its bytes.
 
-To the state machine it has the attributes of the PutRequest it stands for; the tests compare the two.  Reading and
-carrying out one takes 6.3 µs, against 9.7 with a decoded message (`make micro`).
+The result has the same attributes as the PutRequest, and the tests compare the two. Parsing and applying such a put
+takes 6.3 µs, compared with 9.7 µs for a decoded message (`make micro`).
 """
 
 from __future__ import annotations
@@ -10,11 +10,11 @@ from typing import Final
 
 from pyetcd.pb.varint import read_varint
 
-_LONGEST_LEASE: Final = 9  # bytes of a varint that is not negative
+_LONGEST_LEASE: Final = 9  # the maximum size of a non-negative varint
 
 
 class SimplePut:
-    """One such request; ``key`` is not empty."""
+    """A parsed put. ``key`` is never empty."""
 
     __slots__ = ("_size", "key", "lease", "value")
 
@@ -34,7 +34,7 @@ class SimplePut:
 
 
 def parse(body: bytes) -> SimplePut | None:
-    """Read ``body`` as such a request, in the bytes that encoders make of it; return None for any other."""
+    """Parse ``body`` if it is a simple put in the standard encoding. Otherwise, return None."""
     size = len(body)
     if size < 5 or body[0] != 0x0A:
         return None

@@ -1,7 +1,7 @@
-"""The state machine: one log entry in, one outcome out, by a table of the effects of each kind of request.
+"""The state machine, which dispatches each log entry to the handler for its request type.
 
-Deterministic: the same entries give the same state on every member.  ``now`` only feeds the lessor's local deadlines,
-which are no part of the replicated state.
+The state machine is deterministic, so the same entries produce the same state on every member. ``now`` affects only the
+lessor's local deadlines, which are not replicated.
 """
 
 from __future__ import annotations
@@ -80,9 +80,9 @@ class StateMachine:
     def apply(
         self, field: str, request: Any, now: float, caller: Caller | None = None, index: int = 0
     ) -> ApplyResult | EtcdError | SlicedWork:
-        """Carry out one request; its own errors are returned, any other is a fault of this program.
+        """Apply one request. An EtcdError is returned as the result, and any other exception indicates a bug.
 
-        ``caller`` is the one the entry's header names, ``index`` the entry's place in the log.
+        ``caller`` comes from the entry's header, and ``index`` is the entry's index in the log.
         """
         handler = self._handlers.get(field)
         if handler is None:
@@ -101,18 +101,18 @@ class StateMachine:
             return error
 
     def _weighed(self, handler: Handler, field: str, request: Any, now: float) -> ApplyResult | SlicedWork:
-        """Carry out a request near the quota; one that does not fit any more is refused afterwards, as in etcd."""
+        """Apply a request near the quota. As in etcd, a request that does not fit is applied and then fails."""
         fits = self.quota.fits(cost(field, request))
         applied = handler(request, now)
         applied.fits = fits
         return applied
 
     def read_txn(self, request: Txn) -> Iterator[ApplyResult | None]:
-        """Yield None between slices, then the answer to a read-only transaction; raises EtcdError."""
+        """Yield None between slices, and then the result of a read-only transaction. Raises EtcdError."""
         return txn.read(self.writes, request)
 
     def apply_conf_change(self, change: ConfChange) -> MembershipResult | EtcdError:
-        """Carry out a committed membership change; nothing happens when it does not fit any more."""
+        """Apply a committed membership change. A change that is no longer valid returns an error and has no effect."""
         try:
             changes.check(self.membership, change)
         except EtcdError as error:
@@ -140,7 +140,7 @@ class StateMachine:
 
     def _compaction(self, r: rpc.CompactionRequest, now: float) -> ApplyResult:
         applied = compact(self.store, r)
-        self.writes.operations.ranges += 1  # etcd reads a key for the revision of its answer, and counts it
+        self.writes.operations.ranges += 1  # etcd counts the read that gets the revision for its response
         return applied
 
     def _lease_grant(self, r: rpc.LeaseGrantRequest, now: float) -> ApplyResult:
@@ -196,7 +196,7 @@ class StateMachine:
 
 
 def has_put(r: Txn) -> bool:
-    """Tell whether either branch contains a Put, on the top level or below, as etcd does."""
+    """Return whether either branch contains a Put, on the top level or below, as etcd does."""
     for op in (*r.success, *r.failure):
         kind = op.WhichOneof("request")
         if kind == "request_put" or (kind == "request_txn" and has_put(op.request_txn)):

@@ -1,7 +1,7 @@
-"""Transactions: compares on the state before, then one branch in order (docs/protocol/kv.md#txn).
+"""Executes transactions: compares against the prior state, then one branch in order (docs/protocol/kv.md#txn).
 
-The three steps are etcd's: choose a path through all nested transactions, check everything that may fail, then
-execute.  Once executing has begun nothing can fail, so a refused transaction leaves no trace.
+As in etcd, there are three steps: choose a path through all nested transactions, check everything that may fail, and
+execute. Execution cannot fail, so a rejected transaction has no effect.
 """
 
 from __future__ import annotations
@@ -48,23 +48,23 @@ _READERS: Final = {
 }
 EMPTY_HEADER: Final = b"\x0a\x00"
 AT_ONCE: Final = 1000
-"""Keys and operations of a write transaction that is carried out without slices."""
+"""The maximum number of keys and operations in a write transaction that runs without slicing."""
 COMPARED: Final = 500
 """Keys compared in one slice."""
 OPERATIONS: Final = 100
-"""Small operations checked or carried out in one slice."""
+"""The number of small operations that one slice checks or executes."""
 _ANSWER_SLICE: Final = 1 << 20
-"""Bytes of an answer that are put together at once."""
+"""The number of response bytes that one slice assembles."""
 
 Path = Iterator[bool]
 
 
 class NeedsSlices(Exception):
-    """Raised before anything is changed: the transaction is so large that it has to be worked on in slices."""
+    """The transaction is so large that it must run in slices. Raised before anything is changed."""
 
 
 class Weight:
-    """The number of keys and operations that a write transaction may still have to be carried out at once."""
+    """The remaining budget of keys and operations for a transaction that runs without slicing."""
 
     __slots__ = ("left",)
 
@@ -72,13 +72,13 @@ class Weight:
         self.left = AT_ONCE
 
     def add(self, keys: int) -> None:
-        """Take ``keys`` off; raises NeedsSlices when that is too much."""
+        """Subtract ``keys`` from the budget. Raises NeedsSlices if the budget is exceeded."""
         self.left -= keys
         if self.left < 0:
             raise NeedsSlices
 
     def add_range(self, store: Store, r: rpc.RangeRequest | rpc.DeleteRangeRequest | rpc.Compare) -> None:
-        """Take off the keys of a request with a range_end."""
+        """Subtract the number of keys in the range of a request that has a range_end."""
         self.add(store.live.count_between(r.key, exclusive_end(r.key, r.range_end)))
 
 
@@ -86,7 +86,7 @@ class Weight:
 
 
 def choose_path(store: Store, r: Txn, weight: Weight | None = None) -> list[bool]:
-    """Return which branch each transaction takes, in the order they are met; all compares see the state before."""
+    """Return the branch that each transaction takes, in execution order. All compares see the prior state."""
     taken = all(compare(store, c, weight) for c in r.compare)
     path = [taken]
     for inner in transactions_in(r, taken):
@@ -101,7 +101,7 @@ def transactions_in(r: Txn, taken: bool) -> list[rpc.TxnRequest]:
 
 
 def compare(store: Store, c: rpc.Compare, weight: Weight | None = None) -> bool:
-    """Tell whether one compare holds; with a range_end it must hold for every key there."""
+    """Return whether one compare holds; with a range_end it must hold for every key there."""
     if c.range_end and weight is not None:
         weight.add_range(store, c)
     found = entries_of(store, c)
@@ -109,7 +109,7 @@ def compare(store: Store, c: rpc.Compare, weight: Weight | None = None) -> bool:
 
 
 def entries_of(store: Store, c: rpc.Compare) -> Sequence[Sequence[bytes]]:
-    """Return the entries that a compare is about, in chunks that are not empty and do not change."""
+    """Return the entries that a compare applies to, in non-empty, immutable chunks."""
     if c.range_end:
         return [chunk for chunk in store.range(Query(key=c.key, end=c.range_end)).kvs.chunks if chunk]
     newest = store.get(c.key)
@@ -119,7 +119,7 @@ def entries_of(store: Store, c: rpc.Compare) -> Sequence[Sequence[bytes]]:
 def all_hold(
     compares: Sequence[rpc.Compare], found: Sequence[Sequence[Sequence[bytes]]]
 ) -> Generator[None, None, bool]:
-    """Tell whether every compare holds for the entries it is about, in slices."""
+    """Return whether every compare holds for its entries, yielding between slices."""
     compared = 0
     for c, chunks in zip(compares, found, strict=True):
         if not chunks and not compare_nothing(c):
@@ -135,12 +135,12 @@ def all_hold(
 
 
 def compare_nothing(c: rpc.Compare) -> bool:
-    """Tell whether a compare holds for keys that are not there."""
+    """Return whether a compare holds for a key that does not exist."""
     return c.target != VALUE and holds(c.result, sign(0, operand(c)))
 
 
 def compare_all(c: rpc.Compare, found: Sequence[bytes]) -> bool:
-    """Tell whether a compare holds for each of these entries."""
+    """Return whether a compare holds for each of these entries."""
     reader = _READERS.get(c.target)
     if reader is None:  # a target outside the enumeration counts as equal
         return holds(c.result, 0)
@@ -149,7 +149,7 @@ def compare_all(c: rpc.Compare, found: Sequence[bytes]) -> bool:
 
 
 def operand(c: rpc.Compare) -> int | bytes:
-    """Return the value to compare with; another member of the oneof than the target's counts as zero."""
+    """Return the value to compare with. If the oneof field does not match the target, the value is zero."""
     name = _TARGET_FIELDS.get(c.target)
     if name is None:
         return 0
@@ -163,7 +163,7 @@ def sign(a: Any, b: Any) -> int:
 
 
 def holds(result: int, order: int) -> bool:
-    """Tell whether a compare's ``result`` accepts this order; results outside the enumeration accept all."""
+    """Return whether a compare's ``result`` accepts this order; results outside the enumeration accept all."""
     if result == EQUAL:
         return order == 0
     if result == NOT_EQUAL:
@@ -179,17 +179,17 @@ def holds(result: int, order: int) -> bool:
 
 
 def is_read_only(r: Txn) -> bool:
-    """Tell whether every operation of both branches is a Range; a nested transaction counts as a write."""
+    """Return whether every operation of both branches is a Range; a nested transaction counts as a write."""
     return all(op.WhichOneof("request") == "request_range" for branch in (r.success, r.failure) for op in branch)
 
 
 def is_serializable(r: Txn) -> bool:
-    """Tell whether every Range of a read-only transaction is serializable (an empty transaction is)."""
+    """Return whether every Range of a read-only transaction is serializable (an empty transaction is)."""
     return all(op.request_range.serializable for branch in (r.success, r.failure) for op in branch)
 
 
 def read(writes: KVApplier, r: Txn) -> Iterator[ApplyResult | None]:
-    """Yield None between bounded slices, then the answer to a read-only transaction on the present state.
+    """Yield None between slices, and then the result of a read-only transaction on the current state.
 
     Raises Compacted or FutureRevision.
     """
@@ -199,7 +199,7 @@ def read(writes: KVApplier, r: Txn) -> Iterator[ApplyResult | None]:
         taken = choose_path(store, r, Weight())[0]
         begun = _begin(writes, r, taken)
     except NeedsSlices:
-        # The compared entries are taken now, and both branches begin now, before another request may write.
+        # Capture the compared entries and start both branches now, before another request can write.
         compared = [entries_of(store, c) for c in r.compare]
         branches = [_begin(writes, r, either) for either in (False, True)]
         taken = yield from all_hold(r.compare, compared)
@@ -233,7 +233,7 @@ Steps = Iterator[RangeResult | None]
 
 
 def _begin(writes: KVApplier, r: Txn, taken: bool) -> tuple[list[Steps], list[RangeResult | None]] | EtcdError:
-    """Return the ranges of a branch and their first steps: with its first step a range knows its entries."""
+    """Start the ranges of a branch and return them with their first results. The first step pins the entries."""
     try:
         asked = [op.request_range for op in (r.success if taken else r.failure)]
         for each in asked:
@@ -245,7 +245,7 @@ def _begin(writes: KVApplier, r: Txn, taken: bool) -> tuple[list[Steps], list[Ra
 
 
 def write(writes: KVApplier, r: Txn) -> ApplyResult:
-    """Carry out a transaction that may write; raises before anything is changed, NeedsSlices for a large one."""
+    """Execute a transaction that may write. Errors, including NeedsSlices, are raised before any change."""
     if type(r) is CompareAndPut:
         return r.write(writes)
     store, weight = writes.store, Weight()
@@ -262,12 +262,13 @@ def write(writes: KVApplier, r: Txn) -> ApplyResult:
 
 
 def check(writes: KVApplier, r: Txn, path: Path, weight: Weight) -> None:
-    """Raise now each error that the chosen branches could meet later.
+    """Raise any error that the chosen branches would encounter during execution.
 
-    Those are revisions of ranges, leases, and the previous keys of ignored fields.  Ranges into the past are tried,
-    because the disk they read may be damaged.  ``weight`` adds up the keys that the operations are about.
+    This checks the revisions of ranges, the leases, and the existence of keys for ignore_value and ignore_lease. Ranges
+    at old revisions are executed as a test, because the data on disk may be corrupt. ``weight`` counts the affected
+    keys.
 
-    long_txn.py has the same in slices: as one generator for both it took 5 % of a transaction.
+    long_txn.py has a sliced copy of this function. Sharing one generator would cost 5% of a transaction's time.
     """
     store, operations = writes.store, branch_of(r, path)
     weight.add(len(operations))
@@ -345,8 +346,8 @@ class Execution:
         prev: bytes | None = None
         if r.prev_kv or r.ignore_value or r.ignore_lease:
             prev = self.newest(r.key)
-            # Missing only where an earlier from-key delete of this transaction took it (the duplicate-key rule has
-            # that hole); official etcd ends its process there, we go on with what the request itself says.
+            # The key is missing only if an earlier from-key delete in this transaction removed it, which the
+            # duplicate-key check does not catch. etcd crashes in that case. pyetcd uses the request's own fields.
             if prev is not None and (r.ignore_value or r.ignore_lease):
                 value, lease = resolve_ignored(r, prev)
         self.txn.put(r.key, value, lease)
@@ -356,7 +357,7 @@ class Execution:
         return self.header() + (prev if prev is not None and r.prev_kv else b"")
 
     def delete_range(self, r: rpc.DeleteRangeRequest) -> bytes:
-        # Not Change.prev: that is the state before the transaction, the answer shows the state before this operation.
+        # Change.prev has the state before the transaction, but the response needs the state before this operation.
         previous = self.txn.range(Query(key=r.key, end=r.range_end)).kvs.join() if r.prev_kv else b""
         changes = self.txn.delete_range(r.key, r.range_end)
         self.writes.operations.deletes += 1
@@ -369,12 +370,12 @@ class Execution:
         return self.txn.range(Query(key=key)).kvs.join() or None
 
     def header(self) -> bytes:
-        """Return a sub-response's header: only the revision, begin before the first change and begin+1 after it."""
+        """Return a nested response's header, which has only the revision. The first change increases it by one."""
         return header_of(self.txn.revision)
 
 
 def header_of(revision: int) -> bytes:
-    """Return a ResponseHeader that has nothing but a revision, as the field it is in every response."""
+    """Return an encoded ``header`` field that contains only a revision."""
     shown = varint(revision)
     return b"\x0a" + bytes((len(shown) + 1,)) + b"\x18" + shown
 

@@ -1,11 +1,11 @@
-"""Log entries that etcd 3.5 and older write in the words of the v2 API, translated into today's words.
+"""Translates the v2 API log entries of etcd 3.5 and older into current requests.
 
-Members publish themselves and agree on the cluster version with them:
+Those versions use v2 requests to publish member attributes and to set the cluster version:
 
     PUT /0/members/<id in hex>/attributes   {"name": …, "clientURLs": […]}
     PUT /0/version                          3.5.0
 
-All other requests change the v2 store only, which is gone.
+All other v2 requests change only the v2 store, which no longer exists.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ from pyetcd.pb.varint import fields, varint
 from pyetcd.state.apply.payload import TAGS
 
 FIRST_BYTE: Final = TAGS["range"][:1]
-"""The lowest first byte of a payload of today; an entry that begins with a lower byte is a v2 request."""
+"""The lowest first byte of a current payload. An entry that begins with a lower byte is a v2 request."""
 
 _METHOD: Final = 2
 _PATH: Final = 3
@@ -31,9 +31,9 @@ _VERSION: Final = "/0/version"
 
 
 def modern(entry: Entry) -> Entry:
-    """Return the entry with a payload that the state machine knows, an empty one when it has no meaning any more.
+    """Return the entry with a payload that the state machine supports, or an empty payload if it is obsolete.
 
-    Raises ValueError when a v2 request that matters cannot be read.
+    Raises ValueError if a relevant v2 request is malformed.
     """
     request = v2_request(entry.data) if entry.type == EntryType.NORMAL and entry.data else None
     if request is None:

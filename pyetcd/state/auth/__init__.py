@@ -1,1 +1,1 @@
-"""Users, roles, permissions, tokens and passwords: what a caller may do (docs/protocol/auth.md)."""
+"""Authentication and role-based access control: users, roles, tokens and passwords (docs/protocol/auth.md)."""

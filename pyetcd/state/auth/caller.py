@@ -1,4 +1,4 @@
-"""The caller: the user that a token or a certificate names, and that a log entry remembers."""
+"""The caller, which is the user that a token or a certificate identifies. Log entries store the caller."""
 
 from __future__ import annotations
 
@@ -6,9 +6,9 @@ from typing import Final, NamedTuple
 
 
 class Caller(NamedTuple):
-    """A user and the auth revision at which its right to speak was given (etcd's AuthInfo).
+    """A user and the auth revision at which the user was authenticated (etcd's AuthInfo).
 
-    The revision is 0 when the request came without token or certificate.
+    The revision is 0 if the request had no token or certificate.
     """
 
     username: str

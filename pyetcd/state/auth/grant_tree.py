@@ -1,8 +1,8 @@
-"""Requests whose end lies in front of their key: they name no key at all, and etcd's verdict on them is an accident.
+"""Reproduces etcd's permission check for inverted ranges, whose end is not after their key.
 
-etcd walks its tree of granted intervals with the inverted interval; which branches the walk enters depends on the shape
-of the tree, hence on the order of the grants.  Nothing is read or written whatever the answer, so this exists only to
-give the same one (conformance case auth/inverted_ranges).  permissions.py judges every other request.
+Such a range contains no keys, but etcd still searches its tree of granted intervals with it. The result depends on the
+shape of the tree, and therefore on the order of the grants. No data is read or written either way, so this module
+exists only to return the same result (conformance case auth/inverted_ranges). permissions.py checks all other requests.
 """
 
 from __future__ import annotations
@@ -10,7 +10,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator
 
 Interval = tuple[bytes, bytes | None]
-_End = tuple[bool, bytes]  # sorts "no end" behind every end
+_End = tuple[bool, bytes]  # an open end sorts after every other end
 
 
 class _Node:
@@ -19,7 +19,7 @@ class _Node:
     def __init__(self, start: bytes, end: _End, parent: _Node | None) -> None:
         self.start = start
         self.end = end
-        self.furthest = end  # the greatest end here and below, once the tree is complete
+        self.furthest = end  # the greatest end in this subtree, once the tree is complete
         self.parent = parent
         self.left: _Node | None = None
         self.right: _Node | None = None
@@ -27,7 +27,7 @@ class _Node:
 
 
 class GrantTree:
-    """The red-black tree of the textbook (Cormen and others, chapter 13), filled in the order of the grants."""
+    """A standard red-black tree (Cormen et al., chapter 13), built in the order of the grants."""
 
     def __init__(self, intervals: Iterable[Interval]) -> None:
         self._root: _Node | None = None
@@ -36,7 +36,7 @@ class GrantTree:
         self._complete()
 
     def allows(self, key: bytes, end: bytes) -> bool:
-        """Return the verdict on [key, end) with end <= key."""
+        """Return whether etcd permits the inverted range [key, end), where end <= key."""
         wanted = as_end(end)
         first: bytes | None = None
         reached = as_end(b"")
@@ -49,7 +49,7 @@ class GrantTree:
                 reached = max(reached, node.end)
         return first is not None and first <= key and reached >= wanted
 
-    # -- the textbook -------------------------------------------------------------------------------------------
+    # -- red-black tree -----------------------------------------------------------------------------------------
 
     def _insert(self, start: bytes, end: _End) -> None:
         parent: _Node | None = None
@@ -115,7 +115,7 @@ def as_end(end: bytes | None) -> _End:
 
 
 def _reach(node: _Node) -> _End:
-    """Fill in the greatest end of each node; return that of this one."""
+    """Compute ``furthest`` for every node in the subtree, and return the value of ``node``."""
     node.furthest = max([node.end, *(_reach(child) for child in (node.left, node.right) if child is not None)])
     return node.furthest
 

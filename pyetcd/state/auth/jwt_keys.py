@@ -1,4 +1,4 @@
-"""The keys of signed tokens, as ``--auth-token=jwt,…`` names them: objects that sign and verify, made of PEM bytes."""
+"""Creates JWT signers and verifiers from the PEM keys that ``--auth-token=jwt,…`` specifies."""
 
 from __future__ import annotations
 
@@ -14,11 +14,11 @@ _CURVE_BITS: Final = {"ES256": 256, "ES384": 384, "ES512": 521}
 
 
 class BadTokenOptions(ValueError):
-    """Signed tokens cannot be made or checked with these options; the text is etcd's where etcd has one."""
+    """The options cannot be used to sign or verify tokens. The message matches etcd's, if etcd has one."""
 
 
 class Signer(Protocol):
-    """One key with one method.  ``can_sign`` is False when only the public half is known."""
+    """A key and its signing method. ``can_sign`` is False if only the public key is available."""
 
     can_sign: bool
 
@@ -44,7 +44,7 @@ def signer(method: str, public: bytes, private: bytes) -> Signer:
 
 
 class Pair:
-    """An asymmetric key, perhaps without its private half."""
+    """An asymmetric key pair. The private key may be None."""
 
     def __init__(self, private: Any, public: Any) -> None:
         self.private = private
@@ -89,7 +89,7 @@ def _load_public(kind: str, pem: bytes) -> Any:
 
 
 def _tidy(pem: bytes) -> bytes:
-    """Return the PEM blocks as the library reads them: it accepts no blank lines in one."""
+    """Normalize the PEM blocks, because the cryptography library rejects blank lines inside a block."""
     from pyetcd.transport.tls.files import blocks
 
     return b"".join(text for _, text in blocks(pem)) or pem
@@ -121,7 +121,7 @@ def _hash(method: str) -> Any:
 
 
 class Hmac:
-    """HS256, HS384 and HS512: the private file's bytes are the secret, whatever they are."""
+    """HS256, HS384 and HS512. The raw contents of the private key file are the secret."""
 
     can_sign = True
 
@@ -171,7 +171,7 @@ class Rsa:
 
 
 class Ecdsa:
-    """ES256, ES384 and ES512: the signature is two numbers one behind the other, padded to the curve's size."""
+    """ES256, ES384 and ES512. A signature is two concatenated numbers, each padded to the size of the curve."""
 
     def __init__(self, method: str, pair: Pair) -> None:
         self._pair = pair

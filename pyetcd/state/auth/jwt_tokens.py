@@ -1,7 +1,7 @@
-"""Signed tokens (JSON Web Tokens): nothing is remembered, the token itself names the user and the auth revision.
+"""JSON Web Tokens (JWT). The provider is stateless, because a token contains the user and the auth revision.
 
-The claims are etcd's: ``username``, ``revision``, ``exp`` (docs/protocol/auth.md#jwt).  A token is checked once and its
-claims are kept, because a public-key signature on every call would cost more than the call.
+The claims are the same as etcd's: ``username``, ``revision`` and ``exp`` (docs/protocol/auth.md#jwt). Each token is
+verified once and its claims are cached, because verifying a public-key signature would cost more than the request.
 """
 
 from __future__ import annotations
@@ -23,10 +23,11 @@ _MASK64: Final = (1 << 64) - 1
 
 
 class SignedTokens:
-    """JSON Web Tokens with one key and one method.
+    """Issues and verifies JSON Web Tokens with one key and one method.
 
-    ttl    seconds a token is valid
-    wall   returns the seconds since 1970
+    Args:
+        ttl: Seconds for which a token is valid.
+        wall: Returns the current Unix time.
     """
 
     def __init__(self, method: str, signer: Signer, ttl: float, wall: Callable[[], float]) -> None:
@@ -37,16 +38,16 @@ class SignedTokens:
         self._known: dict[bytes, tuple[Caller, float, float]] = {}
 
     def enable(self) -> None:
-        """Do nothing: the revision of earlier tokens says whether they still count."""
+        """Do nothing, because a token's auth revision determines whether the token is still valid."""
 
     def disable(self) -> None:
-        """Do nothing, as ``enable``."""
+        """Do nothing, for the same reason as ``enable``."""
 
     def prefix(self) -> str:
         return ""
 
     def forget_user(self, username: str) -> None:
-        """Do nothing: the auth revision has moved, and with it every token is too old."""
+        """Do nothing, because the auth revision has advanced, which makes every existing token outdated."""
 
     def assign(self, username: str, revision: int, prefix: str, index: int) -> str:
         if not self._signer.can_sign:
@@ -71,7 +72,7 @@ class SignedTokens:
         return None
 
     def _read(self, token: bytes) -> tuple[Caller, float, float] | None:
-        """Return a token's caller and the times from and until which it is valid; None unless all of it is right."""
+        """Return a token's caller and the start and end of its validity, or None if the token is invalid."""
         parts = token.split(b".")
         if len(parts) != 3:
             return None
@@ -84,12 +85,12 @@ class SignedTokens:
 
 
 def read_claims(claims: dict[str, Any]) -> tuple[Caller, float, float] | None:
-    """Return the claims of a token whose signature is right, None when one is missing or of the wrong type."""
+    """Parse the claims of a verified token. Return None if a claim is missing or has the wrong type."""
     username, revision = claims.get("username"), number(claims.get("revision"))
     since, until = number(claims.get("nbf", 0)), number(claims.get("exp", 0))
     if not isinstance(username, str) or revision is None or since is None or until is None:
         return None
-    # a time of 0 counts as none given
+    # A time of 0 means that the claim is not set.
     return Caller(username, int(revision) & _MASK64), floor(since) if since else -inf, floor(until) if until else inf
 
 

@@ -1,6 +1,6 @@
-"""Hashing and checking passwords with bcrypt: tens of milliseconds of CPU each, so a worker does it, never the loop.
+"""Hashes and verifies passwords with bcrypt. Each call takes tens of milliseconds, so run it on a worker thread.
 
-Records are etcd's: ``$2a$``, two digits of cost, 22 characters of salt, 31 of hash.
+The format is etcd's: ``$2a$``, a two-digit cost, 22 characters of salt and 31 characters of hash.
 """
 
 from __future__ import annotations
@@ -38,9 +38,9 @@ def hash_password(password: bytes, cost: int, salt: bytes) -> bytes:
 
 
 def is_password(password: bytes, stored: bytes) -> bool:
-    """Tell whether ``password`` was hashed to ``stored``; False for a record that is no bcrypt hash.
+    """Return whether ``password`` matches the hash ``stored``. Return False if ``stored`` is not a bcrypt hash.
 
-    The first 72 bytes of a longer password count, as in Go: the rest could never have been hashed.
+    As in Go, only the first 72 bytes of a password are compared, because a longer password cannot have been hashed.
     """
     import bcrypt
 
@@ -51,10 +51,10 @@ def is_password(password: bytes, stored: bytes) -> bool:
 
 
 def stored_password(r: Any) -> bytes:
-    """Return the bcrypt string in ``hashedPassword`` (base64) of an add or change-password request.
+    """Return the bcrypt hash from the base64 ``hashedPassword`` of an add-user or change-password request.
 
-    Raises NoPasswordUser when it is no base64 (etcd's answer).  A password in plain text can only stand in a log that a
-    release before 3.5 wrote; hashing it here would give every member another record.
+    As in etcd, invalid base64 raises NoPasswordUser. A plaintext password appears only in logs from etcd versions
+    before 3.5. It raises LookupError, because hashing it here would produce a different record on each member.
     """
     if r.password and not r.hashedPassword:
         raise LookupError("log entry holds an unhashed password, as releases before 3.5 wrote them")

@@ -1,9 +1,8 @@
-"""Permissions: those in the record of a role, and the permissions of all of a user's roles together.
+"""Manages the permissions in a role's record, and combines the permissions of a user's roles.
 
-May a user touch [key, range_end)?  Merged intervals of keys tell, one set for reading and one for writing.
-
-Intervals of all roles count together: those that touch or overlap are one interval, so a request may span several
-permissions as long as no key of it lies outside (docs/protocol/auth.md#permission-of-keys).
+Access to [key, range_end) is checked against merged key intervals, with one set for reading and one for writing.
+Adjacent or overlapping intervals from all roles are merged. A request may therefore span several permissions, as long
+as they cover all of its keys (docs/protocol/auth.md#permission-of-keys).
 """
 
 from __future__ import annotations
@@ -26,7 +25,7 @@ OPEN_END: Final = b"\0"
 """A range_end that means every key from the start on."""
 
 EVERYTHING: Final[Any] = authpb.Permission(permType=READWRITE, range_end=OPEN_END)  # type: ignore[arg-type]
-"""The permission that RoleGet shows for the role root, which has no records."""
+"""The permission that RoleGet reports for the ``root`` role, which has no stored permissions."""
 
 Interval = tuple[bytes, bytes | None]
 """The range [start, end), without an end when ``end`` is None."""
@@ -40,18 +39,18 @@ def interval(key: bytes, range_end: bytes) -> Interval:
 
 
 def is_valid_permission(key: bytes, range_end: bytes) -> bool:
-    """Tell whether a permission may be granted on this: a key, and no end, an open end or an end behind the key."""
+    """Return whether a range can be granted. It needs a key, and its end must be empty, open or after the key."""
     return bool(key) and (not range_end or range_end == OPEN_END or key < range_end)
 
 
 class RangeSet:
-    """Disjoint intervals that do not even touch, ascending."""
+    """A set of disjoint, non-adjacent intervals in ascending order."""
 
     __slots__ = ("_ends", "_granted", "_starts", "_tree")
 
     def __init__(self, intervals: Iterable[Interval]) -> None:
         self._granted = tuple(intervals)  # in the order they were granted
-        self._tree: GrantTree | None = None  # made when first asked for
+        self._tree: GrantTree | None = None  # built on first use
         self._starts: list[bytes] = []
         self._ends: list[bytes | None] = []
         for start, end in sorted(self._granted, key=lambda each: each[0]):
@@ -69,7 +68,7 @@ class RangeSet:
         self._ends.append(end)
 
     def covers(self, key: bytes, range_end: bytes) -> bool:
-        """Tell whether every key that a request names lies inside."""
+        """Return whether the set contains every key in the requested range."""
         if range_end and range_end <= key and range_end != OPEN_END:
             if self._tree is None:
                 self._tree = GrantTree(self._granted)
@@ -131,10 +130,10 @@ def check_grant(r: rpc.AuthRoleGrantPermissionRequest) -> None:
 
 
 def grant(role: authpb.Role, perm: authpb.Permission) -> None:
-    """Add a permission to the record, or give the one on that range another type.
+    """Add a permission to a role, or change the type of the existing permission on that range.
 
-    etcd compares with the first permission on that key only: a second range that starts there is added once more each
-    time it is granted.
+    etcd compares only with the first permission that starts at the key. A second range with the same start is therefore
+    added again each time it is granted.
     """
     known = role.keyPermission
     at = bisect_left(known, perm.key, key=_key)
@@ -142,7 +141,7 @@ def grant(role: authpb.Role, perm: authpb.Permission) -> None:
         known[at].permType = perm.permType
         return
     new = authpb.Permission(permType=perm.permType, key=perm.key, range_end=perm.range_end)
-    if len({perm.key, *map(_key, known)}) > len(known):  # no two start at the same key: there is but one order
+    if len({perm.key, *map(_key, known)}) > len(known):  # all start keys are distinct, so the order is unambiguous
         known.insert(at, new)
         return
     ordered = sorted_by_key([*known, new])

@@ -27,7 +27,7 @@ class AuthRecords:
         self.revision = 1
         self.users: dict[str, authpb.User] = {}
         self.roles: dict[str, authpb.Role] = {}
-        self._permissions: dict[str, Permissions] = {}  # made when first asked for, gone with the next change
+        self._permissions: dict[str, Permissions] = {}  # built on first use and cleared by every change
 
     def load(self) -> None:
         """Rebuild from the backend after a restart."""
@@ -41,7 +41,7 @@ class AuthRecords:
             self._commit()
 
     def _user(self, name: str) -> authpb.User:
-        """Return a copy of a user's record, to be changed and put back; raises UserNotFound."""
+        """Return a copy of a user's record, for the caller to modify and store. Raises UserNotFound."""
         user = self.users.get(name)
         if user is None:
             raise UserNotFound
@@ -50,7 +50,10 @@ class AuthRecords:
         return copy
 
     def _role(self, name: str) -> authpb.Role:
-        """Return the record itself, which may have thousands of permissions: a change must put it back at once."""
+        """Return a role's record without copying its possibly thousands of permissions.
+
+        Store any change immediately.
+        """
         role = self.roles.get(name)
         if role is None:
             raise RoleNotFound
@@ -65,7 +68,7 @@ class AuthRecords:
         self._backend.put(Bucket.AUTH_ROLES, role.name, role.SerializeToString())
 
     def _commit(self) -> None:
-        """Complete one change: the next revision begins."""
+        """Finish a change by incrementing the auth revision."""
         self.revision += 1
         self._permissions.clear()
         self._backend.put(Bucket.AUTH, REVISION_KEY, self.revision.to_bytes(8, "big"))

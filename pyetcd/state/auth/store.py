@@ -1,6 +1,6 @@
-"""Users and roles as the log has made them, and their permissions (docs/protocol/auth.md).
+"""Manages users, roles and their permissions (docs/protocol/auth.md).
 
-The records, and how they lie in the backend, are in records.py.
+records.py stores the records in the backend.
 """
 
 from __future__ import annotations
@@ -41,30 +41,30 @@ ROOT: Final = "root"
 class AuthStore(AuthRecords):
     """Users, roles and tokens.
 
-    Every request looks at ``enabled``; the rest matters only while that is True.
+    Every request checks ``enabled``. The other attributes matter only while it is True.
     """
 
     __slots__ = ("enabled", "root_without_permissions", "tokens")
 
     def __init__(self, backend: Backend, tokens: Tokens) -> None:
         super().__init__(backend)
-        self.root_without_permissions = False  # releases before 3.6 show the role root so
+        self.root_without_permissions = False  # as etcd before 3.6 reports the root role
         self.tokens = tokens
         self.enabled = False
 
     def load(self) -> None:
-        """Rebuild from the backend after a restart; earlier tokens are gone."""
+        """Reload from the backend after a restart. Earlier tokens are lost."""
         super().load()
         self.enabled = self._backend.get(Bucket.AUTH, ENABLED_KEY) == b"\x01"
         if self.enabled:
             self.tokens.enable()
 
-    # -- may this caller do that? -----------------------------------------------------------------------------------
+    # -- authorization ----------------------------------------------------------------------------------------------
 
     def check_root(self, caller: Caller | None) -> None:
-        """Raise UserEmpty, UserNotFound or PermissionDenied unless the caller has the role root.
+        """Raise UserEmpty, UserNotFound or PermissionDenied unless the caller has the ``root`` role.
 
-        Its auth revision does not matter here.
+        The caller's auth revision is not checked.
         """
         if not self.enabled:
             return
@@ -76,7 +76,7 @@ class AuthStore(AuthRecords):
             raise PermissionDenied
 
     def is_root(self, caller: Caller) -> bool:
-        """Tell whether check_root would pass."""
+        """Return whether check_root would pass."""
         return not self.enabled or (caller.username in self.users and self.permissions(caller.username).is_root)
 
     def check_read(self, caller: Caller, key: bytes, range_end: bytes = b"") -> None:
@@ -108,7 +108,7 @@ class AuthStore(AuthRecords):
         return found
 
     def _current(self, caller: Caller) -> Permissions:
-        """Return the permissions of an identified caller whose auth revision is the present one."""
+        """Return the permissions of an authenticated caller whose auth revision is current."""
         if caller.revision == 0:
             raise UserEmpty
         if caller.revision < self.revision:
@@ -117,10 +117,10 @@ class AuthStore(AuthRecords):
             raise PermissionDenied
         return self.permissions(caller.username)
 
-    # -- switch -------------------------------------------------------------------------------------------------------
+    # -- enabling and disabling ---------------------------------------------------------------------------------------
 
     def enable(self) -> None:
-        """Switch authentication on, which needs a user root with the role root; the revision stays."""
+        """Enable authentication, which requires a ``root`` user with the ``root`` role. The revision is unchanged."""
         if self.enabled:
             return
         root = self.users.get(ROOT)
@@ -133,7 +133,7 @@ class AuthStore(AuthRecords):
         self.tokens.enable()
 
     def disable(self) -> None:
-        """Switch authentication off and forget every token."""
+        """Disable authentication and invalidate all tokens."""
         if not self.enabled:
             return
         self._backend.put(Bucket.AUTH, ENABLED_KEY, b"\x00")
@@ -142,7 +142,7 @@ class AuthStore(AuthRecords):
         self.tokens.disable()
 
     def replace(self, r: mirror.MirroredAuth) -> None:
-        """Take the users and roles of another cluster from a MirroredAuth."""
+        """Replace all users and roles with those of another cluster."""
         for bucket, old in ((Bucket.AUTH_USERS, self.users), (Bucket.AUTH_ROLES, self.roles)):
             for name in old:
                 self._backend.delete(bucket, name.encode())
@@ -158,7 +158,7 @@ class AuthStore(AuthRecords):
             self.enabled = r.enabled
             (self.tokens.enable if r.enabled else self.tokens.disable)()
 
-    # -- logging in ---------------------------------------------------------------------------------------------------
+    # -- authentication -----------------------------------------------------------------------------------------------
 
     def stored_password(self, name: str) -> bytes:
         """Return the hash to compare a password with; raises AuthNotEnabled, AuthFailed or NoPasswordUser."""
@@ -190,7 +190,7 @@ class AuthStore(AuthRecords):
             raise UserExists
         user = authpb.User(name=r.name.encode())
         user.options.CopyFrom(r.options)
-        user.options.SetInParent()  # the field is there even when no option was asked for
+        user.options.SetInParent()  # the field is present even if no option is set
         if not r.options.no_password:
             user.password = stored_password(r)
         self._put_user(user)
@@ -207,7 +207,7 @@ class AuthStore(AuthRecords):
         self.tokens.forget_user(name)
 
     def change_password(self, r: rpc.AuthUserChangePasswordRequest) -> None:
-        """Change a password; a user without one stays without."""
+        """Change a password. A user that was created with no_password remains without a password."""
         user = self._user(r.name)
         user.password = b"" if user.options.no_password else stored_password(r)
         self._put_user(user)
@@ -215,7 +215,7 @@ class AuthStore(AuthRecords):
         self.tokens.forget_user(r.name)
 
     def grant_role(self, name: str, role: str) -> None:
-        """Give a user a role; root may be granted without existing, and granting a role twice changes nothing."""
+        """Grant a role to a user. The ``root`` role does not have to exist, and a repeated grant has no effect."""
         user = self._user(name)
         if role != ROOT and role not in self.roles:
             raise RoleNotFound
@@ -254,7 +254,7 @@ class AuthStore(AuthRecords):
         self._commit()
 
     def delete_role(self, name: str) -> None:
-        """Delete a role, and take it from every user."""
+        """Delete a role and revoke it from every user."""
         if self.enabled and name == ROOT:
             raise InvalidAuthManagement
         if name not in self.roles:

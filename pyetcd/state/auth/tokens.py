@@ -1,6 +1,6 @@
-"""Tokens: a client shows one instead of its password (docs/protocol/auth.md#simple-tokens).
+"""Auth tokens, which a client presents instead of its password (docs/protocol/auth.md#simple-tokens).
 
-A provider gets its clock and its randomness from outside; jwt_tokens.py has the signed kind.
+The clock and the random source are injected into each provider. jwt_tokens.py implements signed tokens.
 """
 
 from __future__ import annotations
@@ -20,35 +20,35 @@ RandomBytes = Callable[[int], bytes]
 
 
 class Tokens(Protocol):
-    """Gives tokens out and recognizes them."""
+    """Issues and validates tokens."""
 
     def enable(self) -> None:
-        """Begin to know tokens: authentication was switched on, or is on at the start."""
+        """Start accepting tokens, because authentication was enabled or is enabled at startup."""
 
     def disable(self) -> None:
-        """Forget every token: authentication was switched off."""
+        """Invalidate all tokens, because authentication was disabled."""
 
     def prefix(self) -> str:
         """Return the random part of a new token.
 
-        It travels through the log, so that all members make the same token.
+        The prefix is replicated through the Raft log, so that all members create the same token.
         """
 
     def assign(self, username: str, revision: int, prefix: str, index: int) -> str:
-        """Return a token for a user whose password was right; ``index`` is that of the log entry.
+        """Return a token for an authenticated user. ``index`` is the index of the log entry.
 
-        Raises the reason why it cannot be signed.
+        Raises an error if the token cannot be signed.
         """
 
     def find(self, token: bytes, revision: int) -> Caller | None:
-        """Return the caller of a token, None when it is none or has ended; ``revision`` is that of the auth store."""
+        """Return a token's caller, or None if the token is invalid or expired. ``revision`` is the auth revision."""
 
     def forget_user(self, username: str) -> None:
-        """Forget the tokens of a user that has a new password or is gone."""
+        """Invalidate the tokens of a user who has a new password or was deleted."""
 
 
 class NoTokens:
-    """The provider of ``--auth-token=``: there are no tokens, only certificates identify."""
+    """The provider for an empty ``--auth-token=``. It issues no tokens, so only certificates identify clients."""
 
     def enable(self) -> None: ...
 
@@ -67,11 +67,12 @@ class NoTokens:
 
 
 class SimpleTokens:
-    """Random words kept in memory; each use starts a token's life anew.
+    """Random tokens that are kept in memory. Each use resets a token's TTL.
 
-    ttl      seconds a token lives after its last use; 0 stands for 300
-    now      returns monotonic seconds
-    random   returns n unpredictable bytes
+    Args:
+        ttl: Seconds for which a token stays valid after its last use. 0 means 300.
+        now: Returns monotonic time in seconds.
+        random: Returns n cryptographically random bytes.
     """
 
     def __init__(self, ttl: float, now: Clock, random: RandomBytes) -> None:
@@ -79,7 +80,7 @@ class SimpleTokens:
         self._now = now
         self._random = random
         self._enabled = False
-        # token → (user, time of its end); in the order of ending, because all live equally long
+        # Maps each token to (user, expiry time). All tokens have the same TTL, so the dict is in order of expiry.
         self._tokens: dict[bytes, tuple[str, float]] = {}
 
     def enable(self) -> None:
@@ -90,7 +91,7 @@ class SimpleTokens:
         self._tokens.clear()
 
     def prefix(self) -> str:
-        """Return sixteen letters, each as likely as any other."""
+        """Return 16 uniformly distributed random letters."""
         letters = bytearray()
         fair = 256 - 256 % len(LETTERS)
         while len(letters) < PREFIX_LENGTH:

@@ -1,1 +1,1 @@
-"""The members of the cluster, the release it speaks, and its alarms."""
+"""The cluster's membership, version and alarms."""

@@ -21,12 +21,12 @@ def activation(member: int, alarm: int) -> rpc.AlarmRequest:
 
 @dataclass(slots=True)
 class Alarms:
-    """The active alarms; both verbs are idempotent (docs/protocol/maintenance.md#alarms)."""
+    """The active alarms. Activating and deactivating are idempotent (docs/protocol/maintenance.md#alarms)."""
 
     backend: Backend
-    active: dict[int, dict[int, bytes]] = field(default_factory=dict)  # alarm type → member id → marshalled AlarmMember
+    active: dict[int, dict[int, bytes]] = field(default_factory=dict)  # alarm type → member ID → marshalled AlarmMember
     balance: Counter[tuple[int, int]] = field(default_factory=Counter)
-    """By member id and alarm type: how often the alarm was set since the start, less how often it was cleared."""
+    """The number of activations minus deactivations since startup, by member ID and alarm type."""
 
     def load(self) -> None:
         """Rebuild from the backend after a restart."""
@@ -60,5 +60,5 @@ class Alarms:
 
 
 def marshal(member_id: int, alarm: int) -> bytes:
-    """Return AlarmMember bytes; alarm types outside the enumeration are kept, as official 3.7 does."""
+    """Encode an AlarmMember. Unknown alarm types are preserved, as in etcd 3.7."""
     return bytes(rpc.AlarmMember(memberID=member_id, alarm=alarm).SerializeToString())  # type: ignore[arg-type]

@@ -1,7 +1,7 @@
-"""Membership changes: their contents, the reasons to refuse them, and their effects.
+"""Builds, validates and applies membership changes.
 
-The rules are in docs/protocol/membership.md#order-of-checks.  A change is checked again when it is applied, because
-others may have been applied since it was proposed; a refused one is an entry all the same.
+The rules are in docs/protocol/membership.md#order-of-checks. A change is validated again when it is applied, because
+other changes may have been applied since it was proposed. A rejected change still occupies a log entry.
 """
 
 from __future__ import annotations
@@ -35,12 +35,12 @@ def removal(member_id: int) -> ConfChange:
 
 
 def update(member_id: int, peer_urls: tuple[str, ...]) -> ConfChange:
-    """Return the change to other peer URLs, which are not checked here."""
+    """Return the change that updates a member's peer URLs. The URLs are not validated here."""
     return ConfChange(ConfChangeType.UPDATE_NODE, member_id, MemberInfo(member_id, peer_urls).to_json())
 
 
 def promotion(member_id: int) -> ConfChange:
-    """Return the change that makes a learner a voter; its type is that of an addition, only the context tells."""
+    """Return the change that promotes a learner. It has the type of an addition, with isPromote in its context."""
     context = go_json({"id": member_id, "peerURLs": None, "isPromote": True})
     return ConfChange(ConfChangeType.ADD_NODE, member_id, context)
 
@@ -50,9 +50,9 @@ def is_promotion(change: ConfChange) -> bool:
 
 
 def check(membership: Membership, change: ConfChange) -> None:
-    """Raise StateConflict or SingleVoterOnly unless ``change`` fits the members there are now.
+    """Raise StateConflict or SingleVoterOnly unless ``change`` is valid for the current membership.
 
-    LookupError for a type that this release does not know.
+    Raises LookupError for an unsupported change type.
     """
     known = membership.members.get(change.node_id)
     if change.node_id in membership.removed:
@@ -93,7 +93,7 @@ def _check_urls(membership: Membership, changed: MemberInfo) -> None:
 
 
 def apply(membership: Membership, change: ConfChange) -> None:
-    """Carry out a change that check() has let pass."""
+    """Apply a change that has passed check()."""
     if change.type == ConfChangeType.REMOVE_NODE:
         membership.remove(change.node_id)
     elif change.type == ConfChangeType.UPDATE_NODE:

@@ -1,7 +1,7 @@
-"""Members, the cluster version and its downgrade, in the buckets ``members``, ``members_removed`` and ``cluster``.
+"""Stores members and cluster versions in the buckets ``members``, ``members_removed`` and ``cluster``.
 
-Exactly as etcd stores them (docs/protocol/files.md#buckets) and lists them (docs/protocol/membership.md#messages). Ids
-are given, never made here: their recipe is in operations/config/initial_cluster.py.
+The data, including any downgrade, is stored (docs/protocol/files.md#buckets) and listed
+(docs/protocol/membership.md#messages) exactly as in etcd. IDs are generated in operations/config/initial_cluster.py.
 """
 
 from __future__ import annotations
@@ -32,7 +32,7 @@ class MemberInfo:
     is_learner: bool = False
 
     def to_json(self) -> bytes:
-        """Return the member as etcd writes it: fields in this order, no blanks, no empty ones; peerURLs may be null."""
+        """Encode the member as etcd's compact JSON, in etcd's field order. Only peerURLs is kept if empty, as null."""
         fields: dict[str, object] = {"id": self.id, "peerURLs": list(self.peer_urls) or None}
         if self.is_learner:
             fields["isLearner"] = True
@@ -56,12 +56,12 @@ class MemberInfo:
 
 
 def member_key(member_id: int) -> bytes:
-    """Return the bucket key of a member: its id in lowercase hex without padding."""
+    """Return the bucket key of a member: its ID in lowercase hex without padding."""
     return f"{member_id:x}".encode()
 
 
 def keep_members(backend: Backend, known: Container[int]) -> None:
-    """Remove all members but the known ones: etcd 3.5 may have left some there that were removed long ago."""
+    """Remove all members that are not in ``known``. etcd 3.5 can leave removed members in the bucket."""
     for key, _ in list(backend.scan(Bucket.MEMBERS, b"", None)):
         if int(key, 16) not in known:
             backend.delete(Bucket.MEMBERS, key)
@@ -69,12 +69,12 @@ def keep_members(backend: Backend, known: Container[int]) -> None:
 
 @dataclass(slots=True)
 class Membership:
-    """The members by id, the ids that may never return, and the cluster version; all written through to the backend."""
+    """The members by ID, the removed IDs, and the cluster version. Every change is written to the backend."""
 
     backend: Backend
     cluster_id: int
     max_learners: int = 1
-    alone: bool = True  # this member's engine can replicate to no second voter
+    alone: bool = True  # the Raft engine does not support a second voter
     members: dict[int, MemberInfo] = field(default_factory=dict)
     removed: set[int] = field(default_factory=set)
     version: str = ""
@@ -94,7 +94,7 @@ class Membership:
         self._save(member)
 
     def remove(self, member_id: int) -> None:
-        """Remove a member; its id stays known."""
+        """Remove a member and record its ID as removed."""
         del self.members[member_id]
         self.removed.add(member_id)
         self.backend.delete(Bucket.MEMBERS, member_key(member_id))
@@ -105,7 +105,7 @@ class Membership:
         self._save(replace(self.members[member_id], is_learner=False))
 
     def set_peer_urls(self, member_id: int, peer_urls: tuple[str, ...]) -> None:
-        """Give a member other peer URLs."""
+        """Replace a member's peer URLs."""
         self._save(replace(self.members[member_id], peer_urls=peer_urls))
 
     def set_attributes(self, member_id: int, name: str, client_urls: Iterable[str]) -> None:
@@ -120,16 +120,16 @@ class Membership:
         self.backend.put(Bucket.CLUSTER, CLUSTER_VERSION_KEY, version.encode())
 
     def set_downgrade(self, downgrade: Downgrade) -> None:
-        """Note that a downgrade was enabled, or cancelled."""
+        """Record that a downgrade was enabled or canceled."""
         self.downgrade = downgrade
         self.backend.put(Bucket.CLUSTER, DOWNGRADE_KEY, downgrade.to_json())
 
     def sorted(self) -> list[MemberInfo]:
-        """Return all members by ascending id (the order of MemberList)."""
+        """Return all members by ascending ID (the order of MemberList)."""
         return [self.members[i] for i in sorted(self.members)]
 
     def conf_state(self) -> ConfState:
-        """Return the ids of voters and of learners."""
+        """Return the IDs of voters and of learners."""
         members = self.sorted()
         return ConfState(
             voters=tuple(m.id for m in members if not m.is_learner),

@@ -1,7 +1,7 @@
-"""The checks before a membership change is proposed, so that the cluster keeps its quorum.
+"""Checks that protect the quorum before a membership change is proposed.
 
-The rules are in docs/protocol/membership.md#order-of-checks.  Those of --strict-reconfig-check go by who has started,
-and by whom the asked member is connected with.
+The rules are in docs/protocol/membership.md#order-of-checks. The --strict-reconfig-check rules depend on which members
+have started, and on which members are connected to the member that received the request.
 """
 
 from __future__ import annotations
@@ -13,21 +13,24 @@ from pyetcd.errors import NotEnoughStarted, UnhealthyCluster
 from pyetcd.state.cluster.membership import MemberInfo, Membership
 
 ActiveFor = Callable[[int], float]
-"""Returns the seconds since another member answers, 0 while it does not.
+"""Returns the seconds for which a member has been reachable, or 0 if it is unreachable.
 
-For the checks here it is endless for the asked member itself.
+For these checks, the value for the local member is infinite.
 """
 HEALTHY_SECONDS: Final = 5.0
 """Seconds for which another member must have been connected to count as healthy."""
 
 
 def quorum(voters: int) -> int:
-    """Return how many of so many voters must agree."""
+    """Return the size of a quorum of ``voters`` voters."""
     return voters // 2 + 1
 
 
 def check_addition(membership: Membership, new: MemberInfo, active_for: ActiveFor) -> None:
-    """Raise NotEnoughStarted or UnhealthyCluster; one voter alone may always get company."""
+    """Raise NotEnoughStarted or UnhealthyCluster if the addition is unsafe.
+
+    A cluster whose only voter has started may always add a member.
+    """
     voters = _voters(membership)
     if len(voters) == 1 and voters[0].name:
         return
@@ -38,9 +41,10 @@ def check_addition(membership: Membership, new: MemberInfo, active_for: ActiveFo
 
 
 def check_removal(membership: Membership, member_id: int, active_for: ActiveFor, *, strict: bool) -> None:
-    """Raise NotEnoughStarted or UnhealthyCluster.
+    """Raise NotEnoughStarted or UnhealthyCluster if the removal is unsafe.
 
-    Learners and members that are down may always go, the last voter never.
+    A learner can always be removed, and an unreachable member skips the health check. The last voter can never be
+    removed.
     """
     leaving = membership.members.get(member_id)
     if leaving is not None and leaving.is_learner:
@@ -54,7 +58,7 @@ def check_removal(membership: Membership, member_id: int, active_for: ActiveFor,
 
 
 def check_promotion(membership: Membership) -> None:
-    """Raise NotEnoughStarted unless enough voters have started; the learner has."""
+    """Raise NotEnoughStarted unless enough voters have started. The learner counts as started."""
     voters = _voters(membership)
     if _started(voters) + 1 < quorum(len(voters) + 1):
         raise NotEnoughStarted

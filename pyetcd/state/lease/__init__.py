@@ -1,1 +1,1 @@
-"""Leases: which keys end when.  Pure: time is an argument, effects are return values."""
+"""Leases and their expiry. This package does no I/O: time is an argument, and effects are return values."""

@@ -1,13 +1,13 @@
-"""One lease: its record on disk and its life.
+"""A lease, its stored record and its lifecycle.
 
-Its life, as a client could tell it:
+The lifecycle, as a client observes it:
 
     PAUSED ──promote──▶ RUNNING ──time──▶ EXPIRED ──revoke──▶ GONE
        ◀──demote─────────┘  ▲ renew          │
        ◀──demote─────────────────────────────┘
 
-PAUSED: this member is not the leader, nothing expires here.  EXPIRED: the deadline has passed and the revoke is on its
-way through the log; a renewal may not revive it.  Every state with every input: tests/state/lease/test_lease_states.py.
+A lease is PAUSED on a member that is not the leader, and does not expire there. It is EXPIRED after its deadline while
+its revocation is in flight, and cannot be renewed. tests/state/lease/test_lease_states.py tests every transition.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ from pyetcd.pb.lease_pb2 import Lease as LeaseRecord
 NO_LEASE: Final = 0
 MAX_TTL: Final = 9_000_000_000
 REVOKE_RATE: Final = 1000
-"""Revokes a second."""
+"""The maximum number of revocations per second."""
 _UINT64: Final = (1 << 64) - 1
 
 
@@ -34,12 +34,13 @@ class LeaseState(Enum):
 
 
 class Lease:
-    """One lease and its keys.
+    """A lease and its keys.
 
-    ttl           seconds, as granted
-    deadline      in seconds of the caller's clock, ``inf`` while paused
-    checkpointed  remaining seconds at the last checkpoint, 0 when there is none
-    waiters       called once, when a renewal that found the lease expired can be decided (it is gone or paused)
+    Attributes:
+        ttl: The granted TTL in seconds.
+        deadline: The expiry time on the caller's clock, or ``inf`` while the lease is paused.
+        checkpointed: The remaining seconds at the last checkpoint, or 0 if there is no checkpoint.
+        waiters: Callbacks of renewals that found the lease expired. Each runs once the lease is revoked or paused.
     """
 
     __slots__ = ("checkpointed", "deadline", "id", "keys", "proposed_checkpoint", "ttl", "waiters")
@@ -56,7 +57,7 @@ class Lease:
 
     @property
     def full(self) -> int:
-        """Seconds that a new term of this lease lasts: the checkpoint if there is one, else the granted TTL."""
+        """The seconds that the lease lasts after a restart of its timer: the checkpoint if any, or else the TTL."""
         return self.checkpointed or self.ttl
 
     def restart(self, now: float, extend: float = 0.0) -> None:
@@ -68,9 +69,9 @@ class Lease:
         return LeaseState.RUNNING if now < self.deadline else LeaseState.EXPIRED
 
     def remaining(self, now: float) -> int:
-        """Return the whole seconds left, truncated; less than ``ttl`` even within the instant of the grant.
+        """Return the remaining whole seconds, rounded down. The result is less than ``ttl`` even at grant time.
 
-        Official etcd reads its clock again for the answer, so some time has always passed there.
+        This matches etcd, which reads its clock again for the response, so that some time has always passed.
         """
         left = self.deadline - now
         return ceil(left) - 1 if left > 0 else int(left)
@@ -82,7 +83,7 @@ class Lease:
             wake()
 
     def record(self) -> bytes:
-        """Return the leasepb.Lease that lies in the ``lease`` bucket."""
+        """Return the encoded leasepb.Lease for the ``lease`` bucket."""
         return LeaseRecord(ID=self.id, TTL=self.ttl, RemainingTTL=self.checkpointed).SerializeToString()
 
 
@@ -97,11 +98,11 @@ def from_record(value: bytes, min_ttl: int) -> Lease:
 
 
 def spread_deadlines(leases: Collection[Lease], now: float, extend: float, rate: int = REVOKE_RATE) -> None:
-    """Keep leases that were renewed together (a leader change renews all) from all ending in the same second.
+    """Spread out the deadlines of leases that were renewed together, as all leases are at a leader change.
 
-    Within each window that starts with the earliest end, three quarters of ``rate`` may end; a later one is moved back
-    in proportion (docs/protocol/lease.md#times-after-a-leader-change).  Fewer than ``rate`` leases stay as they are.
-    ``extend``: seconds the deadlines were already extended by.
+    In each window that starts at the earliest deadline, three quarters of ``rate`` leases may expire. Further leases
+    are delayed proportionally (docs/protocol/lease.md#times-after-a-leader-change). Nothing changes if there are fewer
+    than ``rate`` leases. ``extend`` is the number of seconds by which the deadlines were already extended.
     """
     if len(leases) < rate:
         return

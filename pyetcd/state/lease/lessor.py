@@ -1,7 +1,7 @@
-"""Granting, renewing, expiring and revoking leases (docs/protocol/lease.md).
+"""Grants, renews, expires and revokes leases (docs/protocol/lease.md).
 
-Every member applies grants and revokes; only the primary (the leader) counts time.  All times are seconds of one
-monotonic clock, handed in as ``now``.
+Every member applies grants and revocations, but only the primary (the leader) tracks expiry. All times are in seconds
+on one monotonic clock, and are passed in as ``now``.
 """
 
 from __future__ import annotations
@@ -16,9 +16,9 @@ from pyetcd.state.lease.queue import DueQueue
 from pyetcd.state.mvcc.backend import Backend, Bucket
 
 EXPIRED_LIMIT: Final = 500
-"""Leases given out by one expired() pass; with two passes a second this is etcd's 1000 revokes a second."""
+"""The maximum leases that one expired() call returns. Two calls per second give etcd's rate of 1000 per second."""
 RETRY_SECONDS: Final = 3.0
-"""Seconds that a revoke may take before the lease is given out again."""
+"""Seconds after which an expired lease is reported again if it has not been revoked."""
 CHECKPOINT_LIMIT: Final = 1000
 """Checkpoints in one log entry."""
 
@@ -26,9 +26,10 @@ CHECKPOINT_LIMIT: Final = 1000
 class Lessor:
     """All leases of a member.
 
-    min_ttl              seconds; a grant below it is raised silently
-    checkpoint_interval  seconds between checkpoints of a long lease's remaining time; None for no checkpoints at all,
-                         as in etcd by default
+    Attributes:
+        min_ttl: The minimum TTL in seconds. A lower TTL is silently raised to it.
+        checkpoint_interval: Seconds between checkpoints of a long lease's remaining TTL. None disables checkpoints,
+            which is etcd's default.
     """
 
     __slots__ = (
@@ -58,7 +59,7 @@ class Lessor:
         """The number of checkpoints that ``due_checkpoints`` has returned."""
         self.primary = False
         self.read_until = inf
-        """The moment by which every renewal that had arrived has been read; the member keeps it up to date."""
+        """The time up to which all incoming renewals have been read. The member updates this value."""
         self.granted_count = self.renewed_count = self.revoked_count = self.expired_count = 0  # for the metrics
         self.granted_seconds = 0
         self.granted_sizes = [0] * (MAX_TTL.bit_length() + 1)
@@ -88,7 +89,7 @@ class Lessor:
         return lease.ttl
 
     def revoke(self, id: int) -> list[bytes]:
-        """Forget a lease; return its keys, ascending, to be deleted in one revision.  Raises LeaseNotFound."""
+        """Remove a lease and return its sorted keys, to be deleted in one revision. Raises LeaseNotFound."""
         lease = self._leases.pop(id, None)
         if lease is None:
             raise LeaseNotFound
@@ -119,7 +120,7 @@ class Lessor:
             del self._leases[id].keys[key]
 
     def checkpoint(self, id: int, remaining: int, now: float) -> None:
-        """Remember the remaining seconds; they count at the next promote().  0 means the full TTL again."""
+        """Store the remaining seconds, which take effect at the next promote(). 0 restores the full TTL."""
         lease = self._leases.get(id)
         if lease is None:
             return
@@ -129,7 +130,7 @@ class Lessor:
             self._schedule_checkpoint(lease, now)
 
     def mirror(self, id: int, ttl: int, now: float) -> None:
-        """Make a lease as another cluster has it: grant it, or follow a change of its TTL."""
+        """Replicate a lease of another cluster by granting it or updating its TTL."""
         lease = self._leases.get(id)
         if lease is None:
             self.grant(id, ttl, now)
@@ -137,14 +138,14 @@ class Lessor:
             lease.ttl, lease.checkpointed = ttl, 0
             self._backend.put(Bucket.LEASE, record_key(id), lease.record())
 
-    # -- questions --------------------------------------------------------------------------------------------
+    # -- queries ----------------------------------------------------------------------------------------------
 
     def lease_of_key(self, key: bytes) -> int:
-        """Return the id of the lease that ``key`` is attached to, 0 for none."""
+        """Return the ID of the lease that ``key`` is attached to, 0 for none."""
         return self._lease_of.get(key, NO_LEASE)
 
     def attached(self, keys: Iterable[bytes]) -> list[tuple[bytes, int]]:
-        """Return those of ``keys`` that are attached to a lease, with its id."""
+        """Return those of ``keys`` that are attached to a lease, with its ID."""
         lease_of = self._lease_of
         return [(key, lease_of[key]) for key in keys if key in lease_of] if lease_of else []
 
@@ -157,7 +158,7 @@ class Lessor:
         return list(lease.keys) if lease is not None else []
 
     def keys_of(self, id: int) -> Collection[bytes]:
-        """Return the attached keys without copying them: good until the next change."""
+        """Return the attached keys without copying them. The result is valid until the next change."""
         lease = self._leases.get(id)
         return lease.keys if lease is not None else ()
 
@@ -171,7 +172,7 @@ class Lessor:
         return lease.ttl, lease.remaining(now), list(lease.keys)
 
     def leases(self, now: float) -> list[int]:
-        """Return the ids of all leases, the one that ends first in front."""
+        """Return the IDs of all leases in order of expiry."""
         return [lease.id for lease in sorted(self._leases.values(), key=lambda each: (each.deadline, each.id))]
 
     def state(self, id: int, now: float) -> LeaseState:
@@ -181,13 +182,14 @@ class Lessor:
     def __len__(self) -> int:
         return len(self._leases)
 
-    # -- the primary's business -------------------------------------------------------------------------------
+    # -- primary only -----------------------------------------------------------------------------------------
 
     def renew(self, id: int, now: float) -> int | None:
-        """Start a lease anew; return its TTL, None when there is none, 0 when it has expired and is not revoked yet.
+        """Renew a lease. Return its TTL, None if it does not exist, or 0 if it has expired but is not revoked yet.
 
-        One that has ended since ``read_until`` goes on: the renewal may have lain in its socket. After a 0 the answer
-        is not known before the revoke is applied: ask when_settled().  Raises NotPrimaryLessor.
+        A lease whose deadline is after ``read_until`` is still renewed, because the renewal may have waited in its
+        socket. After a result of 0, the response is not known until the revocation is applied, so call when_settled().
+        Raises NotPrimaryLessor.
         """
         if not self.primary:
             raise NotPrimaryLessor
@@ -197,7 +199,7 @@ class Lessor:
         if now >= lease.deadline <= self.read_until:
             return 0
         lease.deadline = now + (lease.checkpointed or lease.ttl)
-        if lease.checkpointed:  # perhaps earlier than it was
+        if lease.checkpointed:  # the deadline may have moved earlier
             self._expiries.schedule(id, lease.deadline)
         self.renewed_count += 1
         return lease.ttl
@@ -231,7 +233,7 @@ class Lessor:
         self._leases[id].waiters.append(wake)
 
     def expired(self, now: float, limit: int = EXPIRED_LIMIT) -> list[int]:
-        """Return the leases to revoke now; one comes again after RETRY_SECONDS should its revoke have failed."""
+        """Return the leases to revoke now. A lease that is not revoked is returned again after RETRY_SECONDS."""
         due: list[int] = []
         while len(due) < limit and (id := self._expiries.take(now)) is not None:
             deadline = self._leases[id].deadline
@@ -244,7 +246,7 @@ class Lessor:
         return due
 
     def due_checkpoints(self, now: float, limit: int = CHECKPOINT_LIMIT) -> list[tuple[int, int]]:
-        """Return id and remaining seconds, rounded up, of long leases to propose as one LeaseCheckpointRequest."""
+        """Return ID and remaining seconds, rounded up, of long leases to propose as one LeaseCheckpointRequest."""
         due: list[tuple[int, int]] = []
         while len(due) < limit and (id := self._checkpoints.take(now)) is not None:
             lease = self._leases[id]
@@ -256,7 +258,7 @@ class Lessor:
         return due
 
     def promote(self, now: float, extend: float) -> None:
-        """Become primary: every lease starts anew, ``extend`` seconds longer, and no second gets too many ends."""
+        """Become the primary. Restart every lease with ``extend`` extra seconds, and spread out the deadlines."""
         self.primary = True
         self._expiries.clear()
         self._checkpoints.clear()
@@ -268,14 +270,14 @@ class Lessor:
             self._schedule_checkpoint(lease, now)
 
     def set_remaining(self, id: int, remaining: float, now: float) -> None:
-        """Let a lease end in ``remaining`` seconds; nothing happens when it is gone or this member is not primary."""
+        """Make a lease expire in ``remaining`` seconds. Does nothing for an unknown lease or on a non-primary."""
         lease = self._leases.get(id)
         if lease is not None and self.primary:
             lease.deadline = now + remaining
             self._expiries.schedule(id, lease.deadline)
 
     def demote(self) -> None:
-        """Stop being primary: nothing expires here any more."""
+        """Stop being the primary, which pauses all leases."""
         self.primary = False
         self._expiries.clear()
         self._checkpoints.clear()
@@ -286,7 +288,7 @@ class Lessor:
     # -- restart ----------------------------------------------------------------------------------------------
 
     def load(self, attachments: Iterable[tuple[bytes, int]] = ()) -> None:
-        """Read all leases from the backend; ``attachments`` are key and lease id of every live key that has a lease.
+        """Read all leases from the backend; ``attachments`` are key and lease ID of every live key that has a lease.
 
         All leases are paused until promote().  An attachment to a lease that does not exist is ignored.
         """
@@ -305,7 +307,7 @@ class Lessor:
         for lease in gone.values():
             lease.settle()
 
-    # -- inside -----------------------------------------------------------------------------------------------
+    # -- internals --------------------------------------------------------------------------------------------
 
     def _start(self, lease: Lease, now: float) -> None:
         lease.restart(now)

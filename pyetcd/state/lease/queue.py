@@ -1,8 +1,8 @@
-"""The lease that comes next: a heap that tolerates being out of date.
+"""A heap of lease deadlines that tolerates outdated entries.
 
-A renewal is the hot path, so it does not touch the heap, which would cost it 0.6 µs (`make micro`).  An entry says
-"check this lease at that time"; the lessor compares it with the lease's present deadline and puts it back when it came
-too early.
+Renewals are on the hot path, so they do not update the heap, which would cost 0.6 µs each (`make micro`). An entry only
+says when to check a lease. The lessor compares the entry with the lease's current deadline, and reschedules the entry
+if it is too early.
 """
 
 from __future__ import annotations
@@ -11,7 +11,7 @@ from heapq import heappop, heappush
 
 
 class DueQueue:
-    """Ids by the time (seconds) at which they want to be checked; at most one live entry per id."""
+    """A queue of IDs, ordered by the time in seconds at which to check them. Each ID has at most one valid entry."""
 
     __slots__ = ("_due", "_heap")
 
@@ -20,7 +20,7 @@ class DueQueue:
         self._due: dict[int, float] = {}
 
     def schedule(self, id: int, due: float) -> None:
-        """Have ``id`` checked at ``due``, and not at the time scheduled for it before."""
+        """Schedule a check of ``id`` at ``due``, replacing any earlier schedule."""
         self._due[id] = due
         heappush(self._heap, (due, id))
         if len(self._heap) > 64 + 2 * len(self._due):
@@ -34,7 +34,7 @@ class DueQueue:
         self._due.clear()
 
     def take(self, now: float) -> int | None:
-        """Take out the id whose time came first; return None when nothing is due at ``now``."""
+        """Remove and return the ID that is due first, or return None if nothing is due at ``now``."""
         heap, live = self._heap, self._due
         while heap and heap[0][0] <= now:
             due, id = heappop(heap)
@@ -47,7 +47,7 @@ class DueQueue:
         return len(self._due)
 
     def _compact(self) -> None:
-        """Drop the entries that were replaced or forgotten, so that the heap stays in proportion to the ids."""
+        """Drop the entries that were replaced or forgotten, so that the heap stays in proportion to the IDs."""
         self._heap = sorted((due, id) for id, due in self._due.items())
 
     def check(self) -> None:

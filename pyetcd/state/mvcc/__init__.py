@@ -1,4 +1,4 @@
-"""Multi-version key-value state: etcd's revisions, index, compaction and hashes.  Pure: no I/O but the Backend."""
+"""The multi-version key-value store: revisions, the index, compaction and hashes. Its only I/O is the Backend."""
 
 from pyetcd.state.mvcc.backend import Backend, Bucket
 from pyetcd.state.mvcc.compaction import Compaction

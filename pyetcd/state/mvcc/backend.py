@@ -1,7 +1,7 @@
-"""The backend as the core needs it: ten buckets of ordered bytes, written in atomic batches.
+"""The backend interface: ten buckets of ordered keys and values, written in atomic batches.
 
-The names are etcd's bucket names (docs/protocol/files.md#buckets), so that any implementation keeps a database that
-official tools would recognise.  ``storage/rocks.py`` keeps it on disk, ``memory.py`` in memory.
+The buckets have etcd's names (docs/protocol/files.md#buckets), so etcd's tools would recognize the contents of any
+implementation. ``storage/rocks.py`` stores the data on disk, and ``memory.py`` stores it in memory.
 """
 
 from __future__ import annotations
@@ -29,39 +29,42 @@ class Bucket(StrEnum):
 
 
 class EarlyBatch(Protocol):
-    """Rows of the ``key`` bucket that are written before they count (see Backend.early_batch)."""
+    """Rows of the ``key`` bucket that are written before they become valid. See Backend.early_batch."""
 
     def put(self, bucket: Bucket, key: bytes, value: bytes) -> None:
         """Set one entry."""
 
     def put_all(self, bucket: Bucket, keys: Sequence[bytes], values: Sequence[bytes]) -> None:
-        """Set one entry for each key, with the value beside it."""
+        """Set each key to the corresponding value."""
 
     def get(self, bucket: Bucket, key: bytes) -> bytes | None:
         """Return a value that is in the batch or in the backend, None when there is none."""
 
     def write(self) -> bool:
-        """Pass on the rows gathered since the last call; return False when the disk has enough to do already."""
+        """Write the rows added since the last call.
+
+        Return False if the disk is too busy and the call must be retried.
+        """
 
     def join(self) -> None:
-        """Have all rows count from now on, as part of the next commit."""
+        """Make all rows valid as part of the next commit."""
 
 
 class Backend(Protocol):
-    """Ordered buckets.
+    """A set of ordered buckets.
 
-    Writes are visible to ``get`` and ``scan`` at once and become one atomic batch in ``commit``.  After a crash the
-    state is the one after some prefix of the commits; which prefix is the implementation's promise.
+    Writes are immediately visible to ``get`` and ``scan``, and ``commit`` turns them into one atomic batch. After a
+    crash, the state reflects a prefix of the commits. Each implementation defines how long that prefix is.
     """
 
     def put(self, bucket: Bucket, key: bytes, value: bytes) -> None:
         """Set one entry."""
 
     def put_all(self, bucket: Bucket, keys: Sequence[bytes], values: Sequence[bytes]) -> None:
-        """Set one entry for each key, with the value beside it."""
+        """Set each key to the corresponding value."""
 
     def delete(self, bucket: Bucket, key: bytes, value: bytes | None = None) -> None:
-        """Remove one entry; absent keys are ignored.  ``value`` is the one it has, where that was just read."""
+        """Remove one entry. A missing key is ignored. Pass the entry's ``value`` if it is already known."""
 
     def get(self, bucket: Bucket, key: bytes) -> bytes | None:
         """Return the value of a key, None when there is none."""
@@ -69,23 +72,23 @@ class Backend(Protocol):
     def scan(self, bucket: Bucket, start: bytes, end: bytes | None, limit: int = 0) -> list[tuple[bytes, bytes]]:
         """Return the entries of ``[start, end)`` in ascending byte order.
 
-        Without ``end`` they reach to the end of the bucket; a ``limit`` of 0 is none.
+        If ``end`` is None, the scan continues to the end of the bucket. A ``limit`` of 0 means no limit.
         """
 
     def columns(self, bucket: Bucket, size: int) -> tuple[int, Iterator[Rows]]:
-        """Return a whole bucket for a load: up to ``size`` rows at a time as two parallel columns, ascending.
+        """Read an entire bucket in ascending order, as key and value columns of up to ``size`` rows.
 
-        The first result says how many bytes in front of each key are the implementation's own, to be skipped: cutting
-        them off a million keys would be a million copies.  Nothing may be written meanwhile.
+        The first result is the number of internal prefix bytes to skip in each key. Stripping them here would copy
+        every key. The backend must not be written during the iteration.
         """
 
     def commit(self) -> None:
         """Make everything written since the last commit one atomic batch."""
 
     def early_batch(self, start: bytes) -> EarlyBatch:
-        """Begin a batch that is too large to be written in one go: revisions from the key ``start`` on, where none is.
+        """Begin a batch that is too large for one write. It holds new revisions from the unused key ``start`` on.
 
-        Until ``join`` no read of the backend shows them, whatever is committed meanwhile, and a crash takes them all.
+        Until ``join``, backend reads do not see these rows, even after other commits, and a crash discards all of them.
         """
 
 

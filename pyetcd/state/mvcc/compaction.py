@@ -1,11 +1,13 @@
-"""Compaction: logical at once, then a background pass in bounded steps (docs/protocol/kv.md#compact).
+"""Compaction takes effect immediately, and a background pass then removes the data (docs/protocol/kv.md#compact).
 
-    scheduled -> index (what to drop, from the list of changes) -> backend (delete and hash, in batches) -> done
+The pass runs in bounded steps and has two phases. The index phase finds the revisions to drop in the list of changes.
+The backend phase deletes and hashes them in batches.
 
-``scheduledCompactRev`` is written before, ``finishedCompactRev`` with the last batch; a store loaded in between
-starts the pass again from its beginning.  The steps never commit: batches reach the disk in order, so any prefix of
-them is a state from which that works.  Reads of the past that are under way when a compaction is asked for are
-answered as if it were not: its pass waits for them.
+``scheduledCompactRev`` is written before the pass, and ``finishedCompactRev`` with its last batch. A store that is
+loaded in between restarts the pass. The steps never commit. Batches reach the disk in order, so the pass can restart
+from any prefix of them.
+
+The pass waits for reads of old revisions that were already in progress, so the compaction does not affect them.
 """
 
 from __future__ import annotations
@@ -25,7 +27,7 @@ FINISHED: Final = b"finishedCompactRev"
 BATCH_LIMIT: Final = 1000  # etcd's --compaction-batch-limit
 INDEX_SLICE: Final = 500  # about a millisecond
 DROP_SLICE: Final = 2000  # about a millisecond; one key may have a million old revisions
-TRIM_SLICE: Final = 20_000  # each cut moves the rest of the list, so not too few at once
+TRIM_SLICE: Final = 20_000  # each trim moves the rest of the list, so it should be large
 
 
 def read_meta(index: Index, name: bytes) -> int | None:
@@ -49,10 +51,12 @@ def schedule(index: Index, cache: HashCache, revision: int, previous: Compaction
 class Compaction:
     """The background pass of one compaction.
 
-    hash       set at the end
-    is_cached  whether ``hash`` answers later requests: only when the compaction before was finished when this one was
-               asked for, and in this run of the process (etcd has the outcome of those on disk)
-    deleted    backend entries removed so far
+    Attributes:
+        hash: The hash of the compacted store, which is set when the pass ends.
+        is_cached: Whether ``hash`` is cached for later requests. This requires that the previous compaction had
+            finished when this one was requested, and that the request was made since startup. etcd has the outcome of
+            earlier requests on disk.
+        deleted: The number of backend entries removed so far.
     """
 
     __slots__ = (
@@ -93,14 +97,14 @@ class Compaction:
 
     @property
     def in_backend(self) -> bool:
-        """True once the index is done: from then on steps are batches of the backend."""
+        """True once the index phase is complete. Each later step is a backend batch."""
         return self._previous is None and self._hasher is not None
 
     def step(self, batch_limit: int = BATCH_LIMIT) -> bool:
-        """Do one bounded piece of work; return True when all is done.
+        """Run one bounded step, and return True when the pass is complete.
 
-        Earlier compactions and earlier reads go first.  Nothing is done while a draft is under way: it has entered its
-        changes in the history already.
+        Earlier compactions and earlier reads finish first. The pass pauses while a draft is in progress, because the
+        draft has already added its changes to the history.
         """
         if self._index.drafting:
             return False
@@ -119,7 +123,7 @@ class Compaction:
         return self.done
 
     def _index_step(self) -> None:
-        """Forget old revisions of some keys: every key with something to drop has a change <= revision in the list."""
+        """Drop the old revisions of some keys. Every affected key has a listed change at or before ``revision``."""
         history, live, revision = self._index.history, self._index.live, self.revision
         stop = history.position_after(revision)
         start = max(self._position, history.trimmed)
@@ -128,7 +132,7 @@ class Compaction:
             dropped = history.compact_key(key, live.revision_of(key), revision, DROP_SLICE)
             self._drop.update(dropped)
             count += len(dropped)
-            if count >= DROP_SLICE:  # this key may have more of them
+            if count >= DROP_SLICE:  # this key may have more revisions to drop
                 self._position = at
                 break
         if self._position >= stop and history.trim_changes(revision, TRIM_SLICE):
@@ -139,7 +143,7 @@ class Compaction:
                 self._hasher = Hasher(self.previous_revision, [self._drop] if found.value else [])
 
     def _keeps_anything(self) -> Generator[None, None, bool]:
-        """Tell whether any revision is kept; if none is, etcd hashes what the previous compaction had left."""
+        """Return whether any revision is kept. If none is kept, etcd hashes what the previous compaction left."""
         if (yield from live_at(self._index, self.revision)):
             return True
         history, bound = self._index.history, after(self.revision)

@@ -1,8 +1,7 @@
-"""Deleting an interval, or the keys of a lease, leaf by leaf and column by column: a million may go in one request.
+"""Deletes an interval or the keys of a lease in bulk, leaf by leaf. One request may delete a million keys.
 
-Measured with the put before it: 4 µs for each of two thousand keys, against 11 when they go one by one (`make micro`).
-
-All of it can be done in slices: functions named ``..._steps`` yield between them, on a store that is not read meanwhile
+For 2,000 keys, a put and a bulk delete together take 4 µs per key, compared with 11 µs for individual deletes
+(`make micro`). The functions named ``..._steps`` yield between slices, and must run on a store that has no readers
 (draft.py).
 """
 
@@ -21,15 +20,15 @@ from pyetcd.state.mvcc.record import encode_deleted, encode_tombstones, frame
 from pyetcd.state.mvcc.revision import MAIN_SHIFT, TOMBSTONE, tombstone_keys
 
 SLICE: Final = 500
-"""Keys deleted between two chances to do something else: two milliseconds."""
+"""The number of keys deleted per slice, which takes about 2 ms."""
 SORTED: Final = 3000
-"""Keys that are only sorted between two such chances."""
+"""The number of keys assigned to leaves per slice."""
 
 
 class Deletions(Sequence[Change]):
-    """The changes of one delete, each made when it is asked for: few of a million may be watched.
+    """The changes of one delete. Each Change is created on demand, because few of the keys may be watched.
 
-    ``keys`` are ascending; beside them ``prevs`` has the framed KeyValue each one had.
+    ``keys`` is sorted, and ``prevs`` has the previous framed KeyValue of each key.
     """
 
     __slots__ = ("keys", "main", "prevs")
@@ -55,7 +54,7 @@ class Deletions(Sequence[Change]):
 
 
 def keys_of(changes: Sequence[Change]) -> Sequence[bytes]:
-    """Return the key of each change; for Deletions without making the changes."""
+    """Return the key of each change, without creating the Change objects of a Deletions."""
     return changes.keys if type(changes) is Deletions else [change.key for change in changes]
 
 
@@ -68,7 +67,7 @@ def erase(index: Index, key: bytes, end: bytes, main: int, sub: int) -> Deletion
 
 
 def erase_steps(index: Index, key: bytes, end: bytes, sub: int, deleted: Deletions) -> Iterator[None]:
-    """Do what ``erase`` does in slices; ``deleted`` grows."""
+    """The sliced form of ``erase``. It appends to ``deleted``."""
     live = index.live
     start, stop = live.bounds(key, end or key + b"\0")
     mark = SLICE
@@ -93,9 +92,9 @@ def erase_keys(index: Index, keys: Iterable[bytes], main: int) -> Deletions:
 
 
 def erase_keys_steps(index: Index, keys: Iterable[bytes], deleted: Deletions) -> Iterator[None]:
-    """Do what ``erase_keys`` does in slices.
+    """The sliced form of ``erase_keys``.
 
-    Sorting a million keys would be felt; sorting those of one leaf is not.
+    The keys are sorted leaf by leaf, because sorting a million keys in one step would block the event loop.
     """
     firsts = index.live.firsts
     by_leaf: defaultdict[int, list[bytes]] = defaultdict(list)
@@ -128,7 +127,7 @@ def _erase_names(index: Index, names: list[bytes], deleted: Deletions) -> None:
 
 
 def _bury(index: Index, keys: list[bytes], revs: list[int], prevs: list[bytes], sub: int, deleted: Deletions) -> None:
-    """Write the tombstones of neighbours whose live revisions were ``revs``."""
+    """Write the tombstones for ``keys`` of one leaf, whose live revisions were ``revs``."""
     history, count, main = index.history, len(keys), deleted.main
     sub += len(deleted)
     first = main << MAIN_SHIFT | sub << 1 | TOMBSTONE

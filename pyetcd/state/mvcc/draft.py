@@ -1,7 +1,7 @@
-"""A revision in the making: written to in slices, while reads get the store as it was.
+"""A draft of the next revision, which is written in slices while readers see the previous state.
 
-``store`` is a Store of its own whose live and dead keys are copied as far as they change.  The changes it adds to the
-history of keys carry its revision, which no read asks for yet.  Compactions wait until the draft is accepted.
+``store`` is a separate Store with copy-on-write live and dead keys. The changes that it adds to the shared history have
+the next revision, which no read can request yet. Compactions wait until the draft is accepted.
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ from pyetcd.state.mvcc.store import Store
 from pyetcd.state.mvcc.tree import LiveTree
 
 LEAVES: Final = 4
-"""Replaced leaves that are freed in one slice: two thousand entries at most."""
+"""The number of replaced leaves that one slice frees, which is at most 2,000 entries."""
 
 
 class RevisionDraft:
@@ -25,7 +25,7 @@ class RevisionDraft:
         assert not base.drafting
         self.base = base
         self.early = base.backend.early_batch(main_key(base.revision + 1))
-        self.store = store = Store(cast("Backend", self.early))  # all that writing needs
+        self.store = store = Store(cast("Backend", self.early))  # has all the methods that writes need
         store.live, store.history = base.live.draft(), base.history.draft()
         store.hashes, store.compact_revision = base.hashes, base.compact_revision
         store.keys_only_shows_lease = base.keys_only_shows_lease
@@ -33,9 +33,9 @@ class RevisionDraft:
         base.drafting = True
 
     def accept(self) -> LiveTree:
-        """Have the store read this revision from now on; its rows belong to the next commit of the backend.
+        """Make this revision current. Its rows become part of the backend's next commit.
 
-        Returns the tree as it was, for ``free_tree``.
+        Return the previous tree, to be passed to ``free_tree``.
         """
         base, store = self.base, self.store
         before, base.live = base.live, store.live
@@ -48,7 +48,7 @@ class RevisionDraft:
 
 
 def free_tree(before: LiveTree) -> Iterator[None]:
-    """Free a replaced tree in slices: a million entries at once take a tenth of a second."""
+    """Free a replaced tree in slices. Freeing a million entries in one step takes 0.1 seconds."""
     while before.leaves:
         del before.leaves[-LEAVES:]
         yield

@@ -19,7 +19,7 @@ from pyetcd.state.mvcc.revision import MAIN_SHIFT, TOMBSTONE, after, main_key, t
 from pyetcd.state.mvcc.revision_keys import RevisionKeySet
 
 BATCH: Final = 1000
-LEAVES: Final = 50  # leaves of live keys searched between two chances to do something else
+LEAVES: Final = 50  # the number of leaves searched per slice
 CACHED: Final = 10
 EMPTY_HASH: Final[int] = google_crc32c.extend(0, b"key")
 ENTRIES_PER_STEP: Final = 2000
@@ -31,9 +31,10 @@ Rows = Callable[[str], Iterable[tuple[bytes, bytes]]]
 
 
 class HashResult(NamedTuple):
-    """A hash and the revisions it is about.
+    """A hash and the revisions that it covers.
 
-    ``compact_revision`` is the one the hash was computed under: a cached hash keeps the previous one.
+    ``compact_revision`` is the compact revision at the time of hashing. A cached hash has the previous compaction's
+    revision.
     """
 
     hash: int
@@ -42,7 +43,7 @@ class HashResult(NamedTuple):
 
 
 class HashCache:
-    """The hashes of the last ten compactions, by revision; asked before anything else, lost on restart."""
+    """The hashes of the last ten compactions, by revision. The cache is checked first and is lost on restart."""
 
     __slots__ = ("results",)
 
@@ -55,14 +56,14 @@ class HashCache:
         del self.results[:-CACHED]
 
     def find(self, revision: int) -> HashResult | None:
-        """Return the hash of the revision as requested: compact(0) leaves one that answers each later request for 0."""
+        """Return the cached hash for exactly this revision. After compact(0), every request for 0 gets that hash."""
         return next((r for r in self.results if r.hash_revision == revision), None)
 
 
 class Hasher:
-    """The checksum of backend entries, fed in order.
+    """Computes the checksum of backend entries that are fed in order.
 
-    ``skip`` are sets of backend keys that do not count when their main revision is <= ``compact_revision``.
+    ``skip`` contains sets of backend keys to ignore if their main revision is <= ``compact_revision``.
     """
 
     __slots__ = ("_compacted", "_lower", "_skip", "crc")
@@ -74,7 +75,7 @@ class Hasher:
         self._skip = skip
 
     def feed(self, entries: Entries) -> None:
-        """Add entries, which must not be younger than the revision that is hashed."""
+        """Add entries, which must not be newer than the hashed revision."""
         if entries and entries[0][0] < self._lower:
             entries = [entry for entry in entries if self._counts(entry[0])]
         self.crc = google_crc32c.extend(self.crc, b"".join(chain.from_iterable(entries)))
@@ -119,9 +120,9 @@ def _compute(index: Index, revision: int, compacted: int) -> Generator[None, Non
 def _skipped(index: Index, revision: int, compacted: int) -> Generator[None, None, list[RevisionKeySet]]:
     """Return the backend keys with main <= ``compacted`` that a compaction at ``revision`` would drop.
 
-    Among them are those that a running compaction has already forgotten and not yet deleted.  A tombstone at
-    ``revision`` counts as dropped here, unlike in a compaction.  When such a compaction would keep nothing at all,
-    nothing is skipped (etcd takes an empty keep set for "there was no compaction").
+    The result includes keys that a running compaction has removed from the index but not yet from the backend. Unlike
+    in a compaction, a tombstone at ``revision`` is treated as dropped. If the compaction would keep nothing, nothing is
+    skipped, because etcd interprets an empty keep set as no compaction.
     """
     skip = RevisionKeySet()
     if compacted < 0:
@@ -135,7 +136,7 @@ def _skipped(index: Index, revision: int, compacted: int) -> Generator[None, Non
                 continue
             n = bisect_left(revs, bound)
             if n > 2 and (to_key(revs[0]) in skip or to_key(revs[1]) in skip):
-                continue  # a key of many changes, met before: at most one of them is kept
+                continue  # this frequently changed key was already handled; at most one of its revisions is kept
             keeps, old = kept(index, key, revision), revs[:n]
             for first in range(0, n, BATCH):
                 if first:
@@ -148,9 +149,9 @@ def _skipped(index: Index, revision: int, compacted: int) -> Generator[None, Non
 
 
 def kept(index: Index, key: bytes, revision: int) -> int:
-    """Return the packed revision of ``key`` that HashKV thinks a compaction at ``revision`` would keep, 0 for none.
+    """Return the packed revision of ``key`` that HashKV treats as kept by a compaction at ``revision``, or 0.
 
-    A key deleted in ``revision`` and put again in the same transaction counts as deleted.
+    A key that is deleted in ``revision`` and put again in the same transaction is treated as deleted.
     """
     rev = index.live.revision_of(key)
     if not 0 < rev < after(revision):
@@ -163,7 +164,7 @@ def kept(index: Index, key: bytes, revision: int) -> int:
 
 
 def anything_kept(index: Index, revision: int) -> Generator[None, None, bool]:
-    """Tell whether kept() finds any key: one that has not changed since, or one of those that have."""
+    """Return whether kept() is nonzero for any key, whether or not the key has changed since ``revision``."""
     if (yield from live_at(index, revision - 1)):
         return True
     history = index.history
@@ -177,7 +178,7 @@ def anything_kept(index: Index, revision: int) -> Generator[None, None, bool]:
 
 
 def live_at(index: Index, revision: int) -> Generator[None, None, bool]:
-    """Tell whether any live key has not changed since ``revision``."""
+    """Return whether any live key has not changed since ``revision``."""
     bound, live, first = after(revision), index.live, b""
     while True:
         i, _ = live.position(first)
@@ -190,9 +191,9 @@ def live_at(index: Index, revision: int) -> Generator[None, None, bool]:
 
 
 def hash_buckets(moment: Callable[[], Rows]) -> Iterator[int | None]:
-    """Yield None between slices, then the CRC-32C over name, keys and values of each bucket in name order.
+    """Yield None between slices, and then the CRC-32C of all bucket names, keys and values, in bucket name order.
 
-    ``moment`` is called with the first step and returns the rows of all buckets as they are then.
+    ``moment`` is called in the first step and returns a snapshot of all buckets.
     """
     crc, rows_of = 0, moment()
     for bucket in sorted(Bucket, key=lambda b: b.value):

@@ -1,6 +1,6 @@
-"""The past that the live tree does not know: superseded revisions, dead keys, and the changes since the compaction.
+"""The history that is not in the live tree: superseded revisions, deleted keys and changes since the compaction.
 
-A key that was written once and lives has no entry here, so a freshly loaded or compacted store needs nothing per key.
+A live key that was written only once has no entry here, so a newly loaded or compacted store needs no memory per key.
 """
 
 from __future__ import annotations
@@ -12,7 +12,7 @@ from typing import Final, overload
 from pyetcd.state.mvcc.revision import MAIN_SHIFT, TOMBSTONE, after, text, to_key
 from pyetcd.state.mvcc.sorted_keys import SortedKeys
 
-LONG: Final = 32  # revisions of a key; from here on they are a list that grows in place
+LONG: Final = 32  # above this many revisions, a key's tuple becomes a list that grows in place
 PARTS: Final = 256
 MASK: Final = PARTS - 1
 
@@ -20,10 +20,10 @@ Revisions = Sequence[int]
 
 
 class Revs:
-    """Keys and their revisions, in parts by hash; hot paths look into ``parts[hash(key) & MASK]`` themselves.
+    """Maps keys to their revisions, sharded by hash. Hot paths access ``parts[hash(key) & MASK]`` directly.
 
-    One large dictionary stands still for 23 ms when it grows for its 700,000th key, and twice as long next time (`make
-    micro`).
+    A single dict would stall for 23 ms when it resizes at 700,000 keys, and twice as long at the next resize
+    (`make micro`).
     """
 
     __slots__ = ("parts",)
@@ -69,15 +69,16 @@ class Revs:
 
 
 class History:
-    """The revisions before the present.
+    """The revisions before the current revision.
 
-    revs                        key -> packed revisions, ascending: all but the live one; for a dead key all, a
-                                tombstone last
-    changed_revs, changed_keys  every change with main >= the compact revision, in order
-    trimmed                     number of changes cut off in front, so that a position survives trimming
+    Short revision sequences are tuples, because the garbage collector stops tracking a tuple of integers. Half a
+    million lists would add 44 ms to each collection (`make micro`).
 
-    Short revisions are tuples, because the garbage collector stops tracking a tuple of integers: half a million lists
-    cost it 44 ms each time (`make micro`).
+    Attributes:
+        revs: Maps each key to its packed revisions in ascending order, except the live revision. For a deleted key, the
+            last revision is a tombstone.
+        changed_revs, changed_keys: Every change with main >= the compact revision, in order.
+        trimmed: The number of changes removed from the front, which keeps positions valid after trimming.
     """
 
     __slots__ = ("changed_keys", "changed_revs", "dead", "revs", "trimmed")
@@ -92,7 +93,7 @@ class History:
     # -- writing
 
     def supersede(self, key: bytes, rev: int) -> None:
-        """Note that the live revision ``rev`` of ``key`` has been replaced."""
+        """Record that the live revision ``rev`` of ``key`` has been replaced."""
         part = self.revs.parts[hash(key) & MASK]
         revs = part.get(key)
         if revs is None:
@@ -105,9 +106,9 @@ class History:
             part[key] = [*revs, rev]
 
     def add_tombstones(self, keys: Sequence[bytes], revs: Sequence[int], tombstones: Sequence[int]) -> None:
-        """Note for keys that were deleted each live revision, and the tombstone behind it.
+        """Record the last live revision and the tombstone of each deleted key.
 
-        It takes half the time of ``supersede`` for one after the other (`make micro`).
+        This takes half the time of calling ``supersede`` for each revision (`make micro`).
         """
         parts = self.revs.parts
         for key, pair in zip(keys, zip(revs, tombstones, strict=True), strict=True):
@@ -119,7 +120,7 @@ class History:
                     self.supersede(key, rev)
 
     def draft(self) -> History:
-        """Return a history for a revision in the making (draft.py); the dead keys of this one stay as they are."""
+        """Return the history for a draft revision (draft.py). This history's dead keys are not affected."""
         draft = History.__new__(History)
         draft.revs, draft.changed_revs, draft.changed_keys = self.revs, self.changed_revs, self.changed_keys
         draft.dead, draft.trimmed = self.dead.draft(), self.trimmed
@@ -128,9 +129,9 @@ class History:
     # -- reading
 
     def at(self, key: bytes, revision: int) -> int:
-        """Return the packed revision under which ``key`` was live at main ``revision``, 0 for none.
+        """Return the packed revision that was live for ``key`` at main ``revision``, or 0 if there was none.
 
-        It knows only the revisions in ``revs``: the caller has compared the live entry first.
+        Only ``revs`` is searched, so the caller must check the live entry first.
         """
         revs = self.revs.get(key)
         if revs is None:
@@ -151,10 +152,11 @@ class History:
     # -- compaction
 
     def compact_key(self, key: bytes, live: int, revision: int, limit: int) -> list[bytes]:
-        """Forget the revisions of one key that a compaction at ``revision`` drops.
+        """Remove the revisions of one key that a compaction at ``revision`` drops.
 
-        ``live`` is its packed live revision, or 0.  Returns the backend keys to delete, at most ``limit`` of them:
-        there may be more.  The newest revision <= ``revision`` survives, unless it is a tombstone with a smaller main.
+        ``live`` is the key's packed live revision, or 0. Return up to ``limit`` backend keys to delete, after which
+        more may remain. The newest revision <= ``revision`` is kept, unless it is a tombstone with a lower main
+        revision.
         """
         revs = self.revs.get(key)
         if revs is None:
@@ -176,9 +178,9 @@ class History:
         return dropped
 
     def trim_changes(self, revision: int, limit: int) -> bool:
-        """Cut off the changes before main ``revision``, at most ``limit``; return True when none is left.
+        """Remove up to ``limit`` changes before main ``revision``. Return True if none remain.
 
-        Those at ``revision`` stay: their tombstones are not dropped yet.
+        The changes at ``revision`` are kept, because their tombstones are not dropped yet.
         """
         n = bisect_left(self.changed_revs, revision << MAIN_SHIFT)
         cut = min(n, limit)
@@ -186,7 +188,7 @@ class History:
         self.trimmed += cut
         return cut == n
 
-    # -- looking
+    # -- debugging
 
     def describe(self, key: bytes, live: int) -> str:
         """Return the generations of a key as text, oldest first: ``{2.0, 3.0(t)} {5.0}``."""

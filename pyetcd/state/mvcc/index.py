@@ -1,6 +1,6 @@
-"""The index: every key, and where its older revisions lie in the backend.
+"""The index of all keys and of their older revisions in the backend.
 
-All that reads or changes the state works on it; store.py stands on top.
+Every read and write uses the index. store.py builds the store on top of it.
 """
 
 from __future__ import annotations
@@ -16,14 +16,15 @@ from pyetcd.state.mvcc.tree import LiveTree
 
 
 class Index:
-    """All keys and where their revisions are.
+    """All keys and the locations of their revisions.
 
-    revision               main revision of the last change, 1 when empty
-    compact_revision       -1 when never compacted
-    dropping               backend keys that compactions under way have forgotten here and not yet deleted there, oldest
-                           first
-    drafting               the next revision is being worked on in slices (draft.py); nothing may be written until then
-    keys_only_shows_lease  as releases before 3.7 answer
+    Attributes:
+        revision: The main revision of the last change, or 1 for an empty store.
+        compact_revision: The revision of the last compaction, or -1 if there was none.
+        dropping: For each running compaction, oldest first, the backend keys that it has removed from the index but not
+            yet from the backend.
+        drafting: True while the next revision is being built in slices (draft.py). No other write is allowed then.
+        keys_only_shows_lease: Whether keys_only responses include the lease, as in etcd before 3.7.
     """
 
     __slots__ = (
@@ -43,7 +44,7 @@ class Index:
         self.keys_only_shows_lease = False
 
     def take_over(self, other: Index) -> None:
-        """Take the knowledge of ``other`` at once; the backend stays, and has its rows already."""
+        """Take over the contents of ``other`` in one step. The backend is kept and must already have the rows."""
         self.revision, self.compact_revision = other.revision, other.compact_revision
         self.live, self.history = other.live, other.history
         self.readers, self.dropping, self.drafting = other.readers, other.dropping, False

@@ -11,10 +11,10 @@ Undo = list[tuple[Bucket, bytes, bytes | None]]
 
 
 class _Table:
-    """One bucket: a dict beside its sorted keys.
+    """One bucket, stored as a dict and a sorted list of its keys.
 
-    A deleted key stays in ``order`` until a third of it is dead: compaction deletes a million keys one by one, and
-    each removal from a list of a million would move megabytes.
+    Deleted keys stay in ``order`` until they make up a third of it. A compaction may delete a million keys one at a
+    time, and each removal from such a list would move megabytes.
     """
 
     __slots__ = ("order", "values")
@@ -54,7 +54,7 @@ class _Table:
 
 
 class _EarlyBatch:
-    """An EarlyBatch that keeps its rows until they count."""
+    """An EarlyBatch that holds its rows until ``join``."""
 
     def __init__(self, backend: MemoryBackend) -> None:
         self._backend = backend
@@ -81,8 +81,8 @@ class _EarlyBatch:
 class MemoryBackend:
     """A Backend in memory.
 
-    With ``crashable=True`` it remembers how to undo, so that ``crash(kept)`` can leave exactly the state after the
-    first ``kept`` commits since the last ``flush``, as an unsynced write-ahead log would after a power cut.
+    With ``crashable=True``, the backend keeps an undo log. ``crash(kept)`` then restores the state after the first
+    ``kept`` commits since the last ``flush``, which simulates a power loss with unsynced writes.
     """
 
     def __init__(self, *, crashable: bool = False) -> None:
@@ -131,7 +131,7 @@ class MemoryBackend:
 
     @property
     def unflushed(self) -> int:
-        """The number of commits that a crash may still take away."""
+        """The number of commits that a crash can still lose."""
         return len(self._unflushed)
 
     def crash(self, kept: int) -> None:
@@ -143,7 +143,7 @@ class MemoryBackend:
             self._undo(self._unflushed.pop())
 
     def copy(self) -> MemoryBackend:
-        """Return a backend with the same rows, all on disk."""
+        """Return a flushed backend with the same rows."""
         other = MemoryBackend(crashable=self._crashable)
         for bucket, table in self._tables.items():
             other.put_all(bucket, [*table.values], [*table.values.values()])
@@ -151,7 +151,7 @@ class MemoryBackend:
         return other
 
     def take_over(self, other: MemoryBackend) -> None:
-        """Take the rows of ``other`` at once; they are on disk."""
+        """Take over the rows of ``other`` in one step, and treat them as flushed."""
         self._tables = other._tables
         self._open = []
         self._unflushed = []

@@ -1,4 +1,4 @@
-"""New keys that follow each other without another key between: put into their place together.
+"""Inserts a run of new keys in one step, if they are ascending and no existing key lies between them.
 
 Bulk loads write such keys, and a member that catches up applies them again.
 """
@@ -17,7 +17,7 @@ from pyetcd.state.mvcc.record import encode_first_version, frame
 from pyetcd.state.mvcc.revision import MAIN_SHIFT, put_keys
 
 MOST: Final = 200
-"""Keys at a time, so that a leaf that takes them is split once at most."""
+"""The maximum keys per insertion, so that the leaf is split at most once."""
 
 PutRow = tuple[bytes, bytes, int]
 """A key, its value and its lease."""
@@ -26,7 +26,7 @@ PutRow = tuple[bytes, bytes, int]
 def put_new(index: Index, rows: Sequence[PutRow], main: int, sub: int) -> list[Change] | None:
     """Put ``rows`` as changes ``sub``, ``sub`` + 1, … of revision ``main``.
 
-    Returns None, and does nothing, when they are not such keys.
+    Return None without changing anything if the keys are not such a run.
     """
     keys = [row[0] for row in rows]
     place = index.live.gap(keys[0], keys[-1])

@@ -19,8 +19,8 @@ from pyetcd.state.mvcc.query import (
 )
 from pyetcd.state.mvcc.record import create_of, key_of, mod_of, value_of, version_of
 
-RUN: Final = 1000  # entries sorted or merged between two chances to do something else
-LIKE_GO: Final = 5000  # up to here ties come out as Go's sort leaves them
+RUN: Final = 1000  # the number of entries sorted or merged per slice
+LIKE_GO: Final = 5000  # up to this many entries, ties are ordered as by Go's sort
 
 SORT_KEYS: Final[dict[int, Callable[[bytes], Any]]] = {
     TARGET_KEY: key_of,
@@ -45,9 +45,9 @@ def filter_by_revision(q: Query, entries: list[bytes]) -> list[bytes]:
 
 
 def sort_steps(q: Query, entries: list[bytes]) -> Generator[None, None, list[bytes]]:
-    """Return ``entries``, which come in key order, sorted by the query's target; yields between slices.
+    """Sort ``entries``, which are in key order, by the query's target. Yield between slices.
 
-    The order NONE counts as ASCEND here.
+    The order NONE is treated as ASCEND.
     """
     of = SORT_KEYS[q.target]
     down = q.order == ORDER_DESCEND
@@ -75,10 +75,10 @@ def sort_steps(q: Query, entries: list[bytes]) -> Generator[None, None, list[byt
 
 
 def _foremost(of: Callable[[bytes], Any], entries: list[bytes], down: bool) -> Generator[None, None, int | None]:
-    """Return the place of the entry that any sort puts first, None when several could be it.
+    """Return the index of the entry that sorts first, or None if there is a tie for first place.
 
-    Each client that waits for a lock asks for the oldest key: of two thousand in 0.7 ms, sorted in 0.9 (`make micro`);
-    and where some are equal, without the long way that Go's order takes.
+    Each client that waits for a lock requests the oldest key. For 2,000 keys, this takes 0.7 ms, whereas sorting takes
+    0.9 ms (`make micro`). If other entries are tied, it also avoids the slow emulation of Go's sort.
     """
     best: Any = None
     where: int | None = None
@@ -107,7 +107,7 @@ def _with_ties(keys: list[Any], entries: list[bytes], down: bool) -> Generator[N
 
 
 def _draining(run: list[tuple[Any, bytes]]) -> Iterator[tuple[Any, bytes]]:
-    """Yield every pair and let go of it, so that a million of them are not freed at once at the end."""
+    """Yield and release each pair, so that a million pairs are not all freed at the end."""
     run.reverse()
     while run:
         yield run.pop()

@@ -17,12 +17,12 @@ BATCH: Final = 1000
 def changes(
     index: Index, start: int, end: int, limit: int, with_prev: bool, sub: int = 0, most: int = 0
 ) -> tuple[list[tuple[int, list[Change]]], int]:
-    """Return the changes that Store.changes_in_parts asks for."""
+    """Implement Store.changes_in_parts."""
     if start < index.compact_revision:
         raise Compacted
     found: list[tuple[int, list[Change]]] = []
     at, stop = to_key(pack(max(start, 0), sub)), main_key(max(end, 0))
-    size = min(BATCH, limit + 1)  # no more than is asked for: values may be large
+    size = min(BATCH, limit + 1)  # read no more than requested, because values may be large
     while True:
         batch = index.backend.scan(Bucket.KEY, at, stop, size)
         for raw, body in batch:

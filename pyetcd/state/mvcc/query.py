@@ -1,4 +1,4 @@
-"""The questions to a store and its answers; names and numbers are those of RangeRequest and RangeResponse."""
+"""The store's query and result types. Their names and values follow RangeRequest and RangeResponse."""
 
 from __future__ import annotations
 
@@ -20,8 +20,8 @@ TARGET_VALUE: Final = 4
 class Query:
     """A RangeRequest.
 
-    ``end`` is b"" for the single key, b"\\0" for everything from ``key`` on, else the exclusive end of the interval.
-    ``plain`` is worked out once: no order but the natural one, no filter, values wanted.
+    ``end`` is b"" for a single key, b"\\0" for all keys from ``key`` on, or else the exclusive end of the interval.
+    ``plain`` is true if the query uses the default order, has no filter and returns values.
     """
 
     __slots__ = (
@@ -85,13 +85,14 @@ class Query:
 
 
 class RangeResult:
-    """The answer to a Range.
+    """The result of a Range.
 
-    kvs       framed entries
-    returned  number of them
-    more      whether the limit has left some out
-    count     keys in the interval
-    revision  the store's own at the time of reading
+    Attributes:
+        kvs: The framed entries.
+        returned: The number of entries in ``kvs``.
+        more: Whether the limit has excluded any entries.
+        count: The number of keys in the interval.
+        revision: The store's revision at the time of the read.
     """
 
     __slots__ = ("count", "kvs", "more", "returned", "revision")
@@ -105,13 +106,14 @@ class RangeResult:
 
 
 class Change:
-    """One key changed in a revision.
+    """A change to one key in a revision.
 
-    kv       framed KeyValue; of a delete with key and mod_revision only
-    prev     framed KeyValue as it was before the transaction; None when there was none or, in history, when it is
-             compacted
-    created  a put whose create revision is its mod revision; etcd's watch sends no prev_kv for these, even if ``prev``
-             is there
+    Attributes:
+        kv: The framed KeyValue. For a delete, it has only the key and mod_revision.
+        prev: The framed KeyValue before the transaction, or None if the key did not exist or that revision is
+            compacted.
+        created: True for a put whose create revision equals its mod revision. etcd's watch sends no prev_kv for such a
+            put, even if ``prev`` is set.
     """
 
     __slots__ = ("created", "deleted", "key", "kv", "prev")

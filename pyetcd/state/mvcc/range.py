@@ -1,8 +1,8 @@
-"""Answering a Range: at once when slices of the live keys are the answer, in bounded steps otherwise.
+"""Executes range queries, in one step for plain queries of the current revision and otherwise in bounded slices.
 
-At an older revision the interval is walked in pieces while the store is written to.  Every piece finds its position
-again by key, and each key is at any moment either live or dead, so none is missed.  Only a compaction could take the
-revision away: a read that lets others in between two pieces is one of the index's readers.
+At an older revision, the interval is read in pieces while writes continue. Each piece looks up its position by key, and
+every key is always either live or dead, so no key is missed. Only a compaction could remove the revision. To prevent
+that, a read that yields between pieces registers in the index's readers.
 """
 
 from __future__ import annotations
@@ -21,18 +21,18 @@ from pyetcd.state.mvcc.revision import TOMBSTONE, after
 from pyetcd.state.mvcc.rope import EMPTY, Chunk, Rope
 from pyetcd.state.mvcc.tree import LiveTree
 
-PIECE: Final = 256  # keys read between two chances to do something else
-SLICE: Final = 400  # entries worked on between two chances to do something else
+PIECE: Final = 256  # the number of keys read per slice
+SLICE: Final = 400  # the number of entries processed per slice
 IDLE: Final = 50  # the work of reading an empty part, in entries
 
 Entry = bytes | int  # a framed KeyValue that is in memory, or the packed revision of one in the backend
 
 
 def range_at(index: Index, q: Query, current: int) -> RangeResult:
-    """Return the answer at once; ``current`` is the present revision, inside a transaction already the next one.
+    """Return the result in one step. ``current`` is the current revision, or the next one inside a transaction.
 
-    Raises Compacted, FutureRevision or InvalidSortOption.  Slices of the live keys as they lie take 1.2 µs for one key
-    and 37 for a thousand, against 6.4 and 87 by way of range_steps (`make micro`).
+    Raises Compacted, FutureRevision or InvalidSortOption. Reading directly from the live tree takes 1.2 µs for one key
+    and 37 µs for 1,000 keys, compared with 6.4 µs and 87 µs through range_steps (`make micro`).
     """
     if q.plain and (q.revision <= 0 or q.revision == current):
         if q.end:
@@ -47,7 +47,7 @@ def range_at(index: Index, q: Query, current: int) -> RangeResult:
 
 
 def _interval(live: LiveTree, q: Query, current: int) -> RangeResult:
-    """Answer a plain query with an end at the current revision: arithmetic and slices."""
+    """Execute a plain interval query at the current revision, using only position arithmetic and list slices."""
     start, stop = live.bounds(q.key, q.end)
     count = live.count(start, stop)
     if q.count_only or not count:
@@ -59,9 +59,9 @@ def _interval(live: LiveTree, q: Query, current: int) -> RangeResult:
 
 
 def range_steps(index: Index, q: Query, current: int) -> Iterator[RangeResult | None]:
-    """Yield None between slices, then the answer to any query, as it was at the first slice.
+    """Yield None between slices, and then the result of the query as of the first slice.
 
-    Nothing that is written to the store between two slices changes it.
+    Writes between the slices do not affect the result.
     """
     q.check()
     revision = index.resolve(q.revision, current)
@@ -84,10 +84,10 @@ def _count(index: Index, q: Query, revision: int, current: int) -> Generator[Non
 
 
 def _collect(index: Index, q: Query, revision: int, current: int) -> Generator[None, None, RangeResult]:
-    """Read, filter, sort, cut and strip the entries: in this order.
+    """Read, filter, sort, limit and strip the entries, in that order.
 
-    With neither filter nor explicit order only limit + 1 entries are read, even if a target other than KEY sorts them
-    afterwards (etcd's quirk).
+    Without a filter or an explicit order, only limit + 1 entries are read, even if they are then sorted by a target
+    other than KEY. This reproduces a quirk of etcd.
     """
     key, end = q.key, exclusive_end(q.key, q.end)
     wanted = 0 if q.explicit_order or q.filtered or q.limit <= 0 else q.limit + 1
@@ -110,13 +110,13 @@ def _collect(index: Index, q: Query, revision: int, current: int) -> Generator[N
 
 
 def _pinned(live: LiveTree, key: bytes, end: bytes | None, n: int) -> Iterable[Chunk]:
-    """Return the first ``n`` entries of an interval as they are now, whatever is written while they are worked on."""
+    """Return the first ``n`` entries of an interval. Later writes do not affect the result."""
     start = live.position(key)
     return live.rope(start, live.advance(start, n)).chunks
 
 
 def _gather(q: Query, source: Iterable[Chunk], wanted: int) -> Generator[None, None, tuple[list[bytes], int]]:
-    """Return the entries that pass the filters and the number of those read; ``wanted`` ends it, 0 reads all."""
+    """Return the entries that pass the filters, and the number read. Stop after ``wanted`` entries unless it is 0."""
     entries: list[bytes] = []
     seen = work = 0
     for part in source:
@@ -132,9 +132,10 @@ def _gather(q: Query, source: Iterable[Chunk], wanted: int) -> Generator[None, N
 
 
 def _rope(q: Query, entries: list[bytes], n: int, *, keep_lease: bool) -> Generator[None, None, Rope]:
-    """Return the first ``n`` entries as a rope, without their values if only keys are wanted.
+    """Return the first ``n`` entries as a rope, without their values for a keys_only query.
 
-    keys_only drops the lease too, as etcd 3.7 answers it from its index; sorting by VALUE makes it read everything.
+    keys_only also omits the lease, because etcd 3.7 serves such a query from its index. When sorting by VALUE, etcd
+    reads the full entries, so the lease is kept.
     """
     chunks: list[Chunk] = []
     size = 0
@@ -157,7 +158,7 @@ def exclusive_end(key: bytes, end: bytes) -> bytes | None:
 
 
 def walk(index: Index, key: bytes, end: bytes | None, revision: int, piece: int = PIECE) -> Iterator[list[Entry]]:
-    """Yield the entries of [key, end) at ``revision``, ascending, some at a time (perhaps none)."""
+    """Yield the entries of [key, end) at ``revision`` in ascending order, in batches that may be empty."""
     while end is None or key < end:
         live, dead = index.live, index.history.dead
         i, a = live.position(key)
@@ -197,10 +198,10 @@ def fetched(index: Index, entries: list[Entry]) -> list[bytes]:
 
 
 def count_steps(index: Index, key: bytes, end: bytes | None, revision: int, current: int) -> Generator[None, None, int]:
-    """Return how many keys of [key, end) lived at ``revision``; yields between slices.
+    """Return the number of keys that existed in [key, end) at ``revision``, yielding between slices.
 
-    ``current`` is the present revision.  It either walks the interval, or takes today's number (arithmetic) and undoes
-    the changes since, whichever is less.
+    ``current`` is the current revision. The function either scans the interval, or takes the current count and undoes
+    the later changes, whichever is less work.
     """
     history = index.history
     total = index.live.count_between(key, end)
@@ -226,7 +227,7 @@ def _count_by_walk(index: Index, key: bytes, end: bytes | None, revision: int) -
 
 
 def count(index: Index, key: bytes, end: bytes | None, revision: int) -> int:
-    """Return the result of ``count_steps`` at once."""
+    """Run ``count_steps`` to completion and return its result."""
     steps = count_steps(index, key, end, revision, index.revision)
     while True:
         try:
@@ -236,18 +237,18 @@ def count(index: Index, key: bytes, end: bytes | None, revision: int) -> int:
 
 
 def _lived(index: Index, key: bytes, revision: int) -> bool:
-    """Tell whether ``key`` existed at ``revision``; the tree is searched only when history leaves it open."""
+    """Return whether ``key`` existed at ``revision``. The tree is searched only if the history is inconclusive."""
     revs, bound = index.history.revs.get(key), after(revision)
     if revs is not None and revs[-1] < bound and not revs[-1] & TOMBSTONE:
-        return True  # a put no younger than that, followed by the live one
+        return True  # a put at or before the revision, followed by the live revision
     return 0 < index.live.revision_of(key) < bound or index.history.at(key, revision) != 0
 
 
 class RangeStreamCursor:
-    """Reads one interval chunk by chunk at one revision.
+    """Reads one interval in chunks at a fixed revision.
 
-    ``revision`` is the one read at, ``header_revision`` the store's own when the stream began.  Nothing is kept for it
-    between calls: a compaction beyond its revision ends the stream with Compacted.
+    ``revision`` is the revision that is read, and ``header_revision`` is the store's revision when the stream began.
+    The cursor does not hold back compactions. A compaction beyond its revision fails the stream with Compacted.
     """
 
     __slots__ = ("_end", "_index", "_keys_only", "_next", "header_revision", "revision")

@@ -1,12 +1,12 @@
-"""Reads of the past in slices: old revisions that they still need are not removed before they are done."""
+"""Tracks sliced reads of old revisions, so that compactions do not remove the revisions that they need."""
 
 from __future__ import annotations
 
 
 class Readers:
-    """Reads under way, numbered as they began.
+    """The reads in progress, numbered in the order in which they began.
 
-    A compaction waits for those that are older than itself, and for no others: a later one asks for nothing that it
+    A compaction waits only for reads that began before it. A later read cannot request a revision that the compaction
     removes.
     """
 
@@ -17,21 +17,21 @@ class Readers:
         self._under_way: dict[int, None] = {}
 
     def one_more(self) -> Reader:
-        """Return a context to be entered around the slices of one more read."""
+        """Register a read, and return a context manager that ends it."""
         self.begun += 1
         self._under_way[self.begun] = None
         return Reader(self.begun, self._under_way)
 
     def any_up_to(self, number: int) -> bool:
-        """Tell whether one of the first ``number`` reads is still under way."""
+        """Return whether any of the first ``number`` reads is still in progress."""
         return next(iter(self._under_way), number + 1) <= number
 
 
 class Reader:
-    """One read under way.
+    """A read in progress.
 
-    A read that is not continued ends when its generator is freed, and this object with it: compiled generators run no
-    ``finally`` then.
+    An abandoned read ends when its generator, and therefore this object, is freed. ``__del__`` is needed because mypyc
+    generators do not run ``finally`` blocks in that case.
     """
 
     __slots__ = ("_number", "_under_way")
@@ -41,7 +41,7 @@ class Reader:
         self._under_way = under_way
 
     def __enter__(self) -> None:
-        """Do nothing: the read is under way since this object was made."""
+        """Do nothing, because the read was registered when this object was created."""
 
     def __exit__(self, *_: object) -> None:
         self._under_way.pop(self._number, None)

@@ -1,9 +1,11 @@
-"""Rebuilding the index from the backend after a restart: one pass over every revision, then one sort.
+"""Rebuilds the index from the backend after a restart, with one pass over all revisions and one sort.
 
-A million keys wait for this, so it goes column by column: the work on every row runs in C or is one comprehension. As
-long as no key was met twice and none was deleted, a set of the keys is all it takes to know that; the first batch that
-says otherwise makes the loader keep where each key stands.  No container is made per key, so garbage collection would
-only visit everything again and again: the caller may want to switch it off meanwhile and freeze the result.
+Startup waits for this with up to a million keys, so the rows are processed in columns. All per-row work runs in C or in
+a single comprehension. While no key is repeated or deleted, the loader needs only a set of the keys. From the first
+batch with a repeat or a tombstone, it tracks the position of each key.
+
+No container is created per key, so garbage collection would only revisit the same objects. The caller may disable it
+during the load and freeze the result.
 """
 
 from __future__ import annotations
@@ -21,13 +23,13 @@ from pyetcd.state.mvcc.index import Index
 from pyetcd.state.mvcc.record import FRAMES, frame, key_of_body
 from pyetcd.state.mvcc.revision import MAIN_SHIFT, TOMBSTONE, from_key
 
-BATCH: Final = 2000  # rows: few enough for the processor's cache, and for the allocator to use their memory again
+BATCH: Final = 2000  # rows per batch; few enough to fit the CPU cache and to let the allocator reuse their memory
 
 
 def load(index: Index, columns: tuple[int, Iterator[Rows]] | None = None) -> int | None:
-    """Fill a new index; return the revision of a compaction that was not finished, or None.
+    """Fill a new index. Return the revision of an unfinished compaction, or None.
 
-    ``columns`` are all revisions as Backend.columns gives them, from a caller that has them already.
+    A caller that already has all revisions in the form of Backend.columns can pass them as ``columns``.
     """
     finished, scheduled = read_meta(index, FINISHED), read_meta(index, SCHEDULED)
     if finished is not None:
@@ -43,10 +45,11 @@ def load(index: Index, columns: tuple[int, Iterator[Rows]] | None = None) -> int
 
 
 class _Loader:
-    """Parallel lists over every revision in order, and knowledge about the keys in them.
+    """Collects all revisions in order, in parallel lists.
 
-    _seen    all keys, while every one of them is there once and lives; empty from then on
-    _newest  from then on, where the newest revision of each live key stands
+    Attributes:
+        _seen: All keys, until the first repeated or deleted key. It is empty afterward.
+        _newest: From that point on, the position of each live key's newest revision.
     """
 
     def __init__(self, history: History, skip: int) -> None:
@@ -77,7 +80,7 @@ class _Loader:
             self._place(self._newest, start, keys, revs)
 
     def _feed_without_blanks(self, raws: Sequence[bytes], bodies: Sequence[bytes]) -> None:
-        """Add a batch without the record that a restore to a higher revision leaves; no request can reach it.
+        """Add a batch, skipping the blank record that a restore with a revision bump leaves. No request can read it.
 
         See docs/protocol/files.md#restore-and-etcdutl.
         """
@@ -88,7 +91,7 @@ class _Loader:
             self.feed([raw for raw, _ in rows], [body for _, body in rows])
 
     def _all_new(self, keys: list[bytes], raws: Sequence[bytes]) -> bool:
-        """Tell whether the batch has no tombstone and no key that was there before."""
+        """Return whether the batch has no tombstone and no key that was there before."""
         if len(b"".join(raws)) > len(raws) * (self._skip + 17):
             return False
         seen = self._seen
@@ -103,7 +106,7 @@ class _Loader:
                 self._again(newest, key, at, rev)
 
     def _again(self, newest: dict[bytes, int], key: bytes, at: int, rev: int) -> None:
-        """Enter a key that was there before, or a tombstone; the batch may have the key several times."""
+        """Record a repeated key or a tombstone. The batch may contain the key several times."""
         old = newest.get(key, at)
         if old != at:
             self._history.supersede(key, self.revs[old])
@@ -116,7 +119,7 @@ class _Loader:
             newest[key] = at
 
     def fill(self, index: Index) -> None:
-        """Put everything in its place; the lists of the loader become the store's list of changes."""
+        """Move the collected data into the index. The loader's lists become the store's list of changes."""
         history, newest = self._history, self._newest
         places = range(len(self.keys)) if newest is None else newest.values()
         if newest is not None:
@@ -136,7 +139,7 @@ def _keys(bodies: Sequence[bytes]) -> list[bytes]:
     """Return the key of each body; raises IndexError when one is blank."""
     sizes = set(map(itemgetter(1), bodies))
     size = sizes.pop()
-    if not sizes and size < 0x80:  # one size: a slice for all
+    if not sizes and size < 0x80:  # all keys have the same size, so one slice object works for all
         return list(map(itemgetter(slice(2, size + 2)), bodies))
     return [body[2 : body[1] + 2] if body[1] < 0x80 else key_of_body(body) for body in bodies]
 
@@ -145,18 +148,19 @@ def _framed(bodies: Sequence[bytes]) -> list[bytes]:
     heads = FRAMES
     try:
         return [heads[len(body)] + body for body in bodies]
-    except IndexError:  # a large one
+    except IndexError:  # a body is too large for the table
         return list(map(frame, bodies))
 
 
 def revisions(raws: Sequence[bytes], skip: int = 0) -> list[int]:
-    """Return the packed revisions of ascending backend keys, each behind ``skip`` bytes; raises ValueError.
+    """Return the packed revisions of ascending backend keys that have ``skip`` prefix bytes. Raises ValueError.
 
-    Two thousand in a batch take 90 µs, with from_key 840 (`make micro`).
+    A batch of 2,000 keys takes 90 µs, compared with 840 µs with from_key (`make micro`).
     """
     count, row = len(raws), skip + 17
     joined = b"".join(raws)
-    if len(joined) == count * row and raws[-1][skip : skip + 4] == bytes(4):  # no tombstone, no main of five bytes
+    # No tombstone, and every main revision fits in four bytes.
+    if len(joined) == count * row and raws[-1][skip : skip + 4] == bytes(4):
         column = [joined[at::row] for at in range(skip, row)]
         no_large_sub = column[9] == column[10] == column[11] == column[12] == bytes(count) and column[13].isascii()
         if no_large_sub and column[8] == b"_" * count:
@@ -165,10 +169,10 @@ def revisions(raws: Sequence[bytes], skip: int = 0) -> list[int]:
 
 
 def _from_columns(count: int, column: list[bytes]) -> list[int]:
-    """Return the packed revisions from the columns of all keys.
+    """Return the packed revisions, given the byte columns of all keys.
 
-    Four bytes of main and of sub each go into 64-bit lanes.  Subs are shifted all at once, in one integer as long as
-    the batch.
+    Four bytes of each main revision and sub-revision are copied into 64-bit lanes. All sub-revisions are then shifted
+    together, as one integer that spans the batch.
     """
     mains, subs = bytearray(count * 8), bytearray(count * 8)
     for at in range(4):

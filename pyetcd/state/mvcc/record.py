@@ -1,12 +1,13 @@
-"""mvccpb.KeyValue as bytes, by hand.
+"""Encodes and decodes mvccpb.KeyValue without the protobuf library.
 
-Two forms travel through the store:
+The store uses two forms:
 
-- a **body** is the encoded KeyValue, exactly what etcd stores in the ``key`` bucket (fields ascending, zeros omitted);
-- **framed** is ``0x12, length, body``: field 2 of RangeResponse, of PutResponse (prev_kv) and of watch events alike,
-  so that an answer is made by joining ready pieces.
+- A **body** is the encoded KeyValue, exactly as etcd stores it in the ``key`` bucket. Fields are in ascending order,
+  and zero values are omitted.
+- A **framed** entry is ``0x12, length, body``. This is field 2 of RangeResponse, of PutResponse (prev_kv) and of watch
+  events, so a response can be built by concatenating pre-encoded pieces.
 
-Field order is the protocol's: key 1, create_revision 2, mod_revision 3, version 4, value 5, lease 6.
+The field numbers are: key 1, create_revision 2, mod_revision 3, version 4, value 5 and lease 6.
 """
 
 from __future__ import annotations
@@ -39,10 +40,10 @@ _VALUE_BYTE: Final = _VALUE[0]
 _FRAME: Final = b"\x12"
 
 _HEADS: Final = 1024
-_KEY_HEADS: Final[tuple[bytes, ...]] = tuple([_KEY + v for v in VARINTS[:_HEADS]])  # of a body, by the key's length
+_KEY_HEADS: Final[tuple[bytes, ...]] = tuple([_KEY + v for v in VARINTS[:_HEADS]])  # a body's prefix, by key length
 _FRAMES: Final = 4096
 FRAMES: Final[tuple[bytes, ...]] = tuple([_FRAME + v for v in VARINTS[:_FRAMES]])
-"""The head of a framed body, by the body's length; of longer ones the copy costs more than their head."""
+"""The prefix of a framed body, by body length. For longer bodies, copying costs more than encoding the prefix."""
 
 
 def frame(body: bytes) -> bytes:
@@ -77,11 +78,11 @@ def encode_tombstone(key: bytes) -> bytes:
 
 
 def encode_tombstones(keys: list[bytes]) -> list[bytes]:
-    """Return the records of many deletes, in a third of the time (`make micro`)."""
+    """Return the tombstones of many keys, in a third of the time of encode_tombstone (`make micro`)."""
     heads = _KEY_HEADS
     try:
         return [heads[len(key)] + key for key in keys]
-    except IndexError:  # a long one
+    except IndexError:  # a key is too long for the table
         return list(map(encode_tombstone, keys))
 
 
@@ -91,10 +92,10 @@ def encode_deleted(key: bytes, mod: int) -> bytes:
 
 
 def encode_next_version(framed: bytes, key_size: int, main: int, value: bytes, lease: int) -> bytes:
-    """Return the body that follows the live entry ``framed``: same key and create revision, version + 1.
+    """Return the body that replaces the live entry ``framed``, with the same key and create revision.
 
-    This is the hot path.  Key and create revision are copied as bytes: 0.9 µs, against 4.2 to decode and encode (`make
-    micro`).
+    The version is incremented. This is the hot path, so the key and the create revision are copied as bytes. That takes
+    0.9 µs, compared with 4.2 µs to decode and encode them (`make micro`).
     """
     start = 2 if framed[1] < 0x80 else _body_start(framed)
     at = start + 1
@@ -183,7 +184,7 @@ def value_of(framed: bytes) -> bytes:
 
 
 def lease_of(framed: bytes) -> int:
-    """Return the lease id of a live framed entry (signed), 0 for none."""
+    """Return the lease ID of a live framed entry (signed), 0 for none."""
     at = _numbers(framed)[3]
     if at < len(framed) and framed[at] == _VALUE_BYTE:
         size, at = read_varint(framed, at + 1)
@@ -199,7 +200,7 @@ def _lease_at(data: bytes, at: int) -> int:
 
 
 def without_value(framed: bytes, *, keep_lease: bool) -> bytes:
-    """Return the entry of a keys_only answer: without its value, and without its lease unless ``keep_lease``."""
+    """Return an entry for a keys_only response, without its value. The lease is kept only with ``keep_lease``."""
     at = end = _numbers(framed)[3]
     if keep_lease and at < len(framed) and framed[at] == _VALUE_BYTE:
         size, end = read_varint(framed, at + 1)

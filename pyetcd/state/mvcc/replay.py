@@ -1,7 +1,7 @@
-"""Revisions that were made elsewhere: a store that repeats another one's transactions under the same numbers.
+"""Replays another store's transactions with the same revision numbers.
 
-The store derives create revision and version itself.  That they come out as the other store has them proves all the
-time that nothing was missed, so every difference is reported.
+The store computes each create revision and version itself. Comparing them with the other store's values continuously
+verifies that no change was missed, so every difference is reported.
 """
 
 from __future__ import annotations
@@ -16,14 +16,14 @@ from pyetcd.state.mvcc.store import Store
 
 DELETE: Final = 1
 SLICE: Final = 200
-"""Events repeated between two chances to do something else: two milliseconds."""
+"""The number of events replayed per slice, which takes about 2 ms."""
 
 
 def replay_revision(store: Store, main: int, events: Iterable[Event]) -> tuple[list[Change], list[bytes]]:
-    """Carry out the events (in sub order) of revision ``main``, which becomes the store's.
+    """Apply the events of revision ``main`` in sub-revision order, and make ``main`` the current revision.
 
-    Returns the changes, and the keys that came out otherwise than in the other store.  ``main`` may leave revisions
-    out; ValueError when it is not after the store's revision.
+    Return the changes, and the keys whose result differs from the other store. ``main`` may skip revisions. Raises
+    ValueError if ``main`` is not after the store's revision.
     """
     changes: list[Change] = []
     different: list[bytes] = []
@@ -35,9 +35,9 @@ def replay_revision(store: Store, main: int, events: Iterable[Event]) -> tuple[l
 def replay_steps(
     store: Store, main: int, events: Iterable[Event], changes: list[Change], different: list[bytes]
 ) -> Iterator[None]:
-    """Do what ``replay_revision`` does in slices, for a draft; ``changes`` and ``different`` grow.
+    """The sliced form of ``replay_revision``, for a draft. It appends to ``changes`` and ``different``.
 
-    ``prev`` of a change is the state before the transaction, also for a key that changes twice in it.
+    The ``prev`` of a change is the state before the transaction, even if the key changes twice in the transaction.
     """
     if main <= store.revision:
         raise ValueError(f"revision {main} is not after {store.revision}")
@@ -57,7 +57,7 @@ def replay_steps(
 
 
 def _repeat(store: Store, main: int, sub: int, event: Event) -> Change | None:
-    """Carry out one event; return None for the delete of a key that is not there."""
+    """Apply one event. Return None for the deletion of a key that does not exist."""
     kv = event.kv
     if event.type != DELETE:
         return store.write(kv.key, kv.value, kv.lease, main, sub)

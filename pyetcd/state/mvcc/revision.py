@@ -1,7 +1,7 @@
-"""Revisions: one packed integer in memory, etcd's 17 or 18 bytes on disk (docs/protocol/files.md#buckets).
+"""Converts revisions between packed integers and etcd's 17-byte or 18-byte keys (docs/protocol/files.md#buckets).
 
-Packed: ``main << 32 | sub << 1 | tombstone``.  Integers compare as revisions do, and a list of them needs no objects
-the garbage collector would have to visit.  ``sub`` has 31 bits: two thousand million changes in one transaction.
+The packed form is ``main << 32 | sub << 1 | tombstone``. These integers sort in revision order, and the garbage
+collector does not track them. ``sub`` has 31 bits, which allows two billion changes in one transaction.
 """
 
 from __future__ import annotations
@@ -61,7 +61,7 @@ def from_key(key: bytes) -> int:
 
 
 def main_key(main: int) -> bytes:
-    """Return the 17 bytes of ``main`` with sub 0: bound of scans, and the form in which META has compact revisions."""
+    """Return the 17-byte key of ``main`` with sub-revision 0, as used for scan bounds and for revisions in META."""
     return main.to_bytes(8, "big") + SUB_ZERO
 
 

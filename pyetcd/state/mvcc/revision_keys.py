@@ -1,4 +1,4 @@
-"""The backend keys that a compaction is to delete: perhaps millions, without one moment in which that is felt."""
+"""Holds the backend keys that a compaction will delete, possibly millions, without long pauses."""
 
 from __future__ import annotations
 
@@ -10,10 +10,11 @@ _NEIGHBOURS: Final = 7  # leading bytes that 256 revisions in a row have in comm
 
 
 class RevisionKeySet:
-    """A set of revision keys in many small parts.
+    """A set of revision keys that is sharded into many small parts.
 
-    One large set stands still for 17 ms when it grows for its 600,000th key.  The parts are dictionaries, because the
-    collector does not walk through those of plain values: half a million in a set cost it 8 ms (`make micro`).
+    A single set would stall for 17 ms when it resizes at 600,000 keys. The parts are dicts, because the garbage
+    collector skips dicts of plain values. Half a million keys in a set would add 8 ms to each collection
+    (`make micro`).
     """
 
     __slots__ = ("_parts",)
@@ -39,7 +40,7 @@ class RevisionKeySet:
             yield from part
 
     def forget(self, keys: Iterable[bytes], last: bytes) -> None:
-        """Free the parts before ``last``, once all keys up to there are deleted, ``keys`` among them."""
+        """Free the parts of ``keys`` that are before ``last``. All keys up to ``last`` must have been deleted."""
         for start in {key[:_NEIGHBOURS] for key in keys}:
             if start < last[:_NEIGHBOURS]:
                 self._parts.pop(start, None)

@@ -1,4 +1,4 @@
-"""Bytes made of ready pieces: a million entries of an answer without copying one of them before it is sent."""
+"""Ropes of pre-encoded pieces, which hold a response's entries without copying them until they are sent."""
 
 from __future__ import annotations
 
@@ -6,16 +6,15 @@ from collections.abc import Iterator, Sequence
 from typing import Final
 
 PIECE: Final = 64 * 1024
-"""Bytes of a piece that malloc serves from memory it has; above 128 KiB it asks the kernel for each, and gives it back.
-"""
+"""The size of a piece in bytes. malloc reuses memory for it, but maps and unmaps each allocation above 128 KiB."""
 
 Chunk = Sequence[bytes]  # entries; never changed once a Rope holds it (leaves copy their list before writing)
 
 
 class Rope:
-    """Bytes that are not joined yet: ``size`` of them in ``chunks`` of entries.
+    """A sequence of ``size`` bytes that is stored as ``chunks`` of entries.
 
-    They stay the same whatever is written to the store later.
+    Later writes to the store do not change a rope.
     """
 
     __slots__ = ("chunks", "size")
@@ -30,7 +29,7 @@ class Rope:
             yield from _chunk_pieces(chunk)
 
     def join(self) -> bytes:
-        """Return all bytes at once."""
+        """Return all bytes as one object."""
         return b"".join([b"".join(chunk) for chunk in self.chunks])
 
     def entries(self) -> list[bytes]:
@@ -42,7 +41,7 @@ EMPTY: Final = Rope(0, ())
 
 
 def _chunk_pieces(chunk: Chunk) -> Iterator[bytes]:
-    """Join as many entries as should fit, going by the size of the first: within a leaf they are much alike."""
+    """Join entries into pieces, estimating from the first entry's size. Entries in a leaf have similar sizes."""
     at, aim = 0, PIECE * 3 // 4
     while at < len(chunk):
         run = chunk[at : at + max(aim // len(chunk[at]), 1)]
@@ -51,7 +50,7 @@ def _chunk_pieces(chunk: Chunk) -> Iterator[bytes]:
 
 
 def _run_pieces(run: Chunk) -> Iterator[bytes]:
-    """Yield a run as one piece when it is not too large, else by halves; a single entry is cut."""
+    """Yield a run as one piece if it fits, and otherwise split it in half. An oversized entry is split too."""
     if sum(map(len, run)) <= PIECE:
         yield b"".join(run)
     elif len(run) == 1:

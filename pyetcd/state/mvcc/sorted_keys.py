@@ -1,4 +1,4 @@
-"""A sorted set of keys in chunks: the dead keys, which ranges at old revisions must still find."""
+"""A chunked sorted set for the deleted keys, which ranges at old revisions must still find."""
 
 from __future__ import annotations
 
@@ -8,13 +8,13 @@ from collections.abc import Iterator
 from typing import Final
 
 FULL: Final = 1000
-MANY: Final = 16  # merging is less work for so many keys at once, if there are at most so many times more between them
+MANY: Final = 16  # merge at least this many keys at a time, unless the affected chunks have this many times more keys
 
 
 class SortedKeys:
-    """A sorted set: chunks of at most FULL keys, and in ``firsts`` the lower bound of each, the first being b"".
+    """A sorted set in chunks of at most FULL keys. ``firsts`` has each chunk's lower bound, starting with b"".
 
-    ``borrowed`` has the chunks (by id) that another set has too, and that are copied before they are written to.
+    ``borrowed`` has the ``id()`` of each chunk that is shared with another set and must be copied before a write.
     """
 
     __slots__ = ("borrowed", "chunks", "firsts")
@@ -25,14 +25,14 @@ class SortedKeys:
         self.borrowed: dict[int, None] | None = None
 
     def draft(self) -> SortedKeys:
-        """Return a set to be changed while this one stays as it is, and is not written to."""
+        """Return a copy-on-write copy. The original must not be modified while the copy is in use."""
         draft = SortedKeys()
         draft.chunks, draft.firsts = self.chunks.copy(), self.firsts.copy()
         draft.borrowed = dict.fromkeys(map(id, draft.chunks))
         return draft
 
     def _own(self, i: int) -> list[bytes]:
-        """Return chunk ``i`` to be written to, copied if another set has it too."""
+        """Return chunk ``i`` for writing, after copying it if it is shared."""
         chunk = self.chunks[i]
         if self.borrowed is not None and id(chunk) in self.borrowed:
             chunk = self.chunks[i] = chunk.copy()
@@ -59,9 +59,9 @@ class SortedKeys:
             self._split(i)
 
     def add_all(self, keys: list[bytes]) -> None:
-        """Add ascending keys that are not there; many of them are merged with those between.
+        """Add new keys in ascending order. A large batch is merged with the existing keys in its range.
 
-        Two thousand take 70 µs, one by one 490 (`make micro`).
+        Adding 2,000 keys takes 70 µs, compared with 490 µs one at a time (`make micro`).
         """
         if len(keys) >= MANY:
             i, k = bisect_right(self.firsts, keys[0]) - 1, bisect_right(self.firsts, keys[-1])

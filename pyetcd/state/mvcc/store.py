@@ -1,9 +1,9 @@
-"""The store: etcd's multi-version key-value state over a Backend (docs/protocol/kv.md).
+"""The store, which is etcd's multi-version key-value state on top of a Backend (docs/protocol/kv.md).
 
-Live keys are in memory with their encoded KeyValue (tree.py), earlier revisions in the backend, found by history.py:
-together the Index, which everything here works on.
+Live keys are kept in memory with their encoded KeyValue (tree.py). Earlier revisions are in the backend, and history.py
+locates them. Together, these form the Index.
 
-Pure: no clock, no randomness, no I/O but the Backend it is given; the owner of the backend commits it.
+The store uses no clock or randomness, and its only I/O is the Backend. The owner of the backend commits it.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ _KEY: Final = Bucket.KEY
 
 
 class Store(Index):
-    """An Index with every question to it and every change of it."""
+    """An Index with methods for all reads and writes."""
 
     __slots__ = ("_compaction", "hashes")
 
@@ -38,7 +38,7 @@ class Store(Index):
         self._compaction: Compaction | None = None
 
     def load(self) -> None:
-        """Rebuild everything from the backend; an unfinished compaction is then in ``compaction``, to be stepped."""
+        """Rebuild the store from the backend. The caller must step any unfinished ``compaction``."""
         unfinished = rebuild.load(self)
         if unfinished is not None:
             self.compact(unfinished)
@@ -50,11 +50,11 @@ class Store(Index):
         return self.live.get(key)
 
     def range(self, q: Query) -> RangeResult:
-        """Return the answer to a query at once; raises Compacted, FutureRevision or InvalidSortOption."""
+        """Return the result of a query in one step. Raises Compacted, FutureRevision or InvalidSortOption."""
         return range_at(self, q, self.revision)
 
     def range_steps(self, q: Query) -> Iterator[RangeResult | None]:
-        """Yield None between bounded slices, then the answer to a query as it was at the first slice."""
+        """Yield None between slices, and then the result of the query as of the first slice."""
         return range_steps(self, q, self.revision)
 
     def stream(self, q: Query) -> RangeStreamCursor:
@@ -64,20 +64,20 @@ class Store(Index):
     def changes(
         self, start: int, end: int, limit_revisions: int, *, with_prev: bool = True
     ) -> list[tuple[int, list[Change]]]:
-        """Return the changes of the revisions ``start`` .. ``end`` - 1, whole revisions, at most ``limit_revisions``.
+        """Return the changes of up to ``limit_revisions`` complete revisions from ``start`` to ``end`` - 1.
 
-        ``prev`` is filled where it is not compacted, which costs a backend read each, none when not ``with_prev``.
-        Raises Compacted when ``start`` lies before the compact revision.
+        With ``with_prev``, ``prev`` is set unless it is compacted, at the cost of one backend read per change. Raises
+        Compacted if ``start`` is before the compact revision.
         """
         return past.changes(self, start, end, limit_revisions, with_prev)[0]
 
     def changes_in_parts(
         self, start: int, end: int, limit_revisions: int, *, with_prev: bool, sub: int, most: int
     ) -> tuple[list[tuple[int, list[Change]]], int]:
-        """Return changes as ``changes`` does, at most ``most``, and the sub revision to go on with.
+        """Return up to ``most`` changes as ``changes`` does, and the sub-revision at which to resume.
 
-        That is 0 unless it has stopped within a revision.  Compaction leaves gaps between sub revisions, so they are
-        not counted.
+        The sub-revision is 0 unless the read stopped inside a revision. It cannot be derived by counting changes,
+        because compaction leaves gaps between sub-revisions.
         """
         return past.changes(self, start, end, limit_revisions, with_prev, sub, most)
 
@@ -104,7 +104,7 @@ class Store(Index):
     def write(self, key: bytes, value: bytes, lease: int, main: int, sub: int) -> Change:
         """Put one key as change ``sub`` of revision ``main``.
 
-        This is the hot path: long on purpose.
+        This is the hot path, so its steps are deliberately inlined.
         """
         assert key
         live, history = self.live, self.history
@@ -143,7 +143,7 @@ class Store(Index):
         return deleting.erase(self, key, end, main, sub)
 
     def erase_keys(self, keys: Iterable[bytes]) -> Deletions:
-        """Delete live keys, in any order, as one revision when there are any; ascending."""
+        """Delete live keys, given in any order, as one revision. The changes are returned in ascending order."""
         changes = deleting.erase_keys(self, keys, self.revision + 1)
         if changes:
             self.revision += 1
@@ -152,16 +152,16 @@ class Store(Index):
     # -- compaction and hashes
 
     def compact(self, revision: int) -> Compaction:
-        """Compact at once as far as readers can tell; ``step`` of the result removes old revisions in bounded batches.
+        """Compact immediately for readers. Call ``step`` on the result to remove the old revisions in batches.
 
-        Raises Compacted or FutureRevision.  Writes scheduledCompactRev: commit the backend before stepping.
+        Raises Compacted or FutureRevision. This writes scheduledCompactRev, so commit the backend before stepping.
         """
         self._compaction = schedule(self, self.hashes, revision, self.compaction)
         return self._compaction
 
     @property
     def compaction(self) -> Compaction | None:
-        """The newest compaction while its background pass is not done, also one that ``load`` resumes."""
+        """The newest compaction while its background pass is unfinished, including a pass that ``load`` resumed."""
         newest = self._compaction
         return None if newest is None or newest.done else newest
 
@@ -176,7 +176,7 @@ class Store(Index):
     # -- checking
 
     def describe(self, key: bytes) -> str:
-        """Return the generations of a key as text, ``foo {2.0, 3.0(t)} {5.0}``; just an unknown key itself."""
+        """Return a key and its generations as text: ``foo {2.0, 3.0(t)} {5.0}``. An unknown key has no generations."""
         name = key.decode("utf-8", "backslashreplace")
         return f"{name} {self.history.describe(key, self.live.revision_of(key))}".rstrip()
 
@@ -188,9 +188,9 @@ class Store(Index):
 class WriteTxn:
     """Several changes under one main revision (docs/protocol/kv.md#revisions).
 
-    ``changes`` are in the order executed, their index is the sub revision.  Call ``end`` once, at the end.  It writes
-    through: nothing is rolled back, because everything that can fail is checked before the first change (``apply`` does
-    that), as in etcd.
+    ``changes`` is in execution order, and each change's index is its sub-revision. Call ``end`` once to finish. Changes
+    are written directly and are never rolled back. As in etcd, ``apply`` checks everything that can fail before the
+    first change.
     """
 
     __slots__ = ("_before", "_begin", "_store", "changes")
@@ -203,11 +203,11 @@ class WriteTxn:
 
     @property
     def revision(self) -> int:
-        """The store's revision when it began, one more after the first change: sub-responses report it."""
+        """The revision for nested responses: the starting revision, plus one after the first change."""
         return self._begin + 1 if self.changes else self._begin
 
     def range(self, q: Query) -> RangeResult:
-        """Answer a query with the changes made so far; raises Compacted, FutureRevision or InvalidSortOption."""
+        """Run a query that sees the changes so far. Raises Compacted, FutureRevision or InvalidSortOption."""
         return range_at(self._store, q, self.revision)
 
     def put(self, key: bytes, value: bytes, lease: int = 0) -> Change:
@@ -240,7 +240,7 @@ class WriteTxn:
         self.changes.append(change)
 
     def add_all(self, changes: Iterable[Change]) -> None:
-        """Note changes that were made to the store at this revision without the transaction."""
+        """Record changes that were made directly on the store at this revision."""
         for change in changes:
             self._add(change)
 

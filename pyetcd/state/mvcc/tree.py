@@ -1,8 +1,8 @@
-"""The live keys: sorted leaves that carry the framed newest KeyValue beside each key.
+"""The live keys, in sorted leaves that hold each key's newest framed KeyValue.
 
-A LIST is then a handful of slices, and counts are sums over leaf lengths.  Four parallel lists describe the leaves
-(first key, leaf, number of keys, bytes), because ``sum`` over a slice of plain integers runs in C: two thousand
-leaves, a million keys, in microseconds, with nothing to invalidate when a key is written.
+A range read needs only a few list slices, and a count is a sum of leaf lengths. Four parallel lists hold each leaf's
+first key, the leaf itself, its key count and its size in bytes. ``sum`` over plain integers runs in C, so it covers
+2,000 leaves (a million keys) in microseconds. There is no cached total to invalidate on a write.
 """
 
 from __future__ import annotations
@@ -14,10 +14,10 @@ from typing import Final
 
 from pyetcd.state.mvcc.rope import EMPTY, Chunk, Rope
 
-FULL: Final = 800  # a leaf splits when it grows beyond
+FULL: Final = 800  # a leaf with more keys is split
 LOADED: Final = 500  # keys per leaf after a load
-SPARSE: Final = 120  # a leaf below this joins a neighbour if both fit in half a leaf
-# Values of Leaf.shared, together or alone.
+SPARSE: Final = 120  # a smaller leaf is merged with a neighbor if both fit in half a leaf
+# Bit flags for Leaf.shared.
 BY_ROPE: Final = 1
 BY_TREE: Final = 2
 
@@ -26,10 +26,10 @@ Position = tuple[int, int]
 
 
 class Leaf:
-    """Keys, framed entries and revisions of neighbours in three parallel lists.
+    """The keys, framed entries and revisions of adjacent keys, in three parallel lists.
 
-    ``shared``: a Rope holds ``framed``, or another tree the leaf, so before the next write that is copied
-    (LiveTree.own).
+    ``shared`` is nonzero if a Rope holds ``framed`` or another tree holds the leaf. LiveTree.own then copies the shared
+    data before the next write.
     """
 
     __slots__ = ("framed", "keys", "revs", "shared")
@@ -113,7 +113,7 @@ class LiveTree:
     def rope(self, start: Position, stop: Position) -> Rope:
         """Return the entries between two positions.
 
-        Whole leaves are shared, not copied, and their size is arithmetic.
+        Complete leaves are shared instead of copied, and their sizes come from ``sizes``.
         """
         leaves, (first, begin), (last, end) = self.leaves, start, stop
         if first == last:
@@ -135,7 +135,7 @@ class LiveTree:
     # -- writing (Store.put does the replacement of an entry in place itself)
 
     def draft(self) -> LiveTree:
-        """Return a tree to be changed while this one stays as it is, and is not written to."""
+        """Return a copy-on-write copy. The original must not be modified while the copy is in use."""
         draft = LiveTree()
         draft.firsts, draft.leaves = self.firsts.copy(), self.leaves.copy()
         draft.counts, draft.sizes = self.counts.copy(), self.sizes.copy()
@@ -144,7 +144,7 @@ class LiveTree:
         return draft
 
     def own(self, i: int) -> Leaf:
-        """Return a shared leaf to be written to; the other tree, or the Rope, keeps it as it is."""
+        """Return a writable copy of a shared leaf. The other tree or Rope keeps the original data."""
         leaf = self.leaves[i]
         if leaf.shared & BY_TREE:
             leaf = self.leaves[i] = Leaf(leaf.keys.copy(), leaf.framed.copy(), leaf.revs.copy())
@@ -167,13 +167,16 @@ class LiveTree:
             self._split(i, j)
 
     def gap(self, first: bytes, last: bytes) -> Position | None:
-        """Return where both keys belong; None when one of them or a key between is there, or a leaf ends between."""
+        """Return the position at which both keys would be inserted.
+
+        Return None if any key from ``first`` to ``last`` exists, or if a leaf boundary lies between them.
+        """
         place = i, j = self.position(first)
         keys = self.leaves[i].keys
         return place if self.position(last) == place and (j == len(keys) or keys[j] != last) else None
 
     def insert_all(self, place: Position, keys: list[bytes], framed: list[bytes], revs: list[int]) -> None:
-        """Insert new keys in order at one position, not more than half a leaf takes."""
+        """Insert ascending new keys at one position. They must fit in half a leaf."""
         i, j = place
         leaf = self.leaves[i]
         if leaf.shared:
@@ -187,7 +190,7 @@ class LiveTree:
             self._split(i, j + len(keys) - 1)
 
     def _split(self, i: int, j: int) -> None:
-        """Split a leaf in halves; keys that arrive in ascending order leave a full leaf behind instead."""
+        """Split a leaf in half. When keys are appended at the end of the tree, the left leaf keeps LOADED keys."""
         leaf, count = self.leaves[i], self.counts[i]
         at = LOADED if j == count - 1 and i == len(self.leaves) - 1 else count // 2
         right = Leaf(leaf.keys[at:], leaf.framed[at:], leaf.revs[at:])
@@ -223,7 +226,7 @@ class LiveTree:
         del leaf.keys[begin:end], leaf.framed[begin:end], leaf.revs[begin:end]
 
     def thin(self, i: int, gone: list[bool]) -> None:
-        """Remove the marked keys of a leaf; some others stay."""
+        """Remove the marked keys from a leaf. At least one key must remain."""
         leaf = self.leaves[i]
         stays = [not each for each in gone]
         keys, framed, revs = compress(leaf.keys, stays), compress(leaf.framed, stays), compress(leaf.revs, stays)
@@ -237,7 +240,7 @@ class LiveTree:
         del self.leaves[i:stop], self.firsts[i:stop], self.counts[i:stop], self.sizes[i:stop]
 
     def _tidy(self, i: int) -> None:
-        """Join a sparse leaf with a neighbour, so that a much-deleted tree does not keep a leaf per key."""
+        """Merge a sparse leaf with a neighbor, so that many deletions do not leave one leaf per key."""
         counts = self.counts
         if counts[i] >= SPARSE or len(counts) == 1:
             return

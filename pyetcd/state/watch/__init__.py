@@ -1,1 +1,1 @@
-"""Watch: all watchers, the keys they want, and how far each has got.  Pure: no I/O, no clock."""
+"""Tracks watchers, their key ranges and their progress. This package does no I/O and uses no clock."""

@@ -1,9 +1,9 @@
-"""Bringing watchers that are behind up to the present, by reading the store's history.
+"""Lets unsynced watchers catch up by reading the store's history.
 
-A pass takes up to 512 watchers and walks the history once for all of them, in slices so that the loop stays free.
-Watchers that are nearly current never wait for one that began at revision 1: near and far ones go in passes of their
-own, slices in turn.  The last slice of a pass ends at the store's revision of that moment, so its watchers are synced
-without a gap.
+A pass reads the history once for up to 512 watchers, in slices that keep the event loop responsive. Watchers that are
+nearly current and watchers that are far behind use separate passes, whose slices alternate. A nearly current watcher
+therefore never waits for a watcher that started at revision 1. The last slice of a pass ends at the store's current
+revision, so its watchers become synced without a gap.
 """
 
 from __future__ import annotations
@@ -18,15 +18,15 @@ from pyetcd.state.watch.watcher import Watcher, WatcherState
 
 PASS_WATCHERS: Final = 512
 PERIOD: Final = 0.1
-"""Seconds between the beginnings of passes, so that many new watchers share one.  The first begins at once."""
+"""Seconds between the starts of passes, so that new watchers share a pass. The first pass starts immediately."""
 URGENT_PERIOD: Final = 0.01
-"""Seconds between them when a stream that was full has drained: its client waits for nothing but us."""
+"""Seconds between passes after a full stream has drained, because its client is then waiting only for the server."""
 NEAR: Final = 1000
-"""Revisions; a watcher that is no further behind takes part in a near pass."""
+"""The maximum number of revisions by which a watcher in a near pass is behind."""
 
 
 class CatchUp:
-    """The watchers that wait for a pass, and the passes: one near and one far at most."""
+    """The watchers that wait for a pass, and the running passes. At most one near and one far pass run at a time."""
 
     __slots__ = ("_last_start", "_period", "_registry", "passes", "waiting")
 
@@ -38,7 +38,7 @@ class CatchUp:
         self._period = PERIOD
 
     def add(self, watcher: Watcher, *, urgent: bool = False) -> None:
-        """Have a watcher wait for the next pass; ``urgent`` ones wait less."""
+        """Queue a watcher for the next pass. With ``urgent``, the pass starts sooner."""
         watcher.state = WatcherState.UNSYNCED
         sooner = urgent and self._period > URGENT_PERIOD
         news = sooner or not self.waiting
@@ -57,7 +57,7 @@ class CatchUp:
                 each.remove(watcher)
 
     def step(self, now: float) -> float | None:
-        """Do what WatchHub.sync_step says."""
+        """Implement WatchHub.sync_step."""
         if self.waiting and now >= self._last_start + self._period:
             self._start(now)
         if self.passes:
@@ -72,7 +72,7 @@ class CatchUp:
         return max(0.0, self._last_start + self._period - now) if self.waiting else None
 
     def _give_up(self, failed: HistoryPass, error: Exception) -> None:
-        """End the streams of a pass that cannot go on, which takes their watchers out of it."""
+        """Close the streams of a failed pass, which removes their watchers from the pass."""
         self.passes.append(failed)
         self._registry.failed({watcher.stream for watcher in failed}, error)
         if not len(failed):
@@ -90,7 +90,7 @@ class CatchUp:
                     for watcher in chosen:
                         del self.waiting[watcher]
         self._last_start = now
-        # there are more than one pass can take: the next begins as soon as this one is through
+        # If enough watchers wait to fill another pass, start that pass as soon as this one finishes.
         self._period = 0.0 if len(self.waiting) >= PASS_WATCHERS else PERIOD
 
     def __len__(self) -> int:

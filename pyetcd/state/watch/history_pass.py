@@ -1,7 +1,8 @@
-"""One walk over history for a set of watchers that are behind.
+"""One pass over the history for a set of unsynced watchers.
 
-Per watcher events gather into a response until it holds 1000 revisions, the pass holds too many bytes, or the present
-is reached.  A revision is never cut in two: one of very many changes is read in parts, and sent by itself.
+Each watcher's events accumulate in a response until it has 1000 revisions, the pass holds too many bytes, or the pass
+reaches the current revision. A revision is never split across responses. A revision with very many changes is read in
+parts and sent as its own response.
 """
 
 from __future__ import annotations
@@ -20,17 +21,17 @@ from pyetcd.state.watch.watcher_group import WatcherGroup
 BATCH_REVISIONS: Final = 1000
 """Revisions in one response, counted before filters."""
 BATCH_BYTES: Final = 16 << 20
-"""Event bytes that all responses of a pass may gather together, each watcher's counted."""
+"""The maximum event bytes in all responses of a pass. Shared events count once per watcher."""
 SLICE_REVISIONS: Final = 200
 """Revisions read in one step at most: about two milliseconds."""
 MOST_REVISIONS: Final = 2000
-"""Revisions read in one step when so many are written between two steps that less would never catch up."""
+"""The maximum revisions per step when writes are so fast that the normal slice would never catch up."""
 SLICE_CHANGES: Final = 500
 """Changes read in one step, when revisions have more than one."""
 FIRST_SLICE: Final = 25
-"""Revisions read in the first step, when nothing is known yet of values and interest."""
+"""The revisions read in the first step, before the value sizes and the number of matching watchers are known."""
 SLICE_WORK: Final = 2000
-"""Work for one step: events passed to watchers, and half kilobytes read."""
+"""The work budget of one step. One unit is an event passed to a watcher, or 512 bytes read."""
 
 
 class _Batch:
@@ -70,7 +71,7 @@ class HistoryPass:
         for watcher in self._batches:
             self._group.add(watcher)
         self._cursor = min(watcher.next_revision for watcher in self._batches)
-        self._sub = 0  # where to go on in the revision at the cursor, whose first part is in _large
+        self._sub = 0  # the sub-revision at which to resume; the earlier part of that revision is in _large
         self._compacted = registry.store.compact_revision  # the compact revision when that part was read
         self._large: dict[Watcher, LargeResponse] = {}
         self._with_prev = any(watcher.prev_kv for watcher in self._batches)
@@ -80,14 +81,14 @@ class HistoryPass:
         self.near = near
 
     def step(self) -> bool:
-        """Read one slice; True when the present was reached and all watchers have left."""
+        """Read one slice. Return True when the pass is finished and has no watchers left."""
         store = self._registry.store
         if self._cursor < store.compact_revision:
             self._tell_compacted(store.compact_revision)
         elif self._sub and self._compacted != store.compact_revision:
-            self._forget_part()  # changes of that part may be gone: the revision is read once more, from one state
+            self._forget_part()  # the compaction may have removed part of the revision, so read it again
         self._compacted = store.compact_revision
-        # twice the revisions written since the last step, so that the present cannot run away
+        # Read twice as many revisions as were written since the last step, so that the pass catches up.
         asked = max(self._slice, min(2 * (store.revision - self._seen), MOST_REVISIONS))
         self._seen = store.revision
         end = store.revision + 1 if self._batches else 0
@@ -129,7 +130,7 @@ class HistoryPass:
     # -- a revision in parts ------------------------------------------------------------------------------------
 
     def _read_on(self, history: list[tuple[int, list[Change]]], sub: int) -> None:
-        """Take the next part of the revision at the cursor out of ``history``; send it when that was the last."""
+        """Take the next part of the cursor's revision from ``history``. Send the revision after its last part."""
         if history and history[0][0] == self._cursor:
             revision, changes = history.pop(0)
             self._add_to_large(revision, changes)
@@ -154,7 +155,7 @@ class HistoryPass:
             self._large.setdefault(watcher, LargeResponse()).add(watcher, events)
 
     def _forget_part(self) -> None:
-        """Forget the part that was read of a revision."""
+        """Discard the partially read revision."""
         self._sub = 0
         self._large.clear()
 
@@ -166,7 +167,7 @@ class HistoryPass:
     # -- gathering --------------------------------------------------------------------------------------------
 
     def _gather(self, revision: int, changes: Sequence[Change]) -> int:
-        """Give one revision to the watchers it concerns; return how many they were."""
+        """Add one revision to the batches of the matching watchers, and return the number of those watchers."""
         wanted = self._wanted(revision, changes)
         for watcher, events in wanted.items():
             self._add(watcher, revision, watcher.wanted(events))
@@ -201,7 +202,7 @@ class HistoryPass:
         batch.size += size
         self._size += size
         if batch.size > CROWDED_HIGH_WATER and watcher.stream.sink.backlogged:
-            self._send(watcher)  # small pieces, while the streams of its connection owe much together
+            self._send(watcher)  # send small responses while the connection is backlogged
 
     # -- sending ----------------------------------------------------------------------------------------------
 
@@ -227,7 +228,7 @@ class HistoryPass:
             stream.flush()
 
     def _finish(self) -> None:
-        """Mark the watchers that are left as synced: the present is reached."""
+        """Mark the remaining watchers as synced, because the pass has reached the current revision."""
         for watcher in list(self._batches):
             self._send(watcher)
             if watcher in self._batches:
@@ -235,7 +236,7 @@ class HistoryPass:
                 self._registry.mark_synced(watcher)
 
     def _tell_compacted(self, compact_revision: int) -> None:
-        """End the watchers whose next revision is gone; events read before the compaction still go out."""
+        """Cancel the watchers whose next revision is compacted. Events that were already read are still sent."""
         self._forget_part()
         for watcher in list(self._batches):
             self._send(watcher)
@@ -246,7 +247,7 @@ class HistoryPass:
         self._cursor = compact_revision
 
     def _tell_unreadable(self, error: DamagedState) -> None:
-        """End the watchers that need a revision that cannot be read; those that begin later go on there."""
+        """Cancel the watchers that need an unreadable revision. The pass resumes for watchers that start later."""
         self._forget_part()
         for watcher in list(self._batches):
             self._send(watcher)

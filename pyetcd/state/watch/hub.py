@@ -1,8 +1,8 @@
-"""The hub: takes each change of the store to its watchers (docs/protocol/watch.md).
+"""The watch hub, which delivers each change of the store to its watchers (docs/protocol/watch.md).
 
-A change of the store reaches the synced watchers of its key at once; a watcher that is behind, because it asked for
-history or because its stream was full, reads the history of the store until it has caught up (catch_up.py).  Nothing is
-kept for slow streams but the revision they have got to.
+Synced watchers receive a change immediately. A watcher that started at an old revision, or whose stream was full, reads
+the store's history until it has caught up (catch_up.py). For a slow stream, the hub buffers no events and stores only
+each watcher's next revision.
 """
 
 from __future__ import annotations
@@ -20,14 +20,14 @@ from pyetcd.state.watch.watcher import ResponseStream, Watcher, WatcherState
 from pyetcd.state.watch.watcher_group import Members
 
 GATHER_LIMIT: Final = 4 << 20
-"""Bytes that may wait for flush(); beyond them notify() sends by itself."""
+"""The maximum bytes that may wait for flush(). Above this limit, notify() flushes on its own."""
 
 
 class WatchHub(Registry):
     """All watchers of a member.
 
-    ``notifying`` while a revision is on its way to its watchers in slices: then no watcher can be said to know
-    everything.
+    ``notifying`` is true while a revision is being delivered in slices. No watcher counts as up to date during that
+    time.
     """
 
     __slots__ = ("_gathered", "_touched", "catch_up", "notifying", "stream_count")
@@ -43,7 +43,7 @@ class WatchHub(Registry):
     # -- live -------------------------------------------------------------------------------------------------
 
     def notify(self, revision: int, changes: Sequence[Change]) -> None:
-        """Gather the events of ``revision``, which the store has just got, for synced watchers; flush() sends them."""
+        """Queue the events of the store's newest ``revision`` for the synced watchers. flush() sends them."""
         if len(changes) != 1:
             self._notify_many(revision, changes)
             return
@@ -62,14 +62,14 @@ class WatchHub(Registry):
             self._deliver(revision, change, (exact,))
 
     def notify_steps(self, revision: int, changes: Sequence[Change]) -> Iterator[None]:
-        """Notify watchers in slices of a revision of very many changes; the store has no other one meanwhile."""
+        """Deliver a revision with very many changes in slices. The store must not change in the meantime."""
         if len(self.synced):
             self.notifying = True
             yield from notify_in_slices(self, revision, changes)
             self.notifying = False
 
     def flush(self) -> int:
-        """Send what notify() has gathered, in one piece per stream; return how many responses they were."""
+        """Send the queued responses with one call per stream, and return the number of responses."""
         if not self._touched:
             return 0
         touched, self._touched = self._touched, []
@@ -80,14 +80,14 @@ class WatchHub(Registry):
         return responses
 
     def _deliver(self, revision: int, change: Change, sets: Sequence[Members]) -> None:
-        """Give one change to all its watchers; those without options cost one concatenation.
+        """Queue one change for all of its watchers. A watcher without options costs one concatenation.
 
-        A thousand watchers take 0.11 ms, one by one 0.66 (`make micro`).
+        This takes 0.11 ms for 1,000 watchers, compared with 0.66 ms on the general path (`make micro`).
         """
         head = self.header(revision)
         shared = SharedEvent(change)
         tail = shared.encoded(False)
-        tail_with_prev = b""  # made when the first asks for it
+        tail_with_prev = b""  # built on first use
         count = 0
         for members in sets:
             count += len(members)
@@ -140,7 +140,7 @@ class WatchHub(Registry):
                 self._offer(watcher, revision, head, events)
 
     def _offer(self, watcher: Watcher, revision: int, head: bytes, events: Sequence[SharedEvent]) -> None:
-        """Give the events of one revision to a synced watcher, which may want none of them, or read too slowly."""
+        """Queue a revision's events for a synced watcher, subject to its filters. A full stream makes it a victim."""
         if revision < watcher.next_revision or watcher.state is not WatcherState.SYNCED:
             return
         watcher.fast_path = not watcher.has_options
@@ -159,10 +159,10 @@ class WatchHub(Registry):
         if self._gathered > GATHER_LIMIT:
             self.flush()
 
-    # -- moving watchers --------------------------------------------------------------------------------------
+    # -- watcher states ---------------------------------------------------------------------------------------
 
     def add(self, watcher: Watcher) -> None:
-        """Enter a new watcher: as synced when it wants only revisions that are still to come."""
+        """Add a new watcher. It starts as synced if it wants only future revisions."""
         self.watcher_count += 1
         current = self.store.revision
         if watcher.start_revision == 0 or watcher.start_revision > current:
@@ -199,12 +199,12 @@ class WatchHub(Registry):
         watcher.state = WatcherState.CANCELED
         self.watcher_count -= 1
 
-    # -- behind -----------------------------------------------------------------------------------------------
+    # -- catching up ------------------------------------------------------------------------------------------
 
     def sync_step(self, now: float) -> float | None:
-        """Do a bounded piece of catching up; return the seconds until the next, None when no watcher is behind.
+        """Run one catch-up step. Return the seconds until the next step, or None if no watcher is behind.
 
-        Victims are not counted; they come back through ``wake``.
+        Victims are not included. ``wake`` is called when they can continue.
         """
         return self.catch_up.step(now)
 

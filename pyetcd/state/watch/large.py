@@ -1,6 +1,7 @@
-"""A revision of very many changes on its way to its watchers, in slices: still one response for each of them.
+"""Delivers a revision with very many changes in slices. Each watcher still receives one response.
 
-Between two slices come requests of the same streams, and watchers come (they want later revisions) and go.
+Between slices, the same streams may send requests, and watchers may be added or canceled. A new synced watcher wants
+only later revisions.
 """
 
 from __future__ import annotations
@@ -15,11 +16,11 @@ from pyetcd.state.watch.responses import SharedEvent
 from pyetcd.state.watch.watcher import LargeResponse, Watcher, WatcherState
 
 SLICE_WORK: Final = 1000
-"""Work for one slice, about two milliseconds: keys looked up, events passed to watchers, and half kilobytes."""
+"""The work budget of one slice, about 2 ms. One unit is a key lookup, an event for a watcher, or 512 bytes."""
 
 
 def notify_in_slices(registry: Registry, revision: int, changes: Sequence[Change]) -> Iterator[None]:
-    """Do what WatchHub.notify_steps says, when there are watchers."""
+    """Implement WatchHub.notify_steps for a hub that has watchers."""
     large: dict[Watcher, LargeResponse] = {}
     for wanted in _wanted(registry, changes):
         for watcher, events in wanted.items():

@@ -1,6 +1,6 @@
-"""The common ground of all watchers of a member: the store they watch, where they stand, and whom they belong to.
+"""The state that all watchers of a member share: the store, the synced watchers and the service's callbacks.
 
-Live events (hub.py), the history for those behind (catch_up.py) and very large revisions (large.py) all work on it.
+hub.py uses it for live events, catch_up.py for unsynced watchers, and large.py for very large revisions.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ FRAGMENT_LIMIT: Final = 1572864 + 512 * 1024
 
 
 class WatchedStore(Protocol):
-    """The store as the hub needs it."""
+    """The interface that the hub needs from the store."""
 
     revision: int
     compact_revision: int
@@ -28,9 +28,10 @@ class WatchedStore(Protocol):
     def changes_in_parts(
         self, start: int, end: int, limit_revisions: int, *, with_prev: bool, sub: int, most: int
     ) -> tuple[list[tuple[int, list[Change]]], int]:
-        """Return revisions of [start, end) in order, at most ``limit_revisions``, for start >= compact_revision.
+        """Return up to ``limit_revisions`` revisions of [start, end) in order. Requires start >= compact_revision.
 
-        After ``most`` changes it stops, within a revision too, and gives the ``sub`` revision to go on with; else 0.
+        The read stops after ``most`` changes, even inside a revision. The second result is then the sub-revision at
+        which to resume, and is otherwise 0.
         """
 
 
@@ -49,10 +50,10 @@ def _ignore() -> None:
 
 
 class Registry:
-    """All watchers of a member, and where each stands.
+    """All watchers of a member and their progress.
 
-    ``synced`` has the watchers that have got everything so far; ``event_count`` is the number given to streams since
-    the start.
+    ``synced`` has the watchers that have received all events so far. ``event_count`` is the number of events passed to
+    streams since startup.
     """
 
     __slots__ = (
@@ -83,12 +84,14 @@ class Registry:
         wake: Callable[[], object] = _ignore,
         failed: Failed = _raise,
     ) -> None:
-        """Take the functions of the service that has the streams, before the first of them.
+        """Set the callbacks of the Watch service. Call this before the first stream is created.
 
-        header      returns the framed response header for a revision
-        error_text  returns the text for a client whose history cannot be read
-        wake        called when sync_step() has something to do that it did not have before
-        failed      called with streams that could not be given their events, and why: they are to be ended, no others
+        Args:
+            header: Returns the framed response header for a revision.
+            error_text: Returns the message for a client whose history cannot be read.
+            wake: Called when sync_step() has new work.
+            failed: Receives the streams whose events could not be delivered, and the error. It must close only those
+                streams.
         """
         self.header = header
         self.error_text = error_text
@@ -96,18 +99,18 @@ class Registry:
         self.failed = failed
 
     def mark_synced(self, watcher: Watcher) -> None:
-        """Note that a watcher has got everything up to the current revision."""
+        """Record that a watcher has received all events up to the current revision."""
         watcher.mark_synced(self.store.revision + 1)
         self.synced.add(watcher)
 
     def mark_victim(self, watcher: Watcher, next_revision: int) -> None:
-        """Note that a watcher misses ``next_revision``, because its stream is full, and reads it from history later."""
+        """Record that a watcher's stream is full. The watcher later reads the history from ``next_revision``."""
         watcher.state = WatcherState.VICTIM
         watcher.next_revision = next_revision
         watcher.stream.victims[watcher] = None
 
     def cancel_with_reason(self, watcher: Watcher, reason: str) -> None:
-        """End a watcher that is in no group any more, for a reason of our own, which the client gets."""
+        """Cancel a watcher that is not in any group, and send ``reason`` to its client."""
         del watcher.stream.watchers[watcher.id]
         watcher.state = WatcherState.CANCELED
         self.watcher_count -= 1

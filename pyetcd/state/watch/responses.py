@@ -1,7 +1,7 @@
-"""WatchResponse as bytes (docs/protocol/watch.md#events).
+"""Encodes WatchResponse messages (docs/protocol/watch.md#events).
 
-A response is the header (framed by the member), the watch id, some flags and the events, in field order.  The events
-of a change are made once and shared by all its watchers; per watcher only the id differs.
+A response consists of the header (framed by the member), the watch ID, the flags and the events, in field order. Each
+event is encoded once and shared by all of its watchers. Only the ID differs between watchers.
 """
 
 from __future__ import annotations
@@ -13,9 +13,9 @@ from pyetcd.pb.varint import varint
 from pyetcd.state.mvcc.query import Change
 
 STREAM_WIDE: Final = -1
-"""The watch id of rejections, and of progress that holds for the whole stream."""
+"""The watch ID of rejections, and of progress notifications for the entire stream."""
 
-# The fields of a WatchResponse, flags with their value, and of an Event.
+# The field tags of WatchResponse and Event. Flags include their value.
 _WATCH_ID: Final = b"\x10"
 _CREATED: Final = b"\x18\x01"
 _CANCELED: Final = b"\x20\x01"
@@ -32,7 +32,7 @@ def _int_field(tag: bytes, number: int) -> bytes:
 
 
 def id_field(watch_id: int) -> bytes:
-    """Return the field watch_id; nothing for id 0, as proto3 leaves zeros out."""
+    """Return the field watch_id; nothing for ID 0, as proto3 leaves zeros out."""
     return _int_field(_WATCH_ID, watch_id)
 
 
@@ -51,7 +51,7 @@ def event_with_prev(change: Change) -> bytes:
     if prev is None or (change.created and not change.deleted):
         return event(change)
     kind = _DELETE if change.deleted else b""
-    # field 3 of Event is framed like field 2 but for its tag
+    # Field 3 of Event has the same framing as field 2, except for the tag.
     return b"".join((_EVENT, varint(len(kind) + len(change.kv) + len(prev)), kind, change.kv, _PREV_KV, prev[1:]))
 
 
@@ -65,13 +65,13 @@ def canceled(header: bytes, watch_id: int, reason: str = "") -> bytes:
 
 
 def rejected(header: bytes, reason: str) -> bytes:
-    """Return the answer to a creation that failed: created and canceled at once, under the stream-wide id."""
+    """Return the response to a failed create request. It is both created and canceled, with the stream-wide ID."""
     text = reason.encode()
     return header + id_field(STREAM_WIDE) + _CREATED + _CANCELED + _CANCEL_REASON + varint(len(text)) + text
 
 
 def compacted(header: bytes, watch_id: int, compact_revision: int) -> bytes:
-    """Return the end of a watcher whose history was compacted; ``header`` is that of revision 0, without a reason."""
+    """Return the response that cancels a compacted watcher. It has no reason, and ``header`` is for revision 0."""
     return header + id_field(watch_id) + _CANCELED + _int_field(_COMPACT_REVISION, compact_revision)
 
 
@@ -80,9 +80,9 @@ def progress(header: bytes, watch_id: int) -> bytes:
 
 
 def fragments(head: bytes, events: Sequence[bytes], limit: int) -> Iterator[bytes]:
-    """Yield one response as pieces below ``limit`` bytes, or whole when it is below or has a single event.
+    """Yield a response as fragments below ``limit`` bytes. A small or single-event response is not split.
 
-    ``head`` is header and id.  A single event that is larger than the limit makes a piece of its own.
+    ``head`` is the header and the ID. An event that is larger than the limit gets its own fragment.
     """
     if len(head) + sum(map(len, events)) < limit or len(events) < 2:
         yield head + b"".join(events)
@@ -99,7 +99,7 @@ def fragments(head: bytes, events: Sequence[bytes], limit: int) -> Iterator[byte
 
 
 class SharedEvent:
-    """One change as an event, without and with prev_kv; each form is made when first asked for and then shared."""
+    """A change encoded as an event, with and without prev_kv. Each form is built on first use and then shared."""
 
     __slots__ = ("_bare", "_with_prev", "change")
 

@@ -1,4 +1,4 @@
-"""The requests of a client on one Watch stream: create a watcher, cancel it, report progress."""
+"""Handles the create, cancel and progress requests of one Watch stream."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ COMPACTED: Final = "etcdserver: mvcc: required revision has been compacted"
 
 
 class WatchStream(ResponseStream):
-    """A stream that answers through ``sink``; close() it when the client is gone."""
+    """A Watch stream that responds through ``sink``. Call close() when the client disconnects."""
 
     __slots__ = ("_hub", "_next_id")
 
@@ -38,9 +38,9 @@ class WatchStream(ResponseStream):
         fragment: bool = False,
         refusal: str | None = None,
     ) -> Watcher | None:
-        """Answer a WatchCreateRequest (docs/protocol/watch.md#create); return the watcher, or None when it was refused.
+        """Handle a WatchCreateRequest (docs/protocol/watch.md#create). Return the watcher, or None if it is rejected.
 
-        ``refusal`` is the reason when the caller may not watch this range.
+        ``refusal`` is the error message if the caller is not authorized to watch this range.
         """
         key = key or b"\0"
         end = None if not range_end else b"" if range_end == b"\0" else range_end
@@ -69,14 +69,14 @@ class WatchStream(ResponseStream):
         return watcher
 
     def cancel(self, watch_id: int) -> None:
-        """Answer a WatchCancelRequest; an unknown id gets no reply at all."""
+        """Handle a WatchCancelRequest. An unknown ID gets no response."""
         watcher = self.watchers.pop(watch_id, None)
         if watcher is not None:
             self._hub.remove(watcher)
             self.send(responses.canceled(self._hub.header(self._hub.store.revision), watch_id))
 
     def report_progress(self) -> None:
-        """Answer a WatchProgressRequest: once for the stream, or not at all unless every watcher is at the present."""
+        """Handle a WatchProgressRequest. Send one response for the stream, but only if every watcher is up to date."""
         current = self._hub.store.revision
         if not self.watchers or self.full or self._hub.notifying:
             return
@@ -93,7 +93,7 @@ class WatchStream(ResponseStream):
                 watcher.progress_due = True
 
     def close(self) -> None:
-        """End the stream: nothing more is sent."""
+        """Close the stream. No further responses are sent."""
         for watcher in self.watchers.values():
             self._hub.remove(watcher)
         self.watchers.clear()
@@ -102,7 +102,7 @@ class WatchStream(ResponseStream):
         self._hub.stream_count -= 1
 
     def drained(self) -> None:
-        """Have the victims go on from history, because the client has read."""
+        """Let the victims catch up from the history, because the client has drained the stream."""
         self.full = False
         self.unread_replies = 0
         victims, self.victims = self.victims, {}
@@ -110,7 +110,7 @@ class WatchStream(ResponseStream):
             self._hub.catch_up.add(watcher, urgent=True)
 
     def _free_id(self) -> int:
-        """Return the next automatic id: it counts up, never back, over ids in use."""
+        """Return the next automatic ID. IDs only increase, and IDs that are in use are skipped."""
         while self._next_id in self.watchers:
             self._next_id += 1
         self._next_id += 1

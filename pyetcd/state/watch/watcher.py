@@ -1,14 +1,17 @@
-"""One watcher, the keys it wants and where it has got to; and the stream it shares with others of its client.
+"""A watcher with its key range and progress, and the response stream that it shares with other watchers.
 
     SYNCED ◀─────caught up────── UNSYNCED ◀──drained── VICTIM
       │  └──its stream is full──────────────────────────▲ ▲
       │                             └──stream is full──┘  │
       └─(any)──cancel──▶ CANCELED       UNSYNCED ──compaction overtook──▶ COMPACTED ──cancel──▶ CANCELED
 
-SYNCED: every event below the hub's next revision was sent (or does not concern it).  UNSYNCED: waits for, or takes
-part in, a pass over history.  VICTIM: its stream takes no more bytes; it asks history again when the stream drains.
-COMPACTED: its client knows; it keeps its id until the client cancels it.  ``next_revision`` is kept up to date outside
-SYNCED only: a synced watcher's is the hub's next revision, or its start when that lies in the future.
+- SYNCED: Every matching event before the hub's next revision has been sent.
+- UNSYNCED: The watcher waits for, or is part of, a pass over the history.
+- VICTIM: The watcher's stream is full. The watcher reads the history when the stream has drained.
+- COMPACTED: The client has been notified. The watcher keeps its ID until the client cancels it.
+
+``next_revision`` is not updated while a watcher is synced. A synced watcher's next revision is the hub's next revision,
+or its own start revision if that is in the future.
 """
 
 from __future__ import annotations
@@ -25,9 +28,9 @@ NO_DELETE: Final = 1
 
 
 HIGH_WATER: Final = 2 << 20
-"""Bytes a stream may owe to its client's flow control before its watchers become victims."""
+"""The bytes that may wait for a client's flow control before the stream's watchers become victims."""
 CROWDED_HIGH_WATER: Final = 64 << 10
-"""The limit while the streams of its connection owe much together; above the mark under which drained() is called."""
+"""The limit while the entire connection is backlogged. It is above the level at which drained() is called."""
 
 
 class WatcherState(Enum):
@@ -39,37 +42,38 @@ class WatcherState(Enum):
 
 
 class ResponseSink(Protocol):
-    """The way out for responses: an http2.call.Call, or a watcher inside the process."""
+    """The destination of responses: an http2.call.Call or an in-process watcher."""
 
     @property
     def pending(self) -> int:
-        """Bytes that were accepted and that the client's flow control has not let out yet."""
+        """The bytes that were accepted but are still blocked by the client's flow control."""
 
     @property
     def backlogged(self) -> bool:
-        """True while the connection as a whole owes its client much."""
+        """True while the connection as a whole has a large backlog."""
 
     def send(self, body: bytes) -> None: ...
 
     def send_many(self, bodies: list[bytes]) -> None: ...
 
     def send_pieces(self, pieces: list[bytes]) -> None:
-        """Send one response that is too large to be joined at once."""
+        """Send one response that is too large to join in one step."""
 
     def abandon(self, code: int, text: str) -> None:
-        """End the stream from outside, with this gRPC status."""
+        """Close the stream from the server side with this gRPC status."""
 
 
 class ResponseStream:
-    """The messages to one client about its watchers, all through one queue.
+    """Sends all responses of one Watch stream through a single queue.
 
-    So a control reply or a progress reply can never overtake an event that happened before it
-    (docs/protocol/watch.md#progress).
+    A control or progress response therefore never overtakes an earlier event (docs/protocol/watch.md#progress).
+    ``failed`` is called if queued responses cannot be sent.
 
-    full            the client reads too slowly: events are not queued until it has drained
-    victims         watchers that wait for that
-    unread_replies  control replies queued while full; only a client that asks and never reads makes it grow
-    failed          called when queued responses could not be sent
+    Attributes:
+        full: True while the client reads too slowly. No events are queued until the stream has drained.
+        victims: The watchers that wait for the stream to drain.
+        unread_replies: The control responses queued while the stream is full. It keeps growing only if a client sends
+            requests without reading.
     """
 
     __slots__ = ("_failed", "full", "outbox", "sink", "unread_replies", "victims", "watchers")
@@ -84,7 +88,7 @@ class ResponseStream:
         self.unread_replies = 0
 
     def send(self, body: bytes) -> None:
-        """Send one response, behind everything that is queued."""
+        """Send one response after all queued responses."""
         if self.outbox:
             self.outbox.append(body)
         else:
@@ -106,7 +110,7 @@ class ResponseStream:
         return len(body)
 
     def send_large(self, watcher: Watcher, head: bytes, response: LargeResponse) -> None:
-        """Send one response with very many events, or its fragments, behind everything that is queued."""
+        """Send one response with very many events, or its fragments, after all queued responses."""
         self.flush()
         watcher.progress_due = False
         head += watcher.id_field
@@ -138,11 +142,13 @@ Failed = Callable[[Collection[ResponseStream], Exception], object]
 class Watcher:
     """One watcher.
 
-    end           None for the one key, b"" for every key from ``key`` on, else exclusive
-    has_options   it has filters, or wants fragments
-    fast_path     the hub may send any event of the key without asking: no options, no start in the future
-    fragment      bytes from which on a response comes in pieces, 0 for never
-    progress_due  the next periodic progress goes to it; events since the last one put it off
+    Attributes:
+        end: None for a single key, b"" for all keys from ``key`` on, or else the exclusive end of the range.
+        has_options: Whether the watcher has filters or accepts fragments.
+        fast_path: Whether the hub may send every matching event without checks. This requires no options and no future
+            start revision.
+        fragment: The size in bytes from which a response is fragmented, or 0 for no fragmentation.
+        progress_due: Whether the watcher gets the next periodic progress notification. An event clears this flag.
     """
 
     __slots__ = (
@@ -195,13 +201,13 @@ class Watcher:
         self.fast_path = False
 
     def mark_synced(self, next_revision: int) -> None:
-        """Note that it is synced; the hub's next event will have ``next_revision``."""
+        """Mark the watcher as synced. ``next_revision`` is the revision of the hub's next event."""
         self.state = WatcherState.SYNCED
         self.next_revision = max(self.next_revision, next_revision)
         self.fast_path = self.next_revision <= next_revision and not self.has_options
 
     def wanted(self, events: Sequence[SharedEvent]) -> list[bytes]:
-        """Return the events that pass its filters, encoded as it asked for them; their keys are not compared."""
+        """Return the encoded events that pass the watcher's filters. The keys are not checked."""
         with_prev = self.prev_kv
         if not (self.no_put or self.no_delete):
             return [each.encoded(with_prev) for each in events]
@@ -214,7 +220,7 @@ class Watcher:
 
 
 class LargeResponse:
-    """The events of one revision for one watcher: joined slice by slice, or one by one if they may be sent apart."""
+    """One watcher's events of one revision. They are joined per slice, or kept separate for fragmentation."""
 
     __slots__ = ("count", "pieces")
 

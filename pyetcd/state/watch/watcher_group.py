@@ -1,9 +1,11 @@
-"""Watchers by the keys they watch, for one question: which of them watch this key?
+"""Finds the watchers of a key.
 
-Exact keys lie in a dict.  Intervals are cut at all their boundaries into segments; within a segment every key has the
-same watchers, so a lookup is one bisection and the segment's ready answer.  Answers are made when first asked for and
-forgotten when an interval that covers the segment comes or goes.  (An interval tree was the alternative: its descent
-costs several microseconds of Python per changed key, a bisection over thousands of boundaries a quarter of one.)
+Single-key watchers are in a dict. Intervals are split at all of their boundaries into segments, in which every key has
+the same watchers. A lookup is one bisection followed by the segment's cached result. Results are computed on first use,
+and are invalidated when an interval that covers the segment is added or removed.
+
+An interval tree would cost several microseconds of Python per changed key. A bisection over thousands of boundaries
+costs 0.25 µs.
 """
 
 from __future__ import annotations
@@ -15,10 +17,10 @@ from typing import Final
 from pyetcd.state.watch.watcher import Watcher
 
 Members = dict[Watcher, None]
-"""A set that keeps its order."""
+"""An insertion-ordered set."""
 
 CACHED_LIMIT: Final = 1 << 20
-"""Places in all ready answers together; beyond it they are forgotten (thousands of nested intervals)."""
+"""The maximum total length of the cached results. Thousands of nested intervals exceed it and clear the cache."""
 
 
 class _Interval:
@@ -101,7 +103,7 @@ class Intervals:
             del table[bound]
 
     def _cut(self, bound: bytes) -> None:
-        """Make ``bound`` a boundary; the new segment has the answer of the one it was cut from."""
+        """Make ``bound`` a boundary. The new segment inherits the cached result of the segment that was split."""
         bounds = self.bounds
         at = bisect_left(bounds, bound)
         if at < len(bounds) and bounds[at] == bound:
@@ -112,24 +114,24 @@ class Intervals:
         self._cached += len(answer or ())
 
     def _join(self, bound: bytes) -> None:
-        """Give a boundary up when nothing starts or ends there any more."""
+        """Remove a boundary if no interval starts or ends there."""
         if bound not in self._by_start and bound not in self._by_end:
             at = bisect_left(self.bounds, bound)
             del self.bounds[at]
             self._cached -= len(self._answers.pop(at) or ())
 
     def _forget(self, interval: _Interval) -> None:
-        """Drop the answers of all segments inside the interval."""
+        """Invalidate the cached results of all segments inside the interval."""
         first = bisect_left(self.bounds, interval.start)
         last = len(self.bounds) if interval.end is None else bisect_left(self.bounds, interval.end)
         answers = self._answers
         self._cached -= sum(len(answer) for answer in answers[first:last] if answer)
         answers[first:last] = [None] * (last - first)
 
-    # -- answering --------------------------------------------------------------------------------------------
+    # -- lookup -----------------------------------------------------------------------------------------------
 
     def _answer(self, at: int) -> tuple[_Interval, ...]:
-        """Work a segment's answer out, from the nearest one to the left that is known."""
+        """Compute a segment's result from the nearest cached result to its left."""
         known = at
         while known >= 0 and self._answers[known] is None:
             known -= 1
@@ -157,7 +159,7 @@ class Intervals:
 
 
 class WatcherGroup:
-    """A set of watchers that finds those of a key."""
+    """A set of watchers that can be searched by key."""
 
     __slots__ = ("_size", "intervals", "keys")
 
@@ -177,7 +179,7 @@ class WatcherGroup:
         members[watcher] = None
 
     def remove(self, watcher: Watcher) -> None:
-        """Remove a watcher; raises KeyError when it is not here."""
+        """Remove a watcher. Raises KeyError if the watcher is not in the group."""
         if watcher.end is not None:
             self.intervals.remove(watcher)
         else:
