@@ -1,1 +1,1 @@
-"""Bytes to calls and back."""
+"""The transport layer, which turns bytes into requests and responses into bytes."""

@@ -1,1 +1,1 @@
-"""HTTP/2 and gRPC as a pure server-side state machine, bytes to calls and back: no socket, no clock, no event loop."""
+"""A server-side state machine for HTTP/2 and gRPC. It uses no socket, clock or event loop."""

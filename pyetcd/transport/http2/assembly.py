@@ -1,7 +1,8 @@
-"""A header block that arrives as HEADERS and CONTINUATION frames; nothing else may come between (RFC 9113 §6.10).
+"""Assembles a header block from HEADERS and CONTINUATION frames, which must be contiguous (RFC 9113 §6.10).
 
-Official etcd takes headers of 16 MiB.  Huffman-coded, that is a second of decoding, so long strings are decoded while
-they arrive, and stand in the assembled block as plain ones: what is left for its end are copies.
+etcd accepts 16 MiB of headers, which take a second to decode if they are Huffman-coded. Long strings are therefore
+decoded as they arrive and stored in the assembled block as plain strings. Decoding the finished block then only has to
+copy them.
 """
 
 from __future__ import annotations
@@ -13,20 +14,20 @@ from pyetcd.transport.http2.frames import END_HEADERS, MIN_MAX_FRAME, Connection
 from pyetcd.transport.http2.headers import HuffmanString
 
 MAX_CONTINUATIONS: Final = 128
-"""Frames that need not be full; an honest client fills all but the last."""
+"""The number of frames that may be less than full. A well-behaved client fills all frames except the last."""
 
 MAX_FIELDS: Final = 65_536
 
 LONG: Final = 4096
-"""Strings from here on are decoded piece by piece."""
+"""Strings of at least this many bytes are decoded incrementally."""
 
 
 class BlockAssembly:
     """A header block that is still arriving.
 
-    Bounded in bytes, frames and fields, because fragments may be empty, and fields a byte that stands for much.
-
-    Above ``limit`` the request is refused on its stream (resolver.py), at twice that the connection ends."""
+    Bytes, frames and fields are all limited, because a fragment may be empty and a one-byte field may expand greatly.
+    Above ``limit``, the request's stream is reset (resolver.py). Above twice that limit, the connection is closed.
+    """
 
     __slots__ = (
         "_fields", "_frames", "_limit", "_long", "_missing", "_parts", "_rest", "_size", "_strings",
@@ -40,14 +41,14 @@ class BlockAssembly:
         self._limit = limit
         self._frames = self._size = self._fields = 0
         self._parts: list[bytes] = []
-        self._rest = b""  # a field's beginning, whose end has not arrived
-        self._strings = 0  # that belong to the field under way
-        self._missing = 0  # bytes of a long string
+        self._rest = b""  # the start of an incomplete field
+        self._strings = 0  # the strings that remain in the current field
+        self._missing = 0  # the bytes that remain in the current long string
         self._long: HuffmanString | None = None
         self._take(fragment)
 
     def add(self, stream: int, flags: int, fragment: bytes) -> bytes | None:
-        """Add a fragment, and return the whole block when this ends it."""
+        """Add a fragment. Return the complete block if this was the last fragment."""
         if stream != self.stream:
             raise ConnectionFault(ErrorCode.PROTOCOL_ERROR, "CONTINUATION of another stream")
         self._frames += 1
@@ -83,12 +84,12 @@ class BlockAssembly:
                     at = body + size
                 self._strings -= 1
         except IndexError:
-            pass  # a number that goes on in the next fragment
+            pass  # an integer continues in the next fragment
         self._parts.append(block[start:at])
         self._rest = block[at:]
 
     def _field(self, block: bytes, at: int) -> int:
-        """Read what a field begins with, and return where its strings begin, or the next field."""
+        """Read the start of a field. Return the offset of its strings, or of the next field if it has none."""
         byte = block[at]
         literal = byte & 0xE0 != 0x20 and byte < 0x80
         index, at = _number(block, at, 7 if byte & 0x80 else 6 if byte & 0x40 else 5 if byte & 0x20 else 4)
@@ -99,7 +100,7 @@ class BlockAssembly:
         return at
 
     def _begin(self, block: bytes, at: int, size: int, body: int) -> int:
-        """Begin a long string whose length stands at ``at``, and return where in this block it ends."""
+        """Start a long string whose length is at ``at``. Return the offset at which its part in this block ends."""
         if block[at] & 0x80:
             self._long = HuffmanString()
         else:
@@ -108,7 +109,7 @@ class BlockAssembly:
         return len(block) - len(self._go_on(block[body:]))
 
     def _go_on(self, fragment: bytes) -> bytes:
-        """Read more of a long string, and return what is behind it."""
+        """Read more of a long string, and return the bytes that follow it."""
         part, rest = fragment[: self._missing], fragment[self._missing :]
         self._missing -= len(part)
         if self._long is None:

@@ -1,4 +1,4 @@
-"""Values of request headers as Go reads them: base64 of ``-bin`` headers, grpc-timeout.  Errors carry Go's texts."""
+"""Parses base64 ``-bin`` headers and grpc-timeout as Go does, with Go's error messages."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ def decode_binary(value: bytes) -> bytes:
 
 
 def _first_error(value: bytes, padded: bool) -> int | None:
-    """Return the offset Go reports for the first illegal byte, None when the value is sound."""
+    """Return the offset that Go reports for the first illegal byte, or None if the value is valid."""
     for offset, byte in enumerate(value):
         if byte in _ALPHABET:
             continue

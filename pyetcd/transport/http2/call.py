@@ -1,4 +1,4 @@
-"""A call as its handler sees it, however it came: over HTTP/2 (GrpcCall) or as JSON (GatewayCall)."""
+"""The interface of an RPC for its handler, over HTTP/2 (GrpcCall) or through the JSON gateway (GatewayCall)."""
 
 from __future__ import annotations
 
@@ -8,36 +8,38 @@ from typing import Final, Protocol
 from pyetcd.transport.http2.method import Inbound, Metadata, Method
 
 CROWDED_BYTES: Final = 16 * 1024 * 1024
-"""Bytes a connection may hold; above it calls that can send from shared memory, or later, do so."""
+"""The buffered bytes above which a connection is backlogged. Handlers then defer or send from shared memory."""
 
 
 class Observed(Protocol):
-    """The watcher of a call (transport/http2/observed_call.py).  ``count``: keys a range has found."""
+    """The observer of a call (transport/http2/observed_call.py). ``count`` is the number of keys that a range found."""
 
     count: int
 
     def ended(self, code: int, size: int = -1, body: bytes | None = None) -> None:
-        """Note that the call has ended, or is about to; ``size`` and ``body`` of its answer."""
+        """Record that the call is ending. ``size`` and ``body`` describe its response."""
 
 
 class Call(Protocol):
-    """A call that waits for its answer.  Methods do nothing once ``open`` is False (the client is gone).
+    """An RPC that waits for its response. The methods do nothing once ``open`` is False.
 
-    A Protocol, though both kinds of call extend it: compiled handlers take the recorded calls of tests as well.  Both
-    give the types of its fields again, because mypy takes them from the first value else, often None."""
+    Both implementations inherit from this class. It is still a Protocol, so that compiled handlers also accept the
+    recording calls of tests. Both implementations repeat the field types, because mypy would otherwise infer them from
+    the first value, which is often None.
+    """
 
     __slots__ = ("deadline", "inbound", "observed", "on_cancel", "on_drain", "open")
 
     deadline: float | None
-    """Loop time."""
+    """The deadline in loop time."""
     open: bool
-    """A handler may still answer."""
+    """True while the handler may still respond. It becomes False when the call ends or the client disconnects."""
     inbound: Inbound | None
-    """Takes the messages of a stream."""
+    """Receives the request messages of a stream."""
     on_cancel: Callable[[], None] | None
-    """Called once when the answer is no longer waited for."""
+    """Called once when the call is canceled."""
     on_drain: Callable[[], None] | None
-    """Called when little of what was sent is ``pending``."""
+    """Called when ``pending`` has fallen to a low level."""
     observed: Observed | None
 
     @property
@@ -55,22 +57,23 @@ class Call(Protocol):
 
     @property
     def pending(self) -> int:
-        """Bytes given and not yet taken by the client's windows and the transport."""
+        """The bytes that were sent but are still blocked by flow control or by the transport."""
         raise NotImplementedError
 
     @property
     def backlogged(self) -> bool:
-        """True while the connection, not this call alone, holds much that its client has not taken."""
+        """True while the connection as a whole has a large backlog of unread data."""
         raise NotImplementedError
 
     def reply(self, body: bytes) -> None:
-        """Answer a unary call: headers, one message, OK trailers."""
+        """Respond to a unary call with headers, one message and OK trailers."""
         raise NotImplementedError
 
     def reply_rope(self, size: int, pieces: Iterator[bytes]) -> None:
-        """Answer with a large body, whose pieces are pulled as the client takes them.
+        """Respond with a large body, whose pieces are consumed as the client reads them.
 
-        ``sum(map(len, pieces)) == size``; a source that ends early or raises breaks the call off."""
+        The sizes of ``pieces`` must add up to ``size``. If the iterator ends early or raises, the call is aborted.
+        """
         raise NotImplementedError
 
     def send(self, body: bytes) -> None:
@@ -82,7 +85,7 @@ class Call(Protocol):
         raise NotImplementedError
 
     def send_pieces(self, pieces: list[bytes]) -> None:
-        """Send one message of a stream that is too large to be joined in one go."""
+        """Send one message of a stream that is too large to join in one step."""
         raise NotImplementedError
 
     def send_headers(self) -> None:
@@ -90,7 +93,7 @@ class Call(Protocol):
         raise NotImplementedError
 
     def finish(self) -> None:
-        """End the call with status OK; data still pending goes first."""
+        """End the call with status OK, after any pending data."""
         raise NotImplementedError
 
     def fail(self, code: int, text: str) -> None:
@@ -98,5 +101,5 @@ class Call(Protocol):
         raise NotImplementedError
 
     def abandon(self, code: int, text: str) -> None:
-        """End the call from outside: the client gets a status, the handler is told to stop."""
+        """Abort the call from outside its handler. The client receives the status, and the handler is canceled."""
         raise NotImplementedError

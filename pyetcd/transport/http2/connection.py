@@ -1,8 +1,8 @@
-"""One HTTP/2 connection of a gRPC server: bytes in, calls started, bytes out.
+"""One HTTP/2 connection of a gRPC server. It parses incoming bytes, starts calls and produces outgoing bytes.
 
-``receive`` parses frames straight from the buffer.  Two shortcuts carry nearly all load: a HEADERS frame whose block
-was seen before, and a DATA frame that is exactly one message.  All others go to the function for their type.  A
-rule broken by the peer surfaces as ConnectionFault and ends here in GOAWAY.
+``receive`` parses frames directly from the buffer. Two fast paths handle nearly all traffic: a HEADERS frame with a
+cached block, and a DATA frame that contains exactly one message. Every other frame goes to the function for its type. A
+protocol violation raises ConnectionFault, which this module turns into GOAWAY.
 """
 
 from __future__ import annotations
@@ -99,11 +99,15 @@ def _raise(problem: Exception) -> None:
 class Connection:
     """The server's end of one connection.
 
-    ``now`` is the caller's monotonic clock in seconds.  ``on_output`` is called when output appears outside
-    ``receive`` and none was pending; ``on_error`` gets exceptions of handlers (default: they are raised).
-    ``traffic`` may be shared by connections; ``resolver`` too, it is made from the router when not given.
+    Callers may read ``state`` and ``output`` to find out whether there is output and when ``tick`` is due.
 
-    ``state`` and ``output`` are there to be read: whether there is output, when ``tick`` is due."""
+    Args:
+        now: The caller's monotonic time in seconds.
+        on_output: Called when output appears outside ``receive`` and no output was pending.
+        on_error: Receives exceptions from handlers. By default, they are raised.
+        traffic: Byte counters, which connections may share.
+        resolver: A resolver, which connections may share. By default, one is created from the router.
+    """
 
     __slots__ = ("__weakref__", "output", "state")
 
@@ -137,30 +141,30 @@ class Connection:
             self.output.put(window_frame(0, settings.connection_window - DEFAULT_WINDOW))
 
     def take(self) -> bytes | list[Piece]:
-        """Remove all output gathered since the last take; large bodies come in bursts, one per take, and in pieces."""
+        """Remove and return the pending output. Large bodies are returned in pieces, one burst per call."""
         data = take(self.output)
         if self.state.draining:
             lifetime.finish_drain(self.state)
         return data
 
     def transport_writable(self, yes: bool) -> None:
-        """Apply the socket's backpressure: while False nothing is pulled and calls' ``pending`` grows."""
+        """Apply the socket's backpressure. While ``yes`` is False, no data is sent and ``pending`` grows."""
         self.output.transport_writable(yes)
 
     def tick(self, now: float) -> None:
-        """Do what is due at ``state.wake_at``.  To call it early or late does no harm."""
+        """Run the timers that are due at ``state.wake_at``. Calling this early or late is harmless."""
         lifetime.tick(self.state, now)
 
     def shut_down(self, now: float) -> None:
-        """Stop gracefully: ``state.closing`` once the calls under way have ended."""
+        """Start a graceful stop. ``state.closing`` is set once the in-flight calls have ended."""
         lifetime.shut_down(self.state, now)
 
     def lost(self) -> None:
-        """Cancel every call, because the transport is gone."""
+        """Cancel every call, because the transport has closed."""
         lifetime.lost(self.state)
 
     def receive(self, data: bytes, now: float) -> None:
-        """Parse what arrived and start calls; afterwards there may be something to ``take``."""
+        """Parse received bytes and start calls. Afterward, there may be output to ``take``."""
         state = self.state
         state.now = state.last_read = now
         if state.closing:
@@ -266,7 +270,7 @@ def _parse(state: ConnectionState, buffer: bytes) -> bytes:
 
 
 def _read_preface(state: ConnectionState, buffer: bytes) -> bool:
-    """Return whether the preface and the head of the client's SETTINGS frame are there."""
+    """Return whether the preface and the header of the client's SETTINGS frame have arrived."""
     if not buffer.startswith(PREFACE[: len(buffer)]):
         raise ConnectionFault(ErrorCode.PROTOCOL_ERROR, "bogus greeting")
     if len(buffer) < len(PREFACE) + HEAD_SIZE:
@@ -290,7 +294,7 @@ def _give_back(state: ConnectionState) -> None:
 
 
 def _acknowledge(state: ConnectionState) -> None:
-    """Answer PINGs, later when the reply to a request is about to leave anyway."""
+    """Acknowledge PINGs now, or together with the response if a request is about to get one."""
     call = state.streams.get(state.last_stream)
     if call is None or call.phase is not _MESSAGE_COMPLETE:
         state.output.acknowledge()
@@ -299,10 +303,10 @@ def _acknowledge(state: ConnectionState) -> None:
 
 
 def _start_complete(state: ConnectionState) -> None:
-    """Answer calls though their clients may not have ended the stream: the message of a unary call is complete, or
-    there is no such method.
+    """Start complete unary calls and reject unknown methods, even if their streams are still open.
 
-    Waiting until the buffer is parsed lets an END_STREAM right behind count, as it does in gRPC-Go."""
+    This runs after the buffer is parsed, so that an immediately following END_STREAM takes effect first, as in gRPC-Go.
+    """
     whole, state.complete_calls = state.complete_calls, []
     for call in whole:
         refusal = call.head.refusal

@@ -1,6 +1,6 @@
-"""Frames that steer the connection: SETTINGS, PING, WINDOW_UPDATE, RST_STREAM, PRIORITY, GOAWAY (RFC 9113 §6.3–§6.9).
+"""Handles the control frames SETTINGS, PING, WINDOW_UPDATE, RST_STREAM, PRIORITY and GOAWAY (RFC 9113 §6.3–§6.9).
 
-Each handler judges its frame, charges for it where it brings nothing forward, and applies it.
+Each handler validates its frame, charges it to the flood budget if it makes no progress, and applies it.
 """
 
 from __future__ import annotations
@@ -34,7 +34,7 @@ from pyetcd.transport.http2.states import StreamInput, StreamState
 from pyetcd.transport.http2.streams import charge, judge, stream_error
 
 _MOST_ACKS: Final = 1024
-"""Bytes of answers to PINGs that are gathered in one piece, because each new one copies it."""
+"""The maximum bytes of PING acknowledgments in one buffer. Each new acknowledgment copies the buffer."""
 
 _PROBE: Final = struct.Struct(">9sI9s8s")
 PROBE_SIZE: Final = _PROBE.size
@@ -43,12 +43,12 @@ _PING_HEAD: Final = FRAME.pack(8 << 8 | PING, 0, 0)
 
 
 def on_probe(state: ConnectionState, buffer: bytes, at: int) -> bool:
-    """Take a WINDOW_UPDATE and a PING in one step, as ``on_window_update`` and ``on_ping`` would; False when something
-    else is there.
+    """Handle a WINDOW_UPDATE followed by a PING in one step. Return False if the buffer contains other frames.
 
-    Go's client measures the bandwidth: with the request after each answer it gives the connection's window back and
-    sends a PING.  Only behind data of the server's: that data pays for both frames, however small the window
-    (limits.py)."""
+    The effect is that of ``on_window_update`` and ``on_ping``. Go's client sends this pair with the request after each
+    response, to measure the bandwidth. This path applies only after the server has sent data. That data pays for both
+    frames, however small the window increment is (limits.py).
+    """
     output = state.output
     if not output.wrote or len(buffer) - at < PROBE_SIZE:
         return False
@@ -92,7 +92,7 @@ def on_reset(state: ConnectionState, stream: int, _flags: int, payload: bytes) -
         raise ConnectionFault(ErrorCode.FRAME_SIZE_ERROR, "RST_STREAM payload is not four bytes")
     call = state.streams.get(stream)
     if call is None and stream & 1 and stream <= state.last_stream:
-        # A Go client resets each stream it is done with; whatever state this one ended in, the table says: ignore.
+        # A Go client resets every finished stream. The state table ignores the frame in all final states.
         charge(state)
         return
     if not judge(state, stream, StreamInput.RECV_RESET) or call is None:
@@ -123,7 +123,7 @@ def on_settings(state: ConnectionState, stream: int, flags: int, payload: bytes)
 
 
 def _parameters(payload: bytes) -> list[tuple[int, int]]:
-    """Return the parameters of a SETTINGS frame in order, once all of them are judged."""
+    """Validate all parameters of a SETTINGS frame, and return them in order."""
     if len(payload) % 6:
         raise ConnectionFault(ErrorCode.FRAME_SIZE_ERROR, "SETTINGS payload is not a multiple of six")
     parameters = list(SETTING.iter_unpack(payload))
@@ -163,7 +163,7 @@ def on_ping(state: ConnectionState, stream: int, flags: int, payload: bytes) -> 
 
 
 def on_goaway(state: ConnectionState, stream: int, _flags: int, payload: bytes) -> None:
-    """Go on with the streams under way: the client opens no more (gRPC-Go ignores this frame, too)."""
+    """Let the in-flight streams continue. The client opens no new streams. gRPC-Go also ignores this frame."""
     charge(state)
     if stream:
         raise ConnectionFault(ErrorCode.PROTOCOL_ERROR, "GOAWAY on a stream")

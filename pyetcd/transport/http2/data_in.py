@@ -1,4 +1,4 @@
-"""DATA frames of requests: padding, the stream's window, content-length, messages in any cut."""
+"""Handles request DATA frames: padding, the stream window, content-length and message boundaries."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ _TWO_MESSAGES: Final = "cardinality violation: received multiple request message
 
 
 def on_data(state: ConnectionState, stream: int, flags: int, payload: bytes) -> None:
-    """Take any DATA frame; the connection's window is already booked."""
+    """Handle any DATA frame. The caller has already charged it to the connection window."""
     if not stream:
         raise ConnectionFault(ErrorCode.PROTOCOL_ERROR, "DATA on stream 0")
     data = unpadded(flags, payload)
@@ -36,7 +36,7 @@ def on_data(state: ConnectionState, stream: int, flags: int, payload: bytes) -> 
 
 
 def on_stream_data(state: ConnectionState, call: Stream, flags: int, payload: bytes) -> None:
-    """Take DATA for a call that is STREAM_IDLE: one message and nothing else, or the client's end, at once."""
+    """Handle DATA for a STREAM_IDLE call, with fast paths for exactly one message and for an empty END_STREAM."""
     size = len(payload)
     if flags == END_STREAM and not size:
         call.state = StreamState.HALF_CLOSED
@@ -54,7 +54,7 @@ def on_stream_data(state: ConnectionState, call: Stream, flags: int, payload: by
 
 
 def _book(state: ConnectionState, call: Stream, size: int, data_size: int, ended: bool) -> bool:
-    """Book a frame on the stream's window and content-length; False when the stream had to be reset."""
+    """Charge a frame to the stream's window and content-length. Return False if the stream had to be reset."""
     call.received += size
     window = state.settings.stream_window
     if call.received > window:
@@ -73,7 +73,7 @@ def _book(state: ConnectionState, call: Stream, size: int, data_size: int, ended
 
 
 def _read(state: ConnectionState, call: Stream, data: bytes) -> None:
-    """Cut data into messages and hand them on."""
+    """Split data into messages and deliver them."""
     reader = call.reader
     if reader is None:
         reader = call.reader = call.head.new_reader()
@@ -98,7 +98,7 @@ def _read(state: ConnectionState, call: Stream, data: bytes) -> None:
 
 
 def _on_message(state: ConnectionState, call: Stream, message: bytes) -> None:
-    """Hand on one request message, or keep it until its call can start.  Raises StatusFault when it is one too many."""
+    """Deliver one request message, or keep it until its call can start. Raises StatusFault for an extra message."""
     kind = call.method.kind
     if kind is Kind.BIDI:
         call.method.received += 1

@@ -1,7 +1,7 @@
-"""HTTP/2 frames as numbers and ready bytes (RFC 9113 §4, §6, §7).
+"""Constants and encoders for HTTP/2 frames (RFC 9113 §4, §6, §7).
 
-A frame is nine bytes of head (length:24, type:8, flags:8, stream:32) and a payload.  ``read_head`` reads a head in one
-call: ``word, flags, stream``; length is ``word >> 8`` and type ``word & 0xFF``.
+A frame has a nine-byte header (length:24, type:8, flags:8, stream:32) and a payload. ``read_head`` parses a header into
+``word, flags, stream`` with one call. The length is ``word >> 8``, and the type is ``word & 0xFF``.
 """
 
 from __future__ import annotations
@@ -31,8 +31,10 @@ read_u32: Final[Callable[[bytes, int], tuple[int]]] = U32.unpack_from
 pack_u32: Final = U32.pack
 
 pack_message: Final = struct.Struct(">IBIBI").pack
-"""Head of a DATA frame that holds one whole uncompressed message, with the message's prefix behind it:
-``((5 + size) << 8, 0, stream, 0, size)``."""
+"""Packs the header of a DATA frame with one uncompressed message, followed by the message's prefix.
+
+The arguments are ``((5 + size) << 8, 0, stream, 0, size)``.
+"""
 
 DATA: Final = 0
 HEADERS: Final = 1
@@ -60,7 +62,7 @@ MAX_HEADER_LIST_SIZE: Final = 6
 
 
 class ErrorCode(IntEnum):
-    """The reason a stream or a connection ends for (RFC 9113 §7)."""
+    """The reason for closing a stream or a connection (RFC 9113 §7)."""
 
     NO_ERROR = 0
     PROTOCOL_ERROR = 1
@@ -79,7 +81,7 @@ class ErrorCode(IntEnum):
 
 
 class ConnectionFault(Exception):
-    """A mistake of the peer that ends the whole connection: GOAWAY with ``code`` and ``debug``, then close."""
+    """A connection error by the peer. The server sends GOAWAY with ``code`` and ``debug``, and then closes."""
 
     def __init__(self, code: ErrorCode, debug: str = "") -> None:
         super().__init__(f"{code.name}: {debug}")
@@ -116,7 +118,7 @@ def ping_frame(data: bytes, ack: bool = False) -> bytes:
 
 
 PING_ACK: Final = FRAME.pack(8 << 8 | PING, ACK, 0)
-"""Head of the answer to a PING; its eight bytes follow."""
+"""The frame header of a PING acknowledgment. The PING's eight bytes follow it."""
 
 
 def reset_frame(stream: int, code: int) -> bytes:

@@ -1,7 +1,7 @@
-"""A call over HTTP/2.
+"""A gRPC call over HTTP/2.
 
-The hot path of a unary call is ``GrpcCall.reply``: when the windows allow, headers, message and trailers leave as one
-piece of bytes.  Everything else is in sending.py.
+``GrpcCall.reply`` is the hot path of a unary call. If flow control allows, it emits the headers, the message and the
+trailers as one bytes object. All other cases are in sending.py.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ from pyetcd.transport.http2.states import StreamState
 from pyetcd.transport.http2.status import OK_BLOCK, OK_LEAD, trailer_block
 
 MAX_SEND: Final = (1 << 31) - 1
-"""Largest message in bytes; above it gRPC-Go answers with an error, and so does etcd."""
+"""The maximum message size in bytes. For a larger message, gRPC-Go and therefore etcd return an error."""
 
 _MESSAGE_COMPLETE: Final = CallPhase.MESSAGE_COMPLETE
 _GENERAL: Final = CallPhase.GENERAL

@@ -1,4 +1,4 @@
-"""Header blocks seen before, whose verdict is looked up instead of judged again."""
+"""Caches the RequestHead of each header block, so that a repeated block is not validated again."""
 
 from __future__ import annotations
 
@@ -17,9 +17,10 @@ _LONG_BLOCK: Final = 64 * 1024
 
 
 class HeadCache:
-    """The verdicts on a connection's header blocks.
+    """The resolved header blocks of one connection.
 
-    Equal blocks mean equal fields only while HPACK's table stands still."""
+    Equal blocks contain equal fields only while HPACK's dynamic table is unchanged.
+    """
 
     def __init__(self, resolver: RequestResolver) -> None:
         self.blocks: dict[bytes, RequestHead] = {}
@@ -37,7 +38,7 @@ class HeadCache:
         return fields
 
     def judge(self, block: bytes) -> tuple[RequestHead, float | None]:
-        """Return the verdict on a block, and its timeout in seconds."""
+        """Return the RequestHead of a block, and its timeout in seconds."""
         head = self.blocks.get(block)
         if head is not None:
             return head, head.timeout

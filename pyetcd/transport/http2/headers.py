@@ -1,9 +1,9 @@
-"""HPACK decoding for requests (RFC 7541), shaped by what gRPC clients send.
+"""HPACK decoding for requests (RFC 7541), optimized for what gRPC clients send.
 
-A Go client with a deadline puts a changing ``grpc-timeout`` into the dynamic table on every call, so no block ever
-repeats.  The usual block is seven indexed fields and that one literal; decoding it must cost a few microseconds.
-The library gives the static table, the Huffman machine and long integers; this file walks the block once, front to
-back, and never copies more than the strings it returns.
+A Go client with a deadline adds a different ``grpc-timeout`` to the dynamic table on every call, so its blocks never
+repeat. A typical block has seven indexed fields and that one literal, and must be decoded in a few microseconds. The
+hpack library provides the static table, the Huffman state machine and long integers. This module reads each block in
+one pass and copies only the strings that it returns.
 """
 
 from __future__ import annotations
@@ -28,9 +28,11 @@ _MAX_INTEGER_BYTES: Final = 6
 
 
 class _HuffmanSteps(dict[int, tuple[int, bytes, bool]]):
-    """The library's nibble machine, a byte at a time: state << 8 | byte → (next state << 8, output, may end here).
+    """A byte-wise version of the library's nibble-wise Huffman state machine.
 
-    Filled as bytes are met; at most 257 × 256 entries."""
+    It maps ``state << 8 | byte`` to (next state << 8, output, whether the string may end here). The table is filled on
+    demand and has at most 257 × 256 entries.
+    """
 
     def __missing__(self, key: int) -> tuple[int, bytes, bool]:
         state, byte = key >> 8, key & 0xFF
@@ -64,7 +66,7 @@ def unhuffman(data: bytes) -> bytes:
 
 
 class HuffmanString:
-    """A Huffman-coded string, decoded as its pieces come."""
+    """Decodes a Huffman-coded string incrementally."""
 
     __slots__ = ("_complete", "_out", "_state")
 
@@ -124,9 +126,9 @@ class HeaderDecoder:
         self._size = 0
         self._max_size = TABLE_SIZE
         self.changes = 0
-        """Counts every change of the table: while it stands still, equal blocks mean equal headers."""
+        """The number of changes to the table. While it is constant, equal blocks contain equal headers."""
         self.timeout: bytes | None = None
-        """The literal grpc-timeout of the last block, kept out of its fields so that these repeat."""
+        """The literal grpc-timeout of the last block. It is excluded from the fields, so that they can be cached."""
 
     def decode(self, block: bytes) -> tuple[Field, ...]:
         """Return the fields of a block in order, without a literal grpc-timeout.
@@ -170,7 +172,7 @@ class HeaderDecoder:
         return tuple(fields)
 
     def _literal(self, block: bytes, position: int, prefix: int, full: int, index: int, fields: list[Field]) -> int:
-        """Read one literal field, and return where it ends; one with ``prefix`` 6 goes into the table, too."""
+        """Read one literal field and return its end offset. With a ``prefix`` of 6, also add the field to the table."""
         if index == 0:
             name, position = _string(block, position + 1)
         else:
@@ -203,7 +205,7 @@ class HeaderDecoder:
             entries.appendleft(field)
 
     def _resize(self, block: bytes, position: int) -> int:
-        """Read a dynamic table size update, which may only stand in front of the fields, and return where it ends."""
+        """Read a dynamic table size update, which must precede all fields. Return its end offset."""
         if block[position] == 0x3F:
             size, position = _integer(block, position, 5)
         else:

@@ -1,4 +1,4 @@
-"""Header blocks of requests on the general path: assembled, judged, and calls opened from them."""
+"""The general path for request headers, which assembles and validates header blocks and opens calls."""
 
 from __future__ import annotations
 
@@ -46,7 +46,7 @@ def on_headers(state: ConnectionState, stream: int, flags: int, payload: bytes) 
 def on_continuation(
     state: ConnectionState, assembly: BlockAssembly, kind: int, stream: int, flags: int, payload: bytes
 ) -> None:
-    """Take any frame while a header block is being assembled."""
+    """Handle any frame that arrives while a header block is being assembled."""
     if kind != CONTINUATION:
         raise ConnectionFault(ErrorCode.PROTOCOL_ERROR, "header block interrupted by another frame")
     block = assembly.add(stream & STREAM_MASK, flags, payload)
@@ -60,7 +60,7 @@ def on_stray_continuation(_state: ConnectionState, _stream: int, _flags: int, _p
 
 
 def _on_block(state: ConnectionState, stream: int, flags: int, block: bytes, self_dependent: bool) -> None:
-    """Take a whole header block: it opens a stream, or it is trailers, or a mistake."""
+    """Handle a complete header block, which opens a stream, contains trailers, or is an error."""
     ended = bool(flags & END_STREAM)
     if not stream & 1:
         raise ConnectionFault(ErrorCode.PROTOCOL_ERROR, "a client opened an even stream")
@@ -77,7 +77,8 @@ def _on_block(state: ConnectionState, stream: int, flags: int, block: bytes, sel
     elif head.abort is not None:
         output.abort(stream, head.abort, ended)
     elif state.draining:
-        output.remember_reset(stream)  # above the last stream of the GOAWAY: the client knows it was not processed
+        # Above the GOAWAY's last stream ID, so the client knows that it was not processed.
+        output.remember_reset(stream)
     elif (state.refusing and _must_refuse(state)) or not _bears(state, stream, len(block)):
         output.reset_stream(stream, ErrorCode.REFUSED_STREAM)
     elif timeout is not None and timeout <= 0:
@@ -87,7 +88,7 @@ def _on_block(state: ConnectionState, stream: int, flags: int, block: bytes, sel
 
 
 def _remember(state: ConnectionState, stream: int) -> None:
-    """Note the highest stream.  Numbers only rise: those jumped over can never be used any more (RFC 9113 §5.1.1)."""
+    """Record the highest stream ID. IDs only increase, so skipped IDs can never be used (RFC 9113 §5.1.1)."""
     expected = state.last_stream + 2
     if stream > expected:
         gaps = state.skipped
@@ -98,13 +99,13 @@ def _remember(state: ConnectionState, stream: int) -> None:
 
 
 def _must_refuse(state: ConnectionState) -> bool:
-    """Take the closer look that ``refusing`` asks for."""
+    """Recheck the limits after ``refusing`` was set, and return whether to refuse the stream."""
     state.refusing = len(state.streams) >= state.max_streams or state.output.held > state.settings.max_held
     return state.refusing
 
 
 def _bears(state: ConnectionState, stream: int, size: int) -> bool:
-    """Return whether there is room for these headers, which take memory as long as their call."""
+    """Return whether these headers fit in the memory limit. They stay in memory until their call ends."""
     if size <= _HEAVY:
         return True
     heavy = {known: held for known, held in state.heavy.items() if known in state.streams}
@@ -129,7 +130,7 @@ def _open(state: ConnectionState, stream: int, head: RequestHead, timeout: float
             stream_error(state, call, ErrorCode.PROTOCOL_ERROR)
             return
     if head.refusal is not None:
-        call.message = b""  # whatever comes is not read
+        call.message = b""  # the request body is ignored
         state.complete_calls.append(call)
     elif head.method.kind is Kind.BIDI:
         open_stream(state, call)
@@ -138,7 +139,7 @@ def _open(state: ConnectionState, stream: int, head: RequestHead, timeout: float
 
 
 def _owe(state: ConnectionState, stream: int, length: int) -> None:
-    """Note a content-length; those of streams that ended early are dropped now and then."""
+    """Record a stream's content-length. Entries of streams that ended early are removed periodically."""
     lengths = state.lengths
     lengths[stream] = length
     if len(lengths) > 64 + 2 * len(state.streams):
@@ -146,7 +147,7 @@ def _owe(state: ConnectionState, stream: int, length: int) -> None:
 
 
 def _on_late_block(state: ConnectionState, stream: int, ended: bool, block: bytes) -> None:
-    """Take a block on a stream that was opened before: trailers when it is open, else the table says what."""
+    """Handle a header block on an existing stream: as trailers if it is open, or else by the state table."""
     fields = state.heads.decode(block)
     if not judge(state, stream, StreamInput.RECV_HEADERS_END if ended else StreamInput.RECV_HEADERS):
         return

@@ -1,4 +1,4 @@
-"""The clock of a connection, and its ends: deadlines, keepalive, graceful stop, errors."""
+"""A connection's timers and termination: deadlines, keepalive, graceful stop and errors."""
 
 from __future__ import annotations
 
@@ -16,14 +16,17 @@ DRAIN_PING: Final = b"\x01\x06\x01\x08\x00\x03\x03\x09"
 _DRAIN_TIMEOUT: Final = 5.0
 _KEEPALIVE_PING: Final = bytes(8)
 _TICK_PER_STREAM: Final = 2e-6
-"""Looking at one stream's deadline costs about a tenth of this: expiry never takes more than that share of the loop."""
+"""The minimum seconds per stream between deadline scans.
+
+Checking one stream takes about a tenth of this time, so the scans use at most 10% of the event loop.
+"""
 
 
 # -- time --------------------------------------------------------------------------------------------------------------
 
 
 def deadline(state: ConnectionState, timeout: float) -> float:
-    """Return the moment a call that may take ``timeout`` seconds expires; the connection wakes by then."""
+    """Return the deadline of a call with ``timeout`` seconds, and schedule the connection to wake by then."""
     moment = state.now + timeout
     if moment < state.wake_at:
         state.wake_at = moment
@@ -31,14 +34,14 @@ def deadline(state: ConnectionState, timeout: float) -> float:
 
 
 def age(state: ConnectionState) -> None:
-    """Count as lasting what was open when this was called last, and all streams when that is long ago."""
+    """Mark the streams that were open at the last call as long-lived, or all streams if that call was long ago."""
     state.lasting = state.last_stream if state.now >= state.aging_at + LASTING else state.recent
     state.recent = state.last_stream
     state.aging_at = state.now + LASTING
 
 
 def tick(state: ConnectionState, now: float) -> None:
-    """Do what is due: deadlines of calls, keepalive, preface timeout, drain.  To call it early or late does no harm."""
+    """Run the due timers: call deadlines, keepalive, preface timeout and drain. An early or late call is harmless."""
     state.now = now
     if state.closing:
         return
@@ -59,7 +62,7 @@ def tick(state: ConnectionState, now: float) -> None:
 
 
 def _check_silence(state: ConnectionState) -> bool:
-    """Ping a client that was silent for ``ping_idle`` seconds; False when one that was pinged is gone."""
+    """Ping a client that has been idle for ``ping_idle`` seconds. Return False if an earlier ping has timed out."""
     if state.last_read > state.silent_since:
         state.silent_since = state.last_read
         state.pinged = False
@@ -74,7 +77,7 @@ def _check_silence(state: ConnectionState) -> bool:
 
 
 def _expire(state: ConnectionState) -> float:
-    """End calls whose deadline has passed, and return when to look again."""
+    """Fail the calls whose deadline has passed, and return the time of the next check."""
     now = state.now
     timed = [call for call in state.streams.values() if call.deadline is not None and call.open]
     earliest = NEVER
@@ -88,18 +91,18 @@ def _expire(state: ConnectionState) -> float:
     return max(earliest, now + len(timed) * _TICK_PER_STREAM)
 
 
-# -- ends --------------------------------------------------------------------------------------------------------------
+# -- termination -------------------------------------------------------------------------------------------------------
 
 
 def fail(state: ConnectionState, code: ErrorCode, debug: str) -> None:
-    """End the connection for its client's mistake: GOAWAY, every call cancelled, close."""
+    """Handle a connection error: cancel every call, send GOAWAY and close the connection."""
     _cancel_all(state)
     state.output.put(goaway_frame(max(0, state.last_stream), code, debug.encode()))
     state.closing = True
 
 
 def lost(state: ConnectionState) -> None:
-    """Cancel every call: the transport is gone, or to be closed without a word."""
+    """Cancel every call, because the transport has closed or will be closed without a GOAWAY."""
     state.closing = True
     _cancel_all(state)
     state.output.frames.clear()
@@ -115,8 +118,11 @@ def _cancel_all(state: ConnectionState) -> None:
 
 
 def shut_down(state: ConnectionState, now: float) -> None:
-    """Stop gracefully, as gRPC-Go does: a GOAWAY that still lets streams in, a PING, and when its answer came (or after
-    five seconds) the GOAWAY that names the last stream; closed when the calls have ended."""
+    """Stop gracefully, as gRPC-Go does.
+
+    The server sends a GOAWAY that still admits new streams, followed by a PING. After the acknowledgment, or after five
+    seconds, it sends a GOAWAY with the last stream ID. The connection closes when all calls have ended.
+    """
     state.now = now
     if state.closing or state.drain_at != NEVER or state.draining:
         return
@@ -129,7 +135,7 @@ def shut_down(state: ConnectionState, now: float) -> None:
 
 
 def drain_acknowledged(state: ConnectionState) -> None:
-    """Go on with a graceful stop: the client has seen the first GOAWAY."""
+    """Continue a graceful stop, because the client has received the first GOAWAY."""
     if state.drain_at != NEVER:
         _last_goaway(state)
 
@@ -142,6 +148,6 @@ def _last_goaway(state: ConnectionState) -> None:
 
 
 def finish_drain(state: ConnectionState) -> None:
-    """Close once the last call has ended: what is gathered goes out before the transport closes."""
+    """Close the connection once the last call has ended. Pending output is sent before the transport closes."""
     if not state.streams:
         state.closing = True

@@ -1,9 +1,10 @@
-"""The limits of one connection, and the budgets of clients that try them.
+"""Per-connection limits, and rate limits against frame floods.
 
-Frames that cost work or answers but bring no request forward are paid from a budget.  The defence is the same for every
-flood (RST_STREAM, SETTINGS, PRIORITY, empty DATA, tiny WINDOW_UPDATE, frames on dead streams): a bucket that refills
-with time, and for frames that belong to honest work also with that work.  An empty bucket is a connection error,
-ENHANCE_YOUR_CALM (RFC 9113 §10.5).  PINGs have a rule of their own, gRPC-Go's (docs/protocol/grpc.md#keep-alive-pings).
+Frames that cause work or responses without advancing a request are charged to a token bucket. This covers floods of
+RST_STREAM, SETTINGS, PRIORITY, empty DATA, tiny WINDOW_UPDATE, and frames on closed streams. A bucket refills over
+time. For frames that accompany legitimate traffic, it also refills with that traffic. An empty bucket causes the
+connection error ENHANCE_YOUR_CALM (RFC 9113 §10.5). PINGs follow gRPC-Go's separate policy
+(docs/protocol/grpc.md#keep-alive-pings).
 """
 
 from __future__ import annotations
@@ -19,49 +20,55 @@ LARGEST_HEADER_LIST: Final = 16 * 1024 * 1024
 """gRPC-Go's default, which it does not advertise."""
 
 RESETS: Final = (20_000, 2_000.0)
-"""Streams a client may cancel at once after it has opened them: burst, and per second.  Only these get round
---max-concurrent-streams, which is what a rapid reset is for (CVE-2023-44487).  A client that closes fifty thousand
-watches, or gives up as many calls because the disk stalls, has held their places meanwhile, and that costs nothing."""
+"""The limit on streams that a client resets right after opening them, as (burst, rate per second).
+
+Only such resets can bypass --max-concurrent-streams, as in the rapid reset attack (CVE-2023-44487). Resets of
+long-lived streams are free, because those streams counted against the limit. Examples are a client that closes 50,000
+watches, or that cancels as many calls during a disk stall.
+"""
 
 LASTING: Final = 0.1
-"""Seconds after which a stream counts as one that was held open."""
+"""Seconds after which an open stream counts as long-lived."""
 
 CONTROL: Final = (10_000, 1_000.0)
-"""Other frames that bring nothing: burst, and per second."""
+"""The limit on other frames that make no progress, as (burst, rate per second)."""
 
 WORK: Final = 4
-"""Control frames paid for by one request or one DATA frame sent: a careful client answers each DATA frame with two
-tiny WINDOW_UPDATEs."""
+"""The tokens earned per request or sent DATA frame. A client may send two tiny WINDOW_UPDATEs per DATA frame."""
 
 TINY_WINDOW: Final = 1_024
-"""A WINDOW_UPDATE of fewer bytes costs one token; larger ones are bounded by the bytes they stand for."""
+"""A WINDOW_UPDATE of fewer bytes costs one token. Larger updates are limited by the data that they acknowledge."""
 
 WOKEN: Final = 16
-"""Stalled calls that a SETTINGS frame may let go on for one token."""
+"""The number of stalled calls that a SETTINGS frame may resume per token."""
 MOST_FOR_WOKEN: Final = 1_000
-"""Tokens such a frame costs at most."""
+"""The maximum tokens that a SETTINGS frame costs for resuming calls."""
 
 MAX_UNSENT_FRAMES: Final = 10_000
-"""Frames that may wait for a transport that takes nothing more."""
+"""The maximum number of frames that may wait while the transport is full."""
 
 MAX_STRIKES: Final = 2
-"""PINGs that may come too early; one more ends the connection."""
+"""The number of early PINGs that are tolerated. One more closes the connection."""
 IDLE_PING_INTERVAL: Final = 7200.0
-"""Seconds between the PINGs that a client may send without a call in flight."""
+"""The minimum seconds between PINGs from a client that has no call in flight."""
 
 ACK_PATIENCE: Final = 0.1
-"""Seconds the answer to a PING may wait for that to a request which came with it, to share its way.  Go's client sends
-such a PING with nearly every request, to learn the bandwidth; one that checks whether the server lives waits for
-seconds."""
+"""Seconds for which a PING acknowledgment may wait, so that it shares a write with a response.
+
+Go's client sends a PING with nearly every request to measure the bandwidth. The delay does not affect keepalive PINGs,
+whose timeouts are several seconds.
+"""
 
 
 @dataclass(frozen=True, slots=True)
 class ConnectionSettings:
-    """Limits that a server gives each of its connections (docs/protocol/grpc.md#limits): sizes in bytes, times in
-    seconds.  Defaults are those of an etcd 3.7 client port."""
+    """The limits of each connection (docs/protocol/grpc.md#limits).
+
+    Sizes are in bytes, and times are in seconds. The defaults match the client port of etcd 3.7.
+    """
 
     max_receive: int = 2 * 1024 * 1024
-    """Largest request message; judged by its prefix, before the body arrives."""
+    """The maximum size of a request message. It is checked against the prefix, before the body arrives."""
 
     max_concurrent_streams: int = UNLIMITED_STREAMS
     """--max-concurrent-streams; advertised only when it is a limit, as gRPC-Go does."""
@@ -76,9 +83,12 @@ class ConnectionSettings:
     """Largest decoded header list (sum of name + value + 32, RFC 9113 §10.5.1); a call with a larger one is reset."""
 
     max_held: int = 1 << 30
-    """Bytes of requests and replies one connection may hold in memory for a client that does not read or does not
-    finish its messages; new calls are refused above it, the connection ends above twice that.  Official etcd has no
-    such limit, so it leaves room for what honest clients do: hundreds of large reads at once, or an answer of 2 GiB."""
+    """The limit on request and response bytes that one connection may buffer.
+
+    It protects against a client that does not read or does not finish its messages. New calls are refused above the
+    limit, and the connection is closed above twice the limit. etcd has no such limit, so the default allows for
+    legitimate use such as hundreds of concurrent large reads or a 2 GiB response.
+    """
 
     ping_min_time: float = 5.0
     """--grpc-keepalive-min-time: a client that pings more often collects strikes."""
@@ -86,17 +96,17 @@ class ConnectionSettings:
     ping_without_stream: bool = False
 
     ping_idle: float = 7200.0
-    """--grpc-keepalive-interval: the server pings a connection that was silent so long."""
+    """--grpc-keepalive-interval: the server pings a connection that has been idle for this long."""
 
     ping_timeout: float = 20.0
-    """--grpc-keepalive-timeout: and gives up when nothing came back in this time."""
+    """--grpc-keepalive-timeout: the server closes the connection if nothing arrives this long after its ping."""
 
     preface_timeout: float = 120.0
     """From the first byte to the client's SETTINGS frame (gRPC-Go's ConnectionTimeout)."""
 
 
 class TokenBucket:
-    """A budget of frames on the connection's clock."""
+    """A token bucket that limits the rate of frames, using the connection's clock."""
 
     __slots__ = ("_burst", "_filled_at", "_rate", "_tokens", "_worked", "name")
 
@@ -108,7 +118,7 @@ class TokenBucket:
         self._worked = 0
 
     def spend(self, now: float, work: int = 0, price: int = 1) -> None:
-        """Pay for one frame, or raise ConnectionFault; ``work`` counts the honest work of the connection so far."""
+        """Charge for one frame, or raise ConnectionFault. ``work`` is the connection's total of legitimate work."""
         self._tokens -= price
         if self._tokens >= 0:
             return
@@ -121,8 +131,10 @@ class TokenBucket:
 
 
 class PingPolicy:
-    """The judge of a client's PINGs.  Whatever the server sends on a stream clears the strikes, and the PING after that
-    is free."""
+    """Limits the rate of a client's PINGs.
+
+    Any data or headers that the server sends on a stream clear the strikes, and the next PING is always allowed.
+    """
 
     __slots__ = ("_last", "_min_time", "_strikes", "_without_stream")
 

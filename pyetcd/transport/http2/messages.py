@@ -13,7 +13,7 @@ from pyetcd.transport.http2.method import Code
 
 
 class StatusFault(Exception):
-    """A client's mistake that ends its call with this status; the connection goes on."""
+    """A client error that fails its call with this status. The connection stays open."""
 
     def __init__(self, code: int, text: str) -> None:
         super().__init__(text)
@@ -22,10 +22,10 @@ class StatusFault(Exception):
 
 
 class MessageReader:
-    """The DATA of one stream, cut into messages.
+    """Splits the DATA of one stream into messages.
 
-    A length above ``max_receive`` is refused when its prefix arrives, a bad flag when the message is complete:
-    the order in which gRPC-Go looks.
+    As in gRPC-Go, a length above ``max_receive`` is rejected when the prefix arrives, and an invalid flag is rejected
+    when the message is complete.
     """
 
     __slots__ = ("_buffer", "_encoding", "_max_receive", "_need")
@@ -92,10 +92,11 @@ def gunzip(body: bytes, limit: int) -> bytes:
 
 
 def _next_member(body: memoryview, out: bytearray, limit: int) -> memoryview:
-    """Inflate one of the members that may follow each other, and return what is behind it.
+    """Decompress one gzip member, and return the bytes that follow it.
 
-    The library copies what it is given beyond a member's end, so it is given little at first: else a message of a
-    hundred thousand empty members would take seconds."""
+    zlib copies any input beyond the end of a member, so the input is fed in small pieces at first. Otherwise, a message
+    of 100,000 empty members would take seconds.
+    """
     engine = zlib.decompressobj(wbits=31)
     at, step = 0, 64
     while not engine.eof:

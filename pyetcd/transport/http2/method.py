@@ -1,4 +1,4 @@
-"""What the rest of the server gives to HTTP/2: methods and a router; and what those see of a request."""
+"""The interface between HTTP/2 and the services: methods, the router and request metadata."""
 
 from __future__ import annotations
 
@@ -38,7 +38,7 @@ class Kind(Enum):
 
 
 class Inbound(Protocol):
-    """The handler of a bidirectional call, to which its messages go."""
+    """Receives the request messages of a bidirectional call."""
 
     def message(self, body: bytes) -> None: ...
 
@@ -52,7 +52,7 @@ _NONE_HANDLED: Final = {int(code): 0 for code in Code}
 
 
 class Method:
-    """An RPC: the service behind it, and how many calls there were.  Counters are plain ints, read by the metrics."""
+    """An RPC method with its handler and call counters. The counters are plain ints that the metrics read."""
 
     __slots__ = ("handled", "kind", "path", "received", "sent", "start", "started")
 
@@ -67,7 +67,7 @@ class Method:
 
 
 Interceptor = Callable[[Method, Start], Start]
-"""Given a method and what its calls start with, return what they start with from now on."""
+"""Receives a method and its start function, and returns the start function to use instead."""
 
 
 class Metadata:
@@ -94,14 +94,15 @@ class Metadata:
 
 
 class Router(Protocol):
-    """The services behind a connection, as far as it has to know them."""
+    """The interface that a connection needs from the services."""
 
     methods: dict[bytes, Method]
 
     def admit(self, metadata: Metadata, method: Method) -> tuple[int, str] | None:
-        """Return code and text where a call is refused for its headers, or for want of a leader.
+        """Return a status code and message if a call is rejected because of its headers or a missing leader.
 
-        Asked once per distinct header block, and for every call of those with ``Metadata.has_leader``."""
+        This is called once per distinct header block, or for every call if ``Metadata.has_leader`` is set.
+        """
 
     def variant(self, metadata: Metadata, method: Method) -> Method:
         """Return the method to count a call under."""

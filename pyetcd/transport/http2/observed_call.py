@@ -1,7 +1,7 @@
-"""Calls observed until their end: for request lines, call histograms and traces.
+"""Observes calls until they end, for request logs, call histograms and traces.
 
-Such a call has an ObservedCall as ``observed``, and tells it of its end.  The calls of some methods are observed from
-their start, by an interceptor; any other may be adopted when it has turned out to be slow.
+An observed call has an ObservedCall in ``observed`` and reports its end to that object. An interceptor observes the
+calls of some methods from the start. Any other call can be adopted once it turns out to be slow.
 """
 
 from __future__ import annotations
@@ -15,18 +15,19 @@ from pyetcd.transport.http2.method import Kind, Method, Start
 
 
 class CallListener(Protocol):
-    """Is called when a call ends."""
+    """Is notified when a call ends."""
 
     def ended(self, seen: ObservedCall, seconds: float, code: int, size: int, body: bytes | None) -> None:
-        """Note the end of a call.  ``size`` is -1 without an answer, ``body`` None when it is sent piece by piece."""
+        """Record the end of a call. ``size`` is -1 without a response, and ``body`` is None if it is sent in pieces."""
 
 
 class ObservedCall:
-    """One call under way.
+    """An in-flight call that is being observed.
 
-    began      loop time
-    message    the request: its bytes, or decoded; None for streams
-    count      keys a range has found, -1 when that is not known
+    Attributes:
+        began: The loop time at which the call started.
+        message: The encoded or decoded request, or None for a stream.
+        count: The number of keys that a range found, or -1 if it is unknown.
     """
 
     __slots__ = ("_observer", "began", "call", "count", "message", "method")
@@ -40,7 +41,7 @@ class ObservedCall:
         self.count = -1
 
     def ended(self, code: int, size: int = -1, body: bytes | None = None) -> None:
-        """Tell all sinks that the call has ended.  It comes here on every way out; only the first counts."""
+        """Notify all sinks that the call has ended, and detach from the call so that it is reported only once."""
         self.call.observed = None
         seconds = self._observer.now() - self.began
         for sink in self._observer.sinks:
@@ -48,7 +49,7 @@ class ObservedCall:
 
 
 class CallObserver:
-    """Observes calls for its sinks.  ``patience``: seconds until a read is slow."""
+    """Observes calls and reports them to its sinks. A read is slow after ``patience`` seconds."""
 
     def __init__(self, now: Callable[[], float], patience: float = 0.3) -> None:
         self.now = now
@@ -72,7 +73,7 @@ class CallObserver:
             call.observed = ObservedCall(self, call, self.now() - seconds, message)
 
     def counted(self, call: Call, message: Any, count: int, seconds: float) -> None:
-        """Note that a read is about to be answered, a range with ``count`` keys."""
+        """Record that a read is about to get its response. ``count`` is the number of keys in its range."""
         if seconds > self._patience:
             self.adopt(call, seconds, message)
         if call.observed is not None:

@@ -1,6 +1,6 @@
-"""The state of what leaves a connection: the peer's windows, the frames gathered, and how streams end on this side.
+"""The sending state of a connection: the peer's flow control windows, pending frames and stream termination.
 
-How messages become frames is in sending.py.
+sending.py converts messages to frames.
 """
 
 from __future__ import annotations
@@ -28,18 +28,18 @@ from pyetcd.transport.http2.states import StreamState
 from pyetcd.transport.http2.status import OK_BLOCK, OK_LEAD
 
 BURST: Final = 512 * 1024
-"""Bytes of DATA gathered between two takes, so that one connection cannot hold up a turn of the loop."""
+"""The maximum DATA bytes per take, so that one connection cannot block an event loop iteration."""
 
 REMEMBERED: Final = 1024
-"""Streams reset by the server whose late frames are still dropped."""
+"""The number of server-reset streams for which late frames are still dropped."""
 
 
 def _ignore() -> None:
-    """Announce nothing: the connection is lost."""
+    """Do nothing, because the connection is lost."""
 
 
 class Stream(Call):
-    """The state of one stream, in both directions.  GrpcCall adds what a handler does with it, and sets all of this."""
+    """The state of one stream in both directions. GrpcCall initializes the fields and adds the handler's methods."""
 
     __slots__ = (
         "credit", "head", "headers_sent", "message", "pending", "phase", "reader", "received", "send_buffer", "state",
@@ -54,18 +54,20 @@ class Stream(Call):
     observed: Observed | None
 
     stream: int
-    """Its number."""
+    """The stream ID."""
     head: RequestHead
     phase: CallPhase
     state: StreamState
     headers_sent: bool
     pending: int
     credit: int
-    """The peer's window for this stream minus its SETTINGS_INITIAL_WINDOW_SIZE, so that a change of the setting moves
-    every stream at once, below zero too."""
+    """The peer's window for this stream minus its SETTINGS_INITIAL_WINDOW_SIZE.
+
+    A change of that setting therefore adjusts all windows without a loop, and can make them negative.
+    """
     send_buffer: SendBuffer | None
     received: int
-    """Bytes of DATA received and not yet given back by a WINDOW_UPDATE of the stream."""
+    """The DATA bytes received since the last WINDOW_UPDATE for this stream."""
     reader: BodyReader | None
     message: bytes | None
     """The one request message of a unary or server-streaming call, when it came on the general path."""
@@ -82,11 +84,12 @@ class Stream(Call):
 class Output:
     """The sending half of a connection (RFC 9113 §5.2).
 
-    ``room`` is the one number the hot path looks at: the bytes of DATA that may still be gathered before the next take.
-    It begins as ``_granted``, the smaller of the peer's connection window and what is left of one turn's burst, and
-    zero while the transport does not take more.  What was used of it is booked when one of these changes.
+    The hot path checks only ``room``, the number of DATA bytes that may still be queued before the next take. ``room``
+    starts at ``_granted``, which is the smaller of the peer's connection window and the rest of the current burst. It
+    is zero while the transport is full. The used amount is deducted from the window and the burst whenever one of these
+    inputs changes.
 
-    A call with something to send is in ``waiting``, or in ``stalled`` when its window has ended before its data did.
+    A call with data to send is in ``waiting``, or in ``stalled`` if its stream window is exhausted.
     """
 
     __slots__ = (
@@ -103,21 +106,21 @@ class Output:
         self.on_error = on_error
         self._announce = announce
         self.must_announce = False
-        """Output that appears now has to be announced, because no take is on its way."""
+        """Whether new output must be announced, because no take is scheduled."""
         self.streams: dict[int, Stream] = {}
         """Calls whose stream has not ended."""
         self.recently_reset: dict[int, None] = {}
         self.frames: list[Piece] = []
         self.acks = b""
-        """Answers to PINGs.  They go first, with the next frames."""
+        """Pending PING acknowledgments. They are sent ahead of the next frames."""
         self.data_frames = 0
         """DATA frames sent so far."""
         self.held = 0
-        """Bytes kept for the client, of requests and of answers."""
+        """The request and response bytes that are buffered for the client."""
         self.wrote = False
         """Headers or data were sent since the last PING of the client."""
         self.waiting: dict[Stream, None] = {}
-        """The next one to send comes first."""
+        """The calls with data to send, in round-robin order."""
         self.stalled: dict[Stream, None] = {}
         self.max_frame = MIN_MAX_FRAME
         self.initial_window = DEFAULT_WINDOW
@@ -138,7 +141,7 @@ class Output:
         self._granted = self.room = room if room > 0 and self.writable else 0
 
     def transport_writable(self, yes: bool) -> None:
-        """Send nothing more while the transport is full."""
+        """Pause or resume sending, depending on whether the transport has room."""
         used = self._granted - self.room
         self._window -= used
         self._burst -= used
@@ -148,7 +151,7 @@ class Output:
             self.announce()
 
     def new_burst(self) -> None:
-        """Begin the next turn: what was gathered has been taken."""
+        """Start the next burst, because the pending output has been taken."""
         self._window -= self._granted - self.room
         self._burst = BURST
         self._grant()
@@ -175,10 +178,11 @@ class Output:
         return True
 
     def initial_window_changed(self, size: int) -> int:
-        """Move every stream's window, below zero too, as SETTINGS_INITIAL_WINDOW_SIZE does (RFC 9113 §6.9.2).
+        """Apply a new SETTINGS_INITIAL_WINDOW_SIZE to every stream, which can make windows negative (RFC 9113 §6.9.2).
 
-        Costs nothing per open stream, or a client with many of them could keep the server busy with a few bytes
-        (CVE-2026-78669).  Returns how many calls may go on now that had come to the end of their window."""
+        The cost does not depend on the number of open streams. Otherwise, a client with many streams could keep the
+        server busy with a few bytes (CVE-2026-78669). Return the number of stalled calls that may now continue.
+        """
         grown = size > self.initial_window
         self.initial_window = size
         self.small = min(MIN_MAX_FRAME, size)
@@ -200,28 +204,30 @@ class Output:
             self._announce()
 
     def mute(self) -> None:
-        """Forget who hears of frames to send.  Else a connection would refer to itself, and stay in memory until the
-        collector comes, which for old objects is never (process.serve)."""
+        """Remove the output callback, which forms a reference cycle with the connection.
+
+        The cycle would last until a garbage collection, and old objects are never collected (process.serve).
+        """
         self._announce = _ignore
 
     def put(self, frame: bytes) -> None:
-        """Gather a frame that is not subject to flow control."""
+        """Queue a frame that is not subject to flow control."""
         self.frames.append(frame)
         if self.must_announce:
             self.announce()
 
     def acknowledge(self) -> None:
-        """Answer the client's PINGs now."""
+        """Queue the pending PING acknowledgments now."""
         acks, self.acks = self.acks, b""
         if acks:
             self.frames.insert(0, acks)
             if self.must_announce:
                 self.announce()
 
-    # -- ends of streams -------------------------------------------------------------------------------------------
+    # -- stream termination ----------------------------------------------------------------------------------------
 
     def end(self, call: Stream, block: bytes) -> None:
-        """End a call that is answered; its trailers follow what is still pending."""
+        """End a call after its response. The trailers are sent after any pending data."""
         call.open = False
         call.on_cancel = None
         call.phase = CallPhase.GENERAL
@@ -234,7 +240,7 @@ class Output:
         """Send trailers; a client that has not ended its side is told to stop (gRPC-Go does the same)."""
         self.waiting.pop(call, None)
         self.streams.pop(call.stream, None)
-        call.inbound = None  # the handler has the call: this cycle would keep both for the collector
+        call.inbound = None  # break the reference cycle between the call and its handler
         if call.reader is not None:
             self.held -= call.reader.held
             call.reader = None
@@ -244,9 +250,10 @@ class Output:
         self.abort(call.stream, block, ended)
 
     def abort(self, stream: int, block: bytes, ended: bool) -> None:
-        """End a stream with a header block, and RST_STREAM(NO_ERROR) behind it unless the client has ended, too.
+        """End a stream with a header block, followed by RST_STREAM(NO_ERROR) unless the client has ended its side.
 
-        An empty block, the end of a plain HTTP answer, is sent as an empty DATA frame."""
+        An empty block marks the end of a plain HTTP response and is sent as an empty DATA frame.
+        """
         if block is OK_BLOCK:
             self.put(OK_LEAD + pack_u32(stream) + OK_BLOCK)
         else:
@@ -259,20 +266,20 @@ class Output:
         self.remember_reset(stream)
 
     def remember_reset(self, stream: int) -> None:
-        """Drop what still arrives on this stream: its client does not know yet."""
+        """Drop later frames on this stream, because the client has not seen the reset yet."""
         recently_reset = self.recently_reset
         recently_reset[stream] = None
         if len(recently_reset) > REMEMBERED:
             del recently_reset[next(iter(recently_reset))]
 
     def reset(self, call: Stream, code: int) -> None:
-        """Break a call off with RST_STREAM; its handler hears of it as a cancellation."""
+        """Abort a call with RST_STREAM and cancel its handler."""
         self.drop(call, StreamState.RESET)
         self.reset_stream(call.stream, code)
         self.cancel(call)
 
     def drop(self, call: Stream, state: StreamState) -> None:
-        """Forget a stream and what it still had to send."""
+        """Remove a stream and discard its unsent data."""
         self.streams.pop(call.stream, None)
         self.waiting.pop(call, None)
         self.stalled.pop(call, None)
@@ -289,7 +296,7 @@ class Output:
         call.phase = CallPhase.GENERAL
 
     def cancel(self, call: Stream, code: int = 1) -> None:
-        """Tell the handler, once, that its answer is no longer waited for."""
+        """Notify the handler, at most once, that the call is canceled."""
         if not call.open:
             return
         call.open = False
@@ -302,7 +309,7 @@ class Output:
             self.guarded(callback)
 
     def guarded(self, callback: Callable[[], None]) -> None:
-        """Call a handler, whose mistake must not take the connection with it."""
+        """Run a handler's callback, and prevent its exceptions from closing the connection."""
         try:
             callback()
         except Exception as problem:

@@ -1,7 +1,7 @@
-"""Plain HTTP beside gRPC on one HTTP/2 connection, as behind TLS (docs/protocol/grpc.md).
+"""Serves plain HTTP and gRPC on the same HTTP/2 connection, as a TLS port does (docs/protocol/grpc.md).
 
-A request whose content-type has nothing of gRPC opens a PlainStream: the head and body of an HTTP answer on the stream
-of a GrpcCall.  Calls, windows, limits and resets are those of gRPC.
+A request without a gRPC content-type opens a PlainStream, which sends an HTTP response on the stream of a GrpcCall.
+Flow control, limits and resets work as they do for gRPC.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ _GRPC: Final = b"application/grpc"
 
 
 class Receiver(Protocol):
-    """The taker of a plain request's body."""
+    """Receives the body of a plain HTTP request."""
 
     def body(self, piece: bytes) -> None: ...
 
@@ -32,7 +32,7 @@ class Receiver(Protocol):
 
 
 class PlainStream:
-    """One plain request: the call's reader and inbound, and the way back to its client."""
+    """A plain HTTP request. It acts as the call's reader and inbound, and sends the response."""
 
     def __init__(self, call: GrpcCall, answer: Callable[[PlainStream], Receiver]) -> None:
         self.call = call
@@ -50,7 +50,7 @@ class PlainStream:
 
     @property
     def held(self) -> int:
-        """Bytes of the whole body so far: its receiver limits that of one request, the connection that of all."""
+        """The body bytes received so far. The receiver limits each request, and the connection limits their total."""
         return len(self._piece) + self._given
 
     cut_off = False
@@ -66,15 +66,15 @@ class PlainStream:
         return None
 
     def message(self, body: bytes) -> None:
-        """Take no message: ``next`` gives none."""
+        """Do nothing, because ``next`` never returns a message."""
 
     def half_close(self) -> None:
         self._receiver.ended()
 
-    # -- the way back ----------------------------------------------------------------------------------------------
+    # -- the response ----------------------------------------------------------------------------------------------
 
     def head(self, status: int, fields: Iterable[Field], *, last: bool = False) -> None:
-        """Send the head of the answer.  ``last``: there is no body."""
+        """Send the response headers. Set ``last`` if the response has no body."""
         call = self.call
         if not call.open:
             return
@@ -94,7 +94,7 @@ class PlainStream:
             self.call.output.end(self.call, _block(trailers))
 
     def reset(self) -> None:
-        """Break off an answer that was begun and cannot be ended."""
+        """Abort a response that was started and cannot be completed."""
         if self.call.open:
             self.call.output.reset(self.call, ErrorCode.INTERNAL_ERROR)
 
@@ -104,9 +104,9 @@ def _block(fields: Iterable[Field]) -> bytes:
 
 
 class MixedResolver(RequestResolver):
-    """The judge of a connection that carries gRPC calls and plain requests.
+    """The resolver for a connection that carries both gRPC calls and plain HTTP requests.
 
-    ``answer`` is given every plain request, and gives back what takes the rest of it.
+    ``answer`` receives each plain request and returns the Receiver for its body.
     """
 
     def __init__(self, router: Router, settings: ConnectionSettings, answer: Callable[[PlainStream], Receiver]) -> None:
@@ -138,7 +138,7 @@ class MixedResolver(RequestResolver):
 
 
 class PlainResolver(MixedResolver):
-    """The judge where gRPC is not spoken: a gRPC request is answered as any other."""
+    """The resolver for a port without gRPC, which treats a gRPC request as a plain HTTP request."""
 
     def is_grpc(self, fields: tuple[Field, ...]) -> bool:
         return False

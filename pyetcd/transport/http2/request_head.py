@@ -1,4 +1,4 @@
-"""The verdict on a header block, shared by all calls that carry it."""
+"""The resolved form of a header block, which all calls with that block share."""
 
 from __future__ import annotations
 
@@ -12,12 +12,13 @@ from pyetcd.transport.http2.status import CONTENT_TYPE, lead, response_block
 
 
 class CallPhase(IntEnum):
-    """The progress of a call, as far as the shortcuts of the hot path need it.
+    """The progress of a call, which determines whether the fast paths apply.
 
-    AWAITING_MESSAGE: of a unary or server-streaming call; it may come as one DATA frame that also ends the stream.
-    MESSAGE_COMPLETE: that happened and nothing was answered yet.
-    STREAM_IDLE: a bidirectional call that holds no part of a message, and all came as one DATA frame each.
-    Anything else is GENERAL and takes the general path.
+    - AWAITING_MESSAGE: A unary or server-streaming call waits for its message, which may arrive as one DATA frame that
+      also ends the stream.
+    - MESSAGE_COMPLETE: That message has arrived, and nothing has been sent yet.
+    - STREAM_IDLE: A bidirectional call has no partial message, and each message so far came in one DATA frame.
+    - GENERAL: Any other call, which takes the general path.
     """
 
     AWAITING_MESSAGE = 0
@@ -27,16 +28,16 @@ class CallPhase(IntEnum):
 
 
 class BodyReader(Protocol):
-    """The DATA of a stream, cut into what its handler gets; MessageReader for gRPC."""
+    """Splits the DATA of a stream into messages for its handler. gRPC uses MessageReader."""
 
     @property
     def held(self) -> int:
-        """Bytes kept for the client."""
+        """The number of buffered bytes."""
         ...
 
     @property
     def cut_off(self) -> bool:
-        """True when an end here would be one in the middle of a message."""
+        """True if ending the stream now would truncate a message."""
         ...
 
     def feed(self, data: bytes) -> None: ...
@@ -45,11 +46,11 @@ class BodyReader(Protocol):
 
 
 class RequestHead:
-    """The verdict on a header block.
+    """The result of resolving a header block.
 
-    ``reset`` (an error code) or ``abort`` (a header block that answers and ends the stream) refuse the request at
-    once, ``refusal`` (code, text) as soon as what came with it is read; otherwise ``handler.start`` takes the call.
-    ``direct``: a call of the hot path, no refusal and nothing unusual.
+    ``reset`` (an error code) and ``abort`` (a header block that ends the stream) reject the request immediately.
+    ``refusal`` (a status code and message) rejects it after the current buffer has been parsed. Otherwise,
+    ``handler.start`` receives the call. ``direct`` is true if the call can use the fast path.
     """
 
     __slots__ = (
@@ -73,7 +74,7 @@ class RequestHead:
     metadata: Metadata
     method: Method
     handler: Method
-    """``method``, or one that stands before it for calls with these headers.  Its ``start`` may change."""
+    """``method``, or a wrapper around it for calls with these headers. Its ``start`` may change."""
     new_reader: Callable[[], BodyReader]
 
     def __init__(self) -> None:

@@ -1,7 +1,7 @@
-"""Header blocks judged: which call a request opens, or how it is refused (docs/protocol/grpc.md#refused-requests).
+"""Resolves a header block to a method or to a rejection (docs/protocol/grpc.md#refused-requests).
 
-Judging is done once per distinct header block; the verdict, a RequestHead, is shared by all calls that carry it.  The
-order of checks is gRPC-Go's: malformed HTTP/2, then content-type, then header values, then :method, then the service.
+Each distinct block is resolved once, and all calls with that block share the resulting RequestHead. The checks run in
+gRPC-Go's order: malformed HTTP/2, content-type, header values, :method, and the service.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ _BAD: Final = bytes((*range(0x09), *range(0x0A, 0x20), 0x7F))
 _BAD_VALUE: Final = re.compile(rb"[%s]" % re.escape(_BAD)).search
 _LONG_VALUE: Final = 1024
 _MOST_FIELDS: Final = 4096
-"""Each costs a microsecond, however short it is."""
+"""The maximum number of header fields. Each field costs a microsecond, however short it is."""
 _PSEUDO: Final = frozenset((b":method", b":scheme", b":path", b":authority", b":protocol"))
 _CONNECTION_SPECIFIC: Final = frozenset(
     (b"connection", b"keep-alive", b"proxy-connection", b"transfer-encoding", b"upgrade")
@@ -46,7 +46,7 @@ class Malformed(Exception):
 
 
 def refused(http_status: int, code: int, text: str, content_type: bytes = CONTENT_TYPE) -> bytes:
-    """Return the one header block of a refusal."""
+    """Return the trailers-only header block of a rejection."""
     return response_block(http_status, content_type) + trailer_block(code, text)
 
 
@@ -83,17 +83,17 @@ def check_trailers(fields: tuple[Field, ...], max_header_list: int) -> None:
 
 
 class RequestResolver:
-    """Header fields → Head, for one router."""
+    """Converts header fields to a RequestHead, for one router."""
 
     def __init__(self, router: Router, settings: ConnectionSettings) -> None:
         self._router = router
         self._settings = settings
         self._nothing = Method(b"", Kind.UNARY, _refusing(Code.UNIMPLEMENTED, ""))
-        """Stands for the method of calls that have none; its counters are not read."""
+        """A placeholder for calls without a known method. Its counters are never read."""
         self._services = {path[1 : path.rindex(b"/")] for path in router.methods}
 
     def resolve(self, fields: tuple[Field, ...], timeout: bytes | None = None) -> RequestHead:
-        """Work out what a header block asks for.  ``timeout`` is a literal grpc-timeout, given only when malformed."""
+        """Resolve a header block. ``timeout`` is a literal grpc-timeout, which is passed only if it is malformed."""
         head = RequestHead()
         try:
             check_size(fields, self._settings.max_header_list)
@@ -189,7 +189,7 @@ class RequestResolver:
         head.direct = usual and (method.kind is not Kind.BIDI or head.phase is CallPhase.STREAM_IDLE)
 
     def _start_admitted(self, metadata: Metadata, method: Method, call: Call, *message: bytes) -> Inbound | None:
-        """Ask the router before each call: its answer may be another one each time."""
+        """Check each call with the router before starting it, because the result can change between calls."""
         refusal = self._router.admit(metadata, method)
         if refusal is None:
             return method.start(call, *message)
@@ -197,8 +197,11 @@ class RequestResolver:
         return None
 
     def ended_with_headers(self, call: Call) -> None:
-        """Handle a request whose HEADERS end the stream.  gRPC-Go never tells its handlers, so the call waits until its
-        deadline or until the client goes away (docs/protocol/grpc.md#refused-requests)."""
+        """Handle a request whose HEADERS frame ends the stream.
+
+        gRPC-Go does not notify its handlers, so the call waits until its deadline or until the client disconnects
+        (docs/protocol/grpc.md#refused-requests).
+        """
 
     def _unknown(self, path: bytes) -> str:
         service, slash, name = path[1:].rpartition(b"/")
@@ -214,7 +217,7 @@ def _text(raw: bytes) -> str:
 
 
 def _refusing(code: int, text: str) -> Callable[..., Inbound | None]:
-    """Return a handler that refuses its calls; like any other it answers once the message is there."""
+    """Return a handler that rejects its calls. Like any handler, it runs once the message has arrived."""
 
     def start(call: Call, _message: bytes = b"") -> None:
         call.fail(code, text)
@@ -232,7 +235,7 @@ def _content_length(fields: tuple[Field, ...]) -> int | None:
 
 
 def _answer_type(fields: tuple[Field, ...]) -> bytes | str:
-    """Return the content-type of the answer, or the text of the refusal when the request has none of gRPC's."""
+    """Return the response's content-type as bytes, or an error message if the request's is not a gRPC type."""
     good: bytes | None = None
     bad = b""
     for name, value in fields:

@@ -1,7 +1,7 @@
-"""The rest of an answer that could not leave yet, and the compression of messages in it.
+"""Buffers the unsent part of a response, and compresses its messages.
 
-gRPC says how long a compressed message is before it begins, so all of it is compressed before any of it leaves.  28 MB
-take a second of CPU; hence it is done in slices, with other calls and connections in between.
+gRPC sends a message's compressed length first, so the entire message must be compressed before any of it is sent.
+Compressing 28 MB takes a second of CPU time, so it is done in slices that alternate with other calls and connections.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ from pyetcd.transport.http2.frames import PREFIX
 Piece = bytes | memoryview
 
 COMPRESSION_SLICE: Final = 32 * 1024
-"""Bytes compressed at a time, a millisecond or two; what is no longer than that is compressed at once."""
+"""The bytes compressed per slice, which takes 1 to 2 ms. Data up to this size is compressed immediately."""
 
 
 class Traffic:
@@ -30,10 +30,11 @@ class Traffic:
 
 
 class Compressor:
-    """The messages of one call that are still to be compressed.
+    """The messages of one call that still have to be compressed.
 
-    ``held``: bytes in memory, compressed ones and those of messages given as a whole.  ``done``: messages ready to
-    leave, in pieces; the sender takes them away."""
+    ``held`` is the number of bytes in memory, counting compressed output and messages that were added whole. ``done``
+    has the pieces of finished messages, which the sender removes.
+    """
 
     __slots__ = ("_empty", "_engine", "_messages", "_packed", "_piece", "done", "held")
 
@@ -54,7 +55,7 @@ class Compressor:
         self.held += len(body)
 
     def add_rope(self, pieces: Iterator[bytes]) -> None:
-        """Add a message whose pieces are pulled when their turn comes."""
+        """Add a message whose pieces are read lazily."""
         self._messages.append((pieces, False))
 
     def step(self) -> None:
@@ -94,16 +95,16 @@ class Compressor:
 
 
 class SendBuffer:
-    """The rest of a call's answer: ready chunks, a lazy source or messages to be compressed, then the trailers."""
+    """The unsent part of a response: chunks, then a lazy source or messages to compress, and then the trailers."""
 
     __slots__ = ("chunks", "compressor", "held", "offset", "source", "source_left", "trailers")
 
     def __init__(self) -> None:
         self.chunks: deque[bytes] = deque()
         self.offset = 0
-        """Bytes of the first chunk that have left."""
+        """The bytes of the first chunk that have been sent."""
         self.held = 0
-        """Bytes given as a whole that are still here; what a large source gives comes and goes and is not counted."""
+        """The buffered bytes that count against the memory limit. The pieces of a large lazy source are not counted."""
         self.source: Iterator[bytes] | None = None
         self.source_left = 0
         self.compressor: Compressor | None = None
@@ -113,7 +114,7 @@ class SendBuffer:
         return bool(self.chunks) or self.source is not None or self.compressor is not None
 
     def compressing(self) -> Compressor:
-        """Return the compressor, made when there is none."""
+        """Return the compressor, creating it if necessary."""
         if self.compressor is None:
             self.compressor = Compressor()
         return self.compressor
@@ -155,7 +156,7 @@ class SendBuffer:
         return parts
 
     def _pull(self) -> bool:
-        """Make a chunk of the source's next piece; False when there is none."""
+        """Move the source's next piece to ``chunks``. Return False if there is no piece."""
         if self.source is None:
             return False
         piece = next(self.source, None)

@@ -1,6 +1,6 @@
-"""Messages of calls on their way out: at once when there is room, else from the buffer of their call, a burst a turn.
+"""Sends response messages immediately if flow control allows, and otherwise buffers them.
 
-Calls with much to send share the room in slices, in turn.
+Buffered data is sent in one burst per event loop iteration. Calls share each burst in round-robin slices.
 """
 
 from __future__ import annotations
@@ -19,16 +19,16 @@ SLICE: Final = 64 * 1024
 """Bytes a waiting call may send before the next one has its turn."""
 
 HELD_WHOLE: Final = 512 * 1024
-"""A rope below this counts as held from the beginning, as if it were joined: many small ones hold much."""
+"""A smaller rope counts in full against the memory limit, because many small ropes can hold a lot of memory."""
 
 LOW_WATER: Final = 32 * 1024
 """``on_drain`` is called when a call's pending bytes fall below this."""
 
 LARGEST_FRAME: Final = 64 * 1024
-"""DATA frames are cut to this even when the peer would take more, so that streams stay interleaved."""
+"""The maximum size of a DATA frame, even if the peer allows more. The limit keeps streams interleaved."""
 
 MOST_PIECES: Final = 100
-"""More than these are joined before they are written."""
+"""Output with more pieces is joined before it is written."""
 
 
 def send_headers(output: Output, call: Stream) -> None:
@@ -76,7 +76,7 @@ def _send_compressed(output: Output, call: Stream, bodies: Sequence[bytes], tota
 
 
 def send_pieces(output: Output, call: Stream, pieces: Sequence[bytes]) -> None:
-    """Send one message whose body is there, but not in one piece."""
+    """Send one message whose body is in memory as several pieces."""
     size = sum(map(len, pieces))
     if call.head.compress or size <= SLICE:
         send_messages(output, call, (b"".join(pieces),))
@@ -88,7 +88,7 @@ def send_pieces(output: Output, call: Stream, pieces: Sequence[bytes]) -> None:
 
 
 def send_data(output: Output, call: Stream, data: bytes) -> None:
-    """Send bytes of the response body: at once when they fit one frame and nothing is before them."""
+    """Send bytes of the response body, immediately if they fit in one frame and no earlier data is buffered."""
     size = len(data)
     send_buffer = call.send_buffer
     if (
@@ -111,7 +111,7 @@ def send_data(output: Output, call: Stream, data: bytes) -> None:
 
 
 def send_rope(output: Output, call: Stream, size: int, pieces: Iterator[bytes]) -> None:
-    """Send one message whose body is pulled later."""
+    """Send one message whose body is read lazily."""
     _count(output, call, 1, size)
     if call.head.compress:
         call.send_buffer = call.send_buffer or SendBuffer()
@@ -145,10 +145,11 @@ def _enqueue(output: Output, call: Stream) -> None:
 
 
 def take(output: Output) -> bytes | list[Piece]:
-    """Remove everything gathered, and one burst of what waits.
+    """Remove and return the queued frames and one burst of buffered data.
 
-    The burst comes in pieces, because a few hundred kilobytes in one are memory the kernel has to find and clear each
-    time, which costs more than to send them."""
+    A burst is returned in pieces. Joining several hundred kilobytes would make the kernel allocate and zero new memory
+    each time, which costs more than sending the data.
+    """
     large = bool(output.waiting)
     if large:
         _pump(output)
@@ -163,7 +164,7 @@ def take(output: Output) -> bytes | list[Piece]:
 
 
 def _pump(output: Output) -> None:
-    """Let waiting calls send, in turn, until the room or what they have ends.  One may compress a little."""
+    """Let the waiting calls send in turn until the room or their data runs out. At most one slice is compressed."""
     waiting = output.waiting
     moved, compressed = True, False
     while output.room > 0 and waiting and moved:
@@ -171,7 +172,7 @@ def _pump(output: Output) -> None:
         for call in tuple(waiting):
             if output.room <= 0:
                 return
-            if call not in waiting:  # what one is told while it sends may end another
+            if call not in waiting:  # one call's callback may end another call
                 continue
             send_buffer = call.send_buffer
             assert send_buffer is not None
@@ -186,8 +187,10 @@ def _pump(output: Output) -> None:
 
 
 def _push(output: Output, call: Stream, send_buffer: SendBuffer) -> None:
-    """Send one slice of a waiting call.  It leaves ``waiting`` when its window or its data ends, else the others are
-    next."""
+    """Send one slice of a waiting call.
+
+    The call leaves ``waiting`` if its window or its data is exhausted, and otherwise moves to the end of the queue.
+    """
     limit = min(SLICE, output.room, output.initial_window + call.credit)
     if send_buffer and limit <= 0:
         del output.waiting[call]
@@ -243,7 +246,7 @@ def _compress(output: Output, call: Stream, send_buffer: SendBuffer) -> None:
 
 
 def _tell_drained(output: Output, call: Stream, before: int) -> None:
-    """Let the handler go on with its answer; when it cannot, the client must not wait for the rest."""
+    """Call ``on_drain`` if the buffer has drained. If it raises, fail the call so that the client does not hang."""
     if call.pending < LOW_WATER <= before and call.on_drain is not None and call.open:
         try:
             call.on_drain()

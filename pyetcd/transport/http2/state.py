@@ -1,4 +1,4 @@
-"""The state of one connection: everything its frames and its clock change."""
+"""The state of one connection, which its frames and timers update."""
 
 from __future__ import annotations
 
@@ -17,20 +17,20 @@ NEVER: Final = inf
 
 
 class ConnectionState:
-    """The fields of a connection, but for those of its sending half, which ``output`` has.
+    """The fields of a connection, except for the sending half in ``output``.
 
-    Between two frames
+    These invariants hold between frames:
 
-    - ``streams`` has every stream that is open or half-closed, and no other; the highest stream the client ever opened
-      is ``last_stream``.  One below it that is not there was reset by the server (``output.recently_reset``), jumped
-      over (``skipped``), or is closed;
-    - while ``assembly`` is there, only CONTINUATION may come;
-    - ``window`` is between half of the connection's receive window and all of it;
-    - ``wake_at`` is not later than any of ``preface_at``, ``drain_at``, ``ping_at`` and the deadlines of calls, nor
-      than ``acks_due`` while answers to PINGs wait;
-    - ``draining`` means ``refusing``; ``closing`` means that no stream is left and no frame is read any more.
+    - ``streams`` has exactly the open and half-closed streams. ``last_stream`` is the highest stream ID that the client
+      has opened. A lower ID that is not in ``streams`` was reset by the server (``output.recently_reset``), was skipped
+      (``skipped``), or is closed.
+    - While ``assembly`` is set, only CONTINUATION frames may arrive.
+    - ``window`` is between half and all of the connection's receive window.
+    - ``wake_at`` is no later than ``preface_at``, ``drain_at``, ``ping_at`` or any call's deadline. While PING
+      acknowledgments are pending, it is also no later than ``acks_due``.
+    - ``draining`` implies ``refusing``. ``closing`` implies that no stream remains and no more frames are read.
 
-    Slots: as many attributes in a dict cost 0.1 µs more per call.
+    The class uses slots, because this many attributes in a dict would add 0.1 µs per call.
     """
 
     __slots__ = (
@@ -53,7 +53,7 @@ class ConnectionState:
         self.output = output
         self.on_error = on_error
 
-        # what is read
+        # input
         self.rest = b""
         """The beginning of a frame whose end has not arrived."""
         self.greeted = False
@@ -69,19 +69,21 @@ class ConnectionState:
         """The highest stream the client opened; -1 before the first."""
         self.skipped: list[range] = []
         self.complete_calls: list[Stream] = []
-        """Calls that are answered when all that has been read is parsed."""
+        """The calls to start or reject once the current buffer has been parsed."""
         self.lengths: dict[int, int] = {}
-        """Bytes of DATA a stream still owes its content-length."""
+        """The remaining bytes of each stream's content-length."""
         self.heavy: dict[int, int] = {}
-        """Bytes of headers kept for streams that have very many."""
+        """The header size of each stream that has very large headers."""
 
         # limits
         self.refusing = False
-        """New calls need a closer look: too many streams, too much held, draining."""
+        """Whether new calls need a limit check, because of too many streams, too much buffered data, or draining."""
         self.max_streams = min(settings.max_concurrent_streams, MAX_WINDOW)
         self.lasting = self.recent = -1
-        """Streams up to ``lasting`` have been open for a while (limits.LASTING), if they are open; those up to
-        ``recent`` will have been at ``aging_at``."""
+        """Open streams up to ``lasting`` are long-lived (limits.LASTING).
+
+        Streams up to ``recent`` will be at ``aging_at``.
+        """
         self.aging_at = now + LASTING
         self.resets = TokenBucket("resets", RESETS, now)
         self.control = TokenBucket("frames", CONTROL, now)
@@ -89,21 +91,21 @@ class ConnectionState:
 
         # time
         self.now = self.last_read = self.silent_since = now
-        """The caller's clock; ``last_read`` is when bytes came last, ``silent_since`` when that was noted last."""
+        """Times on the caller's clock. ``silent_since`` is the value of ``last_read`` at the last keepalive check."""
         self.pinged = False
         """The server has sent a PING, and nothing has come since."""
         self.ping_at = now + settings.ping_idle
-        """The moment the client counts as silent, or once ``pinged`` as gone."""
+        """The time at which to ping an idle client or, once ``pinged`` is set, to disconnect it."""
         self.preface_at = now + settings.preface_timeout
-        """The moment the client's preface must be there; NEVER once it is."""
+        """The deadline for the client's preface, or NEVER once the preface has arrived."""
         self.drain_at = NEVER
-        """The moment a graceful stop goes on though the client has not answered; NEVER when there is none."""
+        """The time at which a graceful stop continues without the client's acknowledgment, or NEVER."""
         self.acks_due = NEVER
-        """The moment answers to PINGs leave alone at the latest, if there are any."""
+        """The latest time at which pending PING acknowledgments are sent."""
         self.wake_at = min(self.preface_at, self.ping_at)
-        """The moment ``lifetime.tick`` is due."""
+        """The time at which ``lifetime.tick`` is due."""
 
-        # the end
+        # termination
         self.draining = False
-        """The last GOAWAY of a graceful stop is sent: only calls under way go on."""
+        """The last GOAWAY of a graceful stop has been sent, and only in-flight calls continue."""
         self.closing = False

@@ -1,16 +1,16 @@
-"""The life of a stream as one table (RFC 9113 §5.1): every state × every frame received has exactly one outcome.
+"""The stream state machine (RFC 9113 §5.1), as a table with one outcome for each state and received frame.
 
-What the server sends moves a stream without the table (output.py).
+Frames that the server sends change a stream's state without this table (output.py).
 
 A server that never pushes needs six states.  ``half-closed (local)`` is missing on purpose: gRPC ends a call whose
 client has not ended its side with RST_STREAM(NO_ERROR), so such a stream goes from open straight to reset.
 
-    idle ──HEADERS──► open ──END_STREAM──► half-closed ──answered──► closed
-      │                 └──answered early, refused, any stream error──► reset
+    idle ──HEADERS──► open ──END_STREAM──► half-closed ──responded──► closed
+      │                 └──early response, rejection or stream error──► reset
       └──a higher stream was opened──► skipped
 
-``closed`` and ``reset`` differ in whose fault a late frame is.  After a reset by the server the peer may not have heard
-of it yet, so late frames are dropped; after the peer ended or reset the stream itself, they are an error.
+``closed`` and ``reset`` treat late frames differently. After the server resets a stream, the peer may not know that
+yet, so late frames are dropped. After the peer has ended or reset the stream itself, late frames are an error.
 """
 
 from __future__ import annotations
@@ -43,7 +43,7 @@ class StreamInput(IntEnum):
 
 
 class Verdict(Enum):
-    """The meaning of an input: the stream moves, nothing happens, or a rule was broken."""
+    """The effect of an input: a state transition, no change, or an error."""
 
     MOVE = "move"
     IGNORE = "ignore"

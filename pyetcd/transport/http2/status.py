@@ -1,6 +1,6 @@
-"""gRPC statuses as header blocks: constant bytes that never touch the peer's HPACK table.
+"""Encodes gRPC statuses as constant header blocks that do not use the peer's HPACK table.
 
-All fields are literals without indexing (RFC 7541 §6.2.2), so a block means the same whatever was sent before.
+All fields are literals without indexing (RFC 7541 §6.2.2), so a block does not depend on earlier blocks.
 """
 
 from __future__ import annotations

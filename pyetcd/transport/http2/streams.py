@@ -1,4 +1,4 @@
-"""The life of requests, whatever frame brings them on: judged by the table of states, given to handlers, ended."""
+"""The request lifecycle that all frame types share: state transitions, starting handlers and ending requests."""
 
 from __future__ import annotations
 
@@ -18,9 +18,10 @@ _NO_MESSAGE: Final = "cardinality violation: received no request message from no
 
 
 def charge(state: ConnectionState, price: int = 1) -> None:
-    """Charge the client for a frame that brings nothing forward.
+    """Charge the client for a frame that makes no progress.
 
-    Requests, and DATA frames of answers, are the honest work that pays for such frames."""
+    Requests and response DATA frames count as legitimate work, which earns tokens for such frames.
+    """
     state.control.spend(state.now, state.last_stream // 2 + state.output.data_frames, price)
 
 
@@ -36,7 +37,7 @@ def state_of(state: ConnectionState, stream: int) -> StreamState:
 
 
 def judge(state: ConnectionState, stream: int, given: StreamInput) -> bool:
-    """Move a stream by the table; False when the frame is to be dropped.  Raises ConnectionFault for those errors."""
+    """Apply a frame to the state table. Return False to drop it. A connection error raises ConnectionFault."""
     call = state.streams.get(stream)
     outcome = TABLE[call.state if call is not None else state_of(state, stream), given]
     verdict = outcome.verdict
@@ -56,14 +57,14 @@ def judge(state: ConnectionState, stream: int, given: StreamInput) -> bool:
 
 
 def stream_error(state: ConnectionState, call: Stream, code: ErrorCode) -> None:
-    """Reset a stream for its client's mistake.  Resets it provokes count like its own."""
+    """Reset a stream because of a client error. The reset is charged as if the client had sent it."""
     state.output.reset(call, code)
     state.lengths.pop(call.stream, None)
     state.resets.spend(state.now)
 
 
 def overloaded(state: ConnectionState) -> None:
-    """Refuse new calls, because more is held for this client than it may; at twice the limit end the connection."""
+    """Refuse new calls because too much data is buffered. Above twice the limit, close the connection."""
     state.refusing = True
     if state.output.held > 2 * state.settings.max_held:
         raise ConnectionFault(ErrorCode.ENHANCE_YOUR_CALM, "too much data held for this connection")
@@ -73,13 +74,13 @@ def overloaded(state: ConnectionState) -> None:
 
 
 def handler_failed(state: ConnectionState, call: Stream, problem: Exception) -> None:
-    """End a call whose handler raised: its client must not wait for ever."""
+    """Fail a call whose handler raised an exception, so that its client does not wait forever."""
     call.abandon(Code.INTERNAL, "internal error")
     state.on_error(problem)
 
 
 def open_stream(state: ConnectionState, call: Stream) -> None:
-    """Give a bidirectional call to its handler, which hears of the messages as they come."""
+    """Start the handler of a bidirectional call. The handler receives the messages as they arrive."""
     method = call.head.method
     method.started += 1
     try:
@@ -89,7 +90,7 @@ def open_stream(state: ConnectionState, call: Stream) -> None:
 
 
 def start(state: ConnectionState, call: Stream) -> None:
-    """Give a unary or server-streaming call to its handler."""
+    """Start the handler of a unary or server-streaming call."""
     message = call.message
     if not call.open or message is None:
         return
@@ -106,9 +107,10 @@ def start(state: ConnectionState, call: Stream) -> None:
 
 
 def end_of_requests(state: ConnectionState, call: Stream) -> None:
-    """Note that the client has ended its side.
+    """Handle the end of the client's side of a stream.
 
-    A cut-off prefix counts as a clean end, a cut-off body does not: gRPC-Go."""
+    As in gRPC-Go, a truncated message prefix counts as a clean end, but a truncated message body does not.
+    """
     if state.lengths.pop(call.stream, 0):
         stream_error(state, call, ErrorCode.PROTOCOL_ERROR)
         return

@@ -1,1 +1,1 @@
-"""net: sockets, TLS connections and the turns of the event loop.  What the bytes mean is decided in http2."""
+"""Sockets, TLS connections and the event loop. The http2 package interprets the bytes."""

@@ -1,4 +1,4 @@
-"""Client URLs and the sockets they mean, as Go's net.Listen understands them."""
+"""Parses listen URLs and binds their sockets, as Go's net.Listen does."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ _EVERYWHERE = ("", "0.0.0.0", "::")
 
 
 class Address(NamedTuple):
-    """The address to listen on.  ``host`` may be empty: every address.  ``path`` is that of a Unix socket."""
+    """An address to listen on. An empty ``host`` means all interfaces. ``path`` is set for a Unix socket."""
 
     scheme: str
     host: str
@@ -26,7 +26,7 @@ class Address(NamedTuple):
 
 
 class CannotListen(OSError):
-    """The refusal of an address by the system; the text is Go's."""
+    """The operating system rejected a listen address. The message matches Go's."""
 
 
 def parse_url(url: str) -> Address:
@@ -48,14 +48,16 @@ def parse_url(url: str) -> Address:
 def bind(
     address: Address, reuse_port: bool = False, *, listen: bool = True, beside: Iterable[socket.socket] = ()
 ) -> socket.socket:
-    """Return a bound, listening, non-blocking socket.  Raises CannotListen.
+    """Return a bound, listening, non-blocking socket. Raises CannotListen.
 
-    Without ``listen`` clients are refused until it is called on the socket.  ``beside``: sockets that are to have their
-    addresses for themselves, though they do not listen yet; Linux would give them away.
+    As in Go, a host name resolves to its first IPv4 address if it has one. An unspecified address (empty, 0.0.0.0 or
+    ::) means all IPv4 and IPv6 addresses, and an address in TIME_WAIT can always be bound.
 
-    ``reuse_port``: other sockets may listen on the same port; an address in TIME_WAIT is taken in any case, as Go does.
-    Go prefers the first IPv4 address of a name, and takes an unspecified address (empty, 0.0.0.0, ::) as every
-    address of both families."""
+    Args:
+        reuse_port: Allows other sockets to listen on the same port.
+        listen: If false, connections are refused until the caller calls ``listen`` on the socket.
+        beside: Bound sockets whose addresses must stay exclusive. Linux allows a second bind until they listen.
+    """
     if address.path:
         return _bind_path(address.path, listen)
     try:
@@ -83,7 +85,7 @@ def _bind_host(address: Address, reuse_port: bool, listen: bool) -> socket.socke
 
 
 def _overlap(one: socket.socket, other: socket.socket) -> bool:
-    """Return whether a client could mean either of two sockets."""
+    """Return whether the addresses of two sockets overlap."""
     names = one.getsockname(), other.getsockname()
     if not all(isinstance(name, tuple) for name in names):
         return False  # a Unix socket
@@ -114,14 +116,15 @@ def _bound(family: int, where: object, reuse_port: bool, listen: bool) -> socket
 
 
 class PathSocket(socket.socket):
-    """A listening Unix socket that knows the file it has made."""
+    """A listening Unix socket that remembers the file that it created."""
 
     file: os.stat_result
 
     def remove_file(self) -> None:
-        """Remove the file, unless its path is another server's by now.
+        """Remove the socket file, unless another server has replaced it.
 
-        To be called before this is closed: then the file's number is given away."""
+        Call this before closing the socket, because the file's inode number can be reused afterward.
+        """
         path = self.getsockname()
         with suppress(FileNotFoundError):
             if os.path.samestat(os.lstat(path), self.file):
@@ -129,7 +132,7 @@ class PathSocket(socket.socket):
 
 
 def _bind_path(path: str, listen: bool) -> socket.socket:
-    """Return a Unix socket; whatever lies at its path is removed first, as etcd does."""
+    """Return a Unix socket. As in etcd, any existing file at its path is removed first."""
     unlink(path)
     listening = PathSocket(socket.AF_UNIX, socket.SOCK_STREAM)
     try:
@@ -149,7 +152,7 @@ def _open(listening: socket.socket, where: Any, listen: bool) -> None:
 
 
 def unlink(path: str) -> None:
-    """Remove the file of a Unix socket.  Raises CannotListen when it is there and stays."""
+    """Remove the file of a Unix socket. Raises CannotListen if the file exists and cannot be removed."""
     try:
         os.unlink(path)
     except FileNotFoundError:
@@ -159,14 +162,14 @@ def unlink(path: str) -> None:
 
 
 _PROBES = (("TCP_KEEPIDLE", 30), ("TCP_KEEPINTVL", 15), ("TCP_KEEPCNT", 9))
-"""Official etcd's keepalive: seconds of silence before the first probe, seconds between probes, and their number."""
+"""etcd's TCP keepalive: idle seconds before the first probe, seconds between probes, and the probe count."""
 
 
 def tune(connected: socket.socket, user_timeout: float = 0) -> None:
-    """Turn Nagle's algorithm off and keepalive on.
+    """Disable Nagle's algorithm and enable keepalive.
 
-    ``user_timeout``: seconds that data may stay unacknowledged.  It is not for connections whose other side may read
-    slowly: a closed window counts as unacknowledged.
+    ``user_timeout`` is the number of seconds for which data may remain unacknowledged. Do not set it if the peer may
+    read slowly, because a zero window also triggers the timeout.
     """
     if connected.family not in (socket.AF_INET, socket.AF_INET6):
         return
@@ -188,7 +191,7 @@ def printed(name: object) -> str:
 
 
 def printed_address(address: Any) -> str:
-    """Return an IAddress of Twisted's as ``printed`` does."""
+    """Format a Twisted IAddress as ``printed`` does."""
     return printed((address.host, address.port) if hasattr(address, "host") else address.name)
 
 

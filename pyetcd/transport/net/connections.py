@@ -1,4 +1,4 @@
-"""The connections of one port, and what they share: the loop, a timer wheel, one flush per turn, the graceful stop."""
+"""The connections of one port, which share a timer wheel, one flush per event loop iteration, and a graceful stop."""
 
 from __future__ import annotations
 
@@ -11,14 +11,14 @@ from pyetcd.event_loop import EventLoop
 from pyetcd.transport.net.timer_wheel import TimerTarget, TimerWheel
 
 LAST_TURNS: Final = 0.1
-"""Seconds that connections have to end after they were cut."""
+"""Seconds to wait for aborted connections to close."""
 
 
 class OpenConnection(Protocol):
-    """A connection that is not gRPC, or not known yet."""
+    """A connection whose protocol is not gRPC or is not known yet."""
 
     def shut_down(self) -> None:
-        """End when the requests under way are answered; at once when there are none."""
+        """Close after the in-flight requests have finished, or immediately if there are none."""
 
     def abort(self) -> None: ...
 
@@ -27,13 +27,14 @@ class GRPCConnection(OpenConnection, TimerTarget, Protocol):
     """A gRPC connection."""
 
     def flush(self) -> None:
-        """Write everything gathered in this turn."""
+        """Write all output of this event loop iteration."""
 
 
 class Connections:
     """The connections of one port.
 
-    ``opened`` counts those ever accepted.  Open are ``sessions``, which speak gRPC, and ``others``."""
+    ``opened`` counts all accepted connections. ``sessions`` has the open gRPC connections, and ``others`` has the rest.
+    """
 
     def __init__(self, loop: EventLoop) -> None:
         self.loop = loop
@@ -59,24 +60,25 @@ class Connections:
         self._check_stopped()
 
     def mark(self, session: GRPCConnection) -> None:
-        """Flush ``session`` at the end of this turn."""
+        """Flush ``session`` at the end of this event loop iteration."""
         if not self._dirty:
             self.loop.soon(self.flush)
         self._dirty.append(session)
 
     def flush(self) -> None:
-        """Write what was gathered; whoever ends a turn with many answers need not wait for the next."""
+        """Write the pending output. A caller that has produced many responses may call this to avoid a delay."""
         dirty, self._dirty = self._dirty, []
         for session in dirty:
             session.flush()
 
-    # -- the end ---------------------------------------------------------------------------------------------------
+    # -- shutdown --------------------------------------------------------------------------------------------------
 
     def stop(self, limit: float) -> Deferred[None]:
-        """Stop gracefully: GOAWAY to every gRPC client, and calls and requests under way may end.
+        """Stop gracefully. Every gRPC client receives GOAWAY, and in-flight requests may finish.
 
-        After ``limit`` seconds the connections that are left are cut.  Fires when the last one is gone, a moment behind
-        the limit in any case."""
+        Connections that remain after ``limit`` seconds are aborted. The Deferred fires when the last connection has
+        closed, or shortly after the limit at the latest.
+        """
         stopped: Deferred[None] = Deferred()
         self._waiting.append(stopped)
         if not self.stopping:
@@ -88,12 +90,12 @@ class Connections:
         return stopped
 
     def abort(self) -> None:
-        """Cut every connection."""
+        """Abort every connection."""
         for connection in (*self.sessions, *self.others):
             connection.abort()
 
     def _cut(self) -> None:
-        """Cut the connections that are left, and soon wait no more for their ends."""
+        """Abort the remaining connections, and wait at most LAST_TURNS seconds for them to close."""
         self._cancel_limit = self.loop.later(LAST_TURNS, self._end)
         self.abort()
 

@@ -1,6 +1,7 @@
-"""Connections are refused while all file descriptors are taken, so that the member can always open its own files.
+"""Refuses connections when file descriptors run low, so that the member can always open its own files.
 
-Official etcd accepts none then, and its client waits; a refused one hears at once and can try another member.
+etcd stops accepting connections in that case, and its clients wait. A refused client finds out immediately and can try
+another member.
 """
 
 from __future__ import annotations
@@ -9,13 +10,13 @@ import resource
 from typing import Final
 
 RESERVED: Final = 300
-"""File descriptors no connection gets: the log, the state's tables, snapshots.  Half of them all where that is less."""
+"""Descriptors reserved for the WAL, the database and snapshots. At most half of the limit is reserved."""
 
 
 def first_reserved() -> float:
-    """Return the number from which on a descriptor is too high for a connection.
+    """Return the lowest descriptor number that a connection may not use.
 
-    The kernel gives the lowest one that is free: all below are taken then.
+    The kernel assigns the lowest free number, so reaching this number means that all lower descriptors are in use.
     """
     limit, _ = resource.getrlimit(resource.RLIMIT_NOFILE)
     return float("inf") if limit == resource.RLIM_INFINITY else max(limit - RESERVED, limit // 2)

@@ -1,4 +1,4 @@
-"""TLS handshakes take turns, a few steps per turn of the loop: a crowd of new clients does not hold up the others."""
+"""Limits TLS handshake steps per event loop iteration, so that many new clients do not delay existing clients."""
 
 from __future__ import annotations
 
@@ -9,11 +9,11 @@ from typing import Final
 from pyetcd.event_loop import EventLoop
 
 _STEPS_PER_TURN: Final = 2
-"""Each takes up to a millisecond of public-key cryptography."""
+"""Each step takes up to a millisecond of public-key cryptography."""
 
 
 class HandshakeQueue:
-    """The steps of handshakes that wait for their turn."""
+    """A queue of handshake steps that wait to run."""
 
     def __init__(self, loop: EventLoop) -> None:
         self._loop = loop

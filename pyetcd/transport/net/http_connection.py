@@ -1,4 +1,4 @@
-"""HTTP/1.1 as one of the connections of a port."""
+"""An HTTP/1.1 connection on a port."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from pyetcd.transport.net.connections import Connections
 
 
 class HTTPConnection(Protocol):
-    """The wrapper by which a port counts and ends an HTTPChannel of twisted.web, which does the talking."""
+    """Wraps a twisted.web HTTPChannel, so that its port can count and close it."""
 
     transport: Any
 
@@ -29,7 +29,7 @@ class HTTPConnection(Protocol):
         self._channel.dataReceived(data)
 
     def readConnectionLost(self) -> None:
-        """Close unless the channel has something to answer; only that of api/http can tell."""
+        """Close unless the channel has a response to send. Only the channel in api/http can report that."""
         ended = getattr(self._channel, "client_ended", None)
         if ended is None or not ended():
             self._close()
@@ -41,7 +41,7 @@ class HTTPConnection(Protocol):
         self._channel.connectionLost(reason)
 
     def shut_down(self) -> None:
-        """Close behind the last request, or at once when there is none."""
+        """Close after the last in-flight request, or immediately if there is none."""
         if getattr(self._channel, "requests", ()):
             self._channel.persistent = False
         else:
@@ -51,7 +51,7 @@ class HTTPConnection(Protocol):
         self.transport.abortConnection()
 
     def _close(self) -> None:
-        self.transport.unregisterProducer()  # the channel is one, and the transport would wait for more of it
+        self.transport.unregisterProducer()  # the transport would otherwise wait for the channel to produce more
         self.transport.loseConnection()
 
 

@@ -1,4 +1,4 @@
-"""The way from a bound socket to an open port."""
+"""Starts serving on a bound socket."""
 
 from __future__ import annotations
 
@@ -25,10 +25,11 @@ def listen_on(
     greeting: Greeting = Greeting.DETECT,
     secured: TLSOptions | None = None,
 ) -> Port:
-    """Serve gRPC, and HTTP/1.1 when ``http_factory`` (an IProtocolFactory) is given, as soon as the reactor runs.
+    """Serve gRPC once the reactor runs, and also HTTP/1.1 if ``http_factory`` (an IProtocolFactory) is set.
 
-    ``listening`` is bound and listens; the port owns it from now on.  ``greeting`` says how to find out what plain
-    connections speak; ``secured`` adds TLS."""
+    ``listening`` must be bound and listening, and the port takes ownership of it. ``greeting`` selects how the protocol
+    of a plain connection is determined. ``secured`` enables TLS.
+    """
     name = printed(listening.getsockname())
     port = Port(Turns(reactor), new_connection, http_factory, name, greeting=greeting, secured=secured)
     accepting = reactor.adoptStreamPort(listening.fileno(), listening.family, PortFactory(port))
@@ -44,7 +45,7 @@ def listen_on(
 
 
 class PortFactory(Factory):
-    """The factory of the first protocol of each connection to a port."""
+    """Creates a ProtocolDetector for each connection to a port."""
 
     noisy = False
 

@@ -1,4 +1,4 @@
-"""The cause of a connection's end, taken from what Twisted's protocols are told."""
+"""Describes why a connection was lost, from the reason that Twisted passes to protocols."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from twisted.internet.error import ConnectionDone
 
 
 def cause_of(reason: Any) -> str:
-    """Return the cause in a few words; empty when the other side has ended the connection in order."""
+    """Return a short description of the cause, or an empty string if the peer closed the connection cleanly."""
     if reason is None or reason.check(ConnectionDone):
         return ""
     return " ".join(map(str, reason.value.args)) or "connection lost"

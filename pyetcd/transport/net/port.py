@@ -1,4 +1,4 @@
-"""A listening port: the protocols spoken there, and the connections that speak them."""
+"""A listening port with its protocols and connections."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from pyetcd.transport.net.handshakes import HandshakeQueue
 from pyetcd.transport.net.http_connection import HTTPConnection
 from pyetcd.transport.net.session import ConnectionFactory
 
-if TYPE_CHECKING:  # certificates need libraries that plain ports can do without
+if TYPE_CHECKING:  # plain ports do not need the certificate libraries
     from pyetcd.transport.tls.security import Security
 
 DETECTION_TIMEOUT: Final = 300.0
@@ -22,18 +22,19 @@ DETECTION_TIMEOUT: Final = 300.0
 
 
 class Greeting(Enum):
-    """The way a port learns which protocol a plain connection speaks."""
+    """How a port determines the protocol of a plain connection."""
 
-    DETECT = "detect"  # its first bytes tell
-    GRPC = "grpc"  # nothing else is spoken here
-    HTTP = "http"  # HTTP/1.1 and nothing else
+    DETECT = "detect"  # detected from the first bytes
+    GRPC = "grpc"  # gRPC only
+    HTTP = "http"  # HTTP/1.1 only
 
 
 class TLSOptions:
-    """TLS on a port.
+    """The TLS configuration of a port.
 
-    new_connection  for clients that agree on HTTP/2; None: HTTP/1.1 is spoken, whatever was agreed on
-    only            False: connections that do not begin with a handshake are served as plain ones
+    Attributes:
+        new_connection: The factory for clients that negotiate HTTP/2. If it is None, all clients get HTTP/1.1.
+        only: If false, connections that do not begin with a handshake are served without TLS.
     """
 
     def __init__(
@@ -64,9 +65,9 @@ class Port(Connections):
     ) -> None:
         super().__init__(loop)
         self.new_connection = new_connection
-        """The maker for plain connections that begin with the HTTP/2 preface; None: they are closed."""
+        """The factory for plain connections that begin with the HTTP/2 preface. If it is None, they are closed."""
         self.http_factory = http_factory
-        """An IProtocolFactory for connections that do not begin with the HTTP/2 preface; None: they are closed."""
+        """The IProtocolFactory for connections without the HTTP/2 preface. If it is None, they are closed."""
         self.name = name
         """``host:port`` it listens on."""
         self.greeting = greeting
@@ -74,7 +75,7 @@ class Port(Connections):
         self.close_listener: Callable[[], None] = lambda: None
 
     def new_http(self, transport: Any, peer: str) -> HTTPConnection | None:
-        """Make the protocol of a client that speaks HTTP/1.1; None when it is not spoken here."""
+        """Create the protocol for an HTTP/1.1 client. Return None if this port does not currently serve HTTP/1.1."""
         if self.http_factory is None or self.stopping:
             return None
         channel = self.http_factory.buildProtocol(transport.getPeer())

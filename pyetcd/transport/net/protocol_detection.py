@@ -1,8 +1,9 @@
-"""The port multiplexer: the first bytes decide (docs/protocol/grpc.md#one-port-two-protocols).
+"""Detects a connection's protocol from its first bytes (docs/protocol/grpc.md#one-port-two-protocols).
 
-HTTP/2's preface (prior knowledge) means gRPC, whatever the path; an HTTP/1.x request line, with ``Upgrade: h2c`` or
-not, goes to the HTTP factory; anything else is TLS where that is spoken, too, or closed without a word.  The rules are
-those of cmux, which official etcd uses, its limit of 4096 bytes for the request line included.
+The HTTP/2 preface (prior knowledge) selects gRPC, regardless of the path. An HTTP/1.x request line selects the HTTP
+factory, with or without ``Upgrade: h2c``. Any other input is treated as TLS if the port supports TLS, and otherwise the
+connection is closed silently. These are the rules of cmux, which etcd uses, including its limit of 4096 bytes for the
+request line.
 """
 
 from __future__ import annotations
@@ -26,7 +27,7 @@ _REQUEST_LINE: Final = re.compile(rb"[^ ]* .* HTTP/1\.[0-9]")
 
 
 def detect_protocol(first: bytes) -> Detected | None:
-    """Return the protocol a connection speaks; None while its first bytes do not tell."""
+    """Return a connection's protocol, or None if more bytes are needed."""
     if first.startswith(PREFACE[: len(first)]):
         return "grpc" if len(first) >= len(PREFACE) else None
     line, newline, _ = first[:_LONGEST_REQUEST_LINE].partition(b"\n")
@@ -36,7 +37,7 @@ def detect_protocol(first: bytes) -> Detected | None:
 
 
 class ProtocolDetector(Protocol):
-    """The first protocol of a connection; another takes its place when the client has shown what it speaks."""
+    """The initial protocol of a connection. It is replaced once the client's protocol has been detected."""
 
     transport: Any
 
@@ -90,7 +91,8 @@ class ProtocolDetector(Protocol):
             self.transport.loseConnection()
 
     def _to_tls(self, secured: TLSOptions) -> None:
-        from pyetcd.transport.net.tls_handshake import ServerHandshake  # its libraries are for ports with certificates
+        # Imported late, because only TLS ports need its libraries.
+        from pyetcd.transport.net.tls_handshake import ServerHandshake
 
         self._hand_on(ServerHandshake(self._port, secured))
 
@@ -98,7 +100,7 @@ class ProtocolDetector(Protocol):
         session = Session(self._port, printed_address(self.transport.getPeer()), new_connection)
         self._hand_on(session)
         if not self._first:
-            session.flush()  # gRPC-Go shows its settings before anything is said
+            session.flush()  # gRPC-Go sends its settings before the client sends anything
         if self._port.stopping:
             session.shut_down()
 

@@ -1,4 +1,4 @@
-"""One gRPC connection on a transport: feeds an http2.Connection, writes what it gives, once per turn of the loop."""
+"""Connects an http2.Connection to a transport, and writes its output once per event loop iteration."""
 
 from __future__ import annotations
 
@@ -15,12 +15,14 @@ from pyetcd.transport.http2.connection import Connection
 from pyetcd.transport.net.connections import Connections
 
 LINGER: Final = 1.0
-"""Seconds a closing connection goes on reading, so that unread input does not turn the close into a reset that
-destroys the GOAWAY on its way (gRPC-Go waits as long)."""
+"""Seconds for which a closing connection keeps reading, as in gRPC-Go.
+
+Unread input would otherwise turn the close into a TCP reset, which could discard the GOAWAY.
+"""
 
 
 class ConnectionFactory(Structural):
-    """The maker of an accepted connection's HTTP/2 half, e.g. ``functools.partial(Connection, router, settings)``."""
+    """Creates the HTTP/2 state of a connection, for example ``functools.partial(Connection, router, settings)``."""
 
     def __call__(self, *, now: float, peer: str, on_output: Callable[[Connection], None]) -> Connection: ...
 
@@ -51,21 +53,22 @@ class Session(Protocol):
             self._mark()
 
     def _wants_flush(self) -> bool:
-        """Return whether there is something to do at the end of the turn.
+        """Return whether a flush is needed at the end of this event loop iteration.
 
-        Often a read brings nothing to write yet: the requests are on their way through the write-ahead log."""
+        A read often produces no output yet, because its requests are still being written to the WAL.
+        """
         state = self.connection.state
         output = state.output
         return bool(output.frames or output.waiting or state.wake_at < self.wake_scheduled or state.closing)
 
     def readConnectionLost(self) -> None:
-        """Close: a client that ends its side has nothing more to ask."""
+        """Close the connection, because a client that has closed its side sends no more requests."""
         self._close()
 
     def writeConnectionLost(self) -> None: ...
 
     def pauseProducing(self) -> None:
-        """Stop writing, because the transport is full, and reading: answers to more requests would only pile up."""
+        """Stop writing because the transport is full. Also stop reading, so that responses do not accumulate."""
         self.connection.transport_writable(False)
         self.transport.pauseProducing()
 
@@ -77,7 +80,7 @@ class Session(Protocol):
     def stopProducing(self) -> None: ...
 
     def connectionLost(self, reason: object = None) -> None:
-        self._finishing = True  # a flush may be due in this turn, and Twisted's own transports cannot be ended twice
+        self._finishing = True  # a flush may still be scheduled, and Twisted's own transports cannot be closed twice
         if self._cancel_close is not None:
             self._cancel_close()
         self._port.remove(self)
@@ -96,7 +99,7 @@ class Session(Protocol):
             self._port.mark(self)
 
     def flush(self) -> None:
-        """Write everything gathered in this turn, in one go."""
+        """Send all output of this event loop iteration in one write."""
         self._dirty = False
         connection = self.connection
         state = connection.state
@@ -116,13 +119,13 @@ class Session(Protocol):
             self._finish()
 
     def tick(self, now: float) -> None:
-        """Do what is due on the connection."""
+        """Run the connection's due timers."""
         self.connection.tick(now)
         if not self._dirty and self._wants_flush():
             self.flush()
 
     def shut_down(self) -> None:
-        """Let the calls under way end, then close."""
+        """Close the connection after the in-flight calls have ended."""
         self.connection.shut_down(self._clock())
         self.flush()
 
@@ -130,7 +133,7 @@ class Session(Protocol):
         self.transport.abortConnection()
 
     def _finish(self) -> None:
-        """End this side, and the whole connection a moment later or when the client has ended, too."""
+        """Close the write side now. Close the connection after LINGER seconds, or when the client closes its side."""
         if self._finishing:
             return
         self._finishing = True
@@ -138,7 +141,7 @@ class Session(Protocol):
         self._cancel_close = self._port.loop.later(LINGER, self._close)
 
     def _close(self) -> None:
-        self.transport.unregisterProducer()  # else it would wait for more
+        self.transport.unregisterProducer()  # the transport would otherwise wait for more data
         self.transport.loseConnection()
 
 

@@ -10,14 +10,14 @@ from typing import Final, Protocol
 from pyetcd.event_loop import EventLoop
 
 GRANULARITY: Final = 0.01
-"""Seconds of one bucket of the wheel, by which a deadline may fire late."""
+"""The width of a bucket in seconds. A deadline may fire this much late."""
 
 
 class TimerTarget(Protocol):
     """An object that the wheel wakes."""
 
     wake_scheduled: float
-    """The moment the wheel will wake it; inf when it will not."""
+    """The time at which the wheel will wake this target, or inf if no wakeup is scheduled."""
 
     def tick(self, now: float) -> None: ...
 
@@ -38,7 +38,7 @@ class TimerWheel:
         self._armed = inf
 
     def wake(self, target: TimerTarget, at: float) -> None:
-        """Call ``target.tick`` at about ``at``, and not at the time asked for before."""
+        """Call ``target.tick`` at about ``at``, replacing any earlier schedule."""
         self.forget(target)
         target.wake_scheduled = at
         bucket = _bucket(at)
@@ -50,7 +50,7 @@ class TimerWheel:
         targets[target] = None
 
     def forget(self, target: TimerTarget) -> None:
-        """Neither call ``target`` nor keep it any longer."""
+        """Cancel the wakeup of ``target`` and release the reference to it."""
         if target.wake_scheduled != inf:
             targets = self._buckets.get(_bucket(target.wake_scheduled))
             if targets is not None:

@@ -13,9 +13,9 @@ from pyetcd.transport.net.tls_transport import TLSTransport
 
 
 class ClientHandshake(Protocol):
-    """The protocol of a transport until the server's certificate is checked by ``context``.
+    """The protocol of a transport until ``context`` has verified the server's certificate.
 
-    Then a TLSTransport takes its place, which carries nothing yet: ``done`` fires with it, or with an OSError.
+    A TLSTransport without a protocol then replaces it. ``done`` fires with that TLSTransport, or fails with an OSError.
     """
 
     transport: Any

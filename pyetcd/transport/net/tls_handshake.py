@@ -1,7 +1,6 @@
-"""The server's half of a TLS handshake, with the judgement of the client at its end.
+"""The server's half of a TLS handshake, including the checks of the client at its end.
 
-A connection is nothing but a socket and a timer until its first record is there: a client that says nothing costs
-nothing.
+Until its first record arrives, a connection uses only a socket and a timer, so an idle client costs almost nothing.
 """
 
 from __future__ import annotations
@@ -29,11 +28,11 @@ HANDSHAKE_TIMEOUT: Final = 10.0
 """Seconds from the first byte, or from accepting the connection, to the end of the handshake (etcd's limit)."""
 
 _EARLY: Final = 256 * 1024
-"""Bytes kept from a client whose handshake is not over: the longest chain, and the first requests behind it."""
+"""The maximum bytes buffered during a handshake, enough for the longest chain and the first requests."""
 
 
 class ServerHandshake(Protocol):
-    """The protocol of a transport until the client is let in; then a TLSTransport takes its place."""
+    """The protocol of a transport until the client is accepted. A TLSTransport then replaces it."""
 
     transport: Any
 
@@ -82,7 +81,7 @@ class ServerHandshake(Protocol):
         self._port.remove_other(self)
 
     def shut_down(self) -> None:
-        """Cut a client that has not begun to ask.  Once its handshake is over, another protocol is told instead."""
+        """Abort a connection that is still in its handshake. After the handshake, the next protocol handles this."""
         self.abort()
 
     def abort(self) -> None:
@@ -92,7 +91,7 @@ class ServerHandshake(Protocol):
     # -- the handshake ---------------------------------------------------------------------------------------------
 
     def _read_hello(self) -> None:
-        """Read the first record when it is whole: OpenSSL would not tell what it says."""
+        """Parse the first record once it is complete, because OpenSSL does not expose its contents."""
         first = self._first
         if not looks_like_tls(first):
             self._reject(NOT_TLS)
@@ -110,7 +109,7 @@ class ServerHandshake(Protocol):
             self.transport.write(b"\x15\x03\x03\x00\x02\x02" + bytes((refusal.alert or 80,)))
             self.transport.loseConnection()
             return
-        self._server_name = hello.server_name  # from here on it is part of what is logged, as in Go
+        self._server_name = hello.server_name  # as in Go, later log messages include the name
         self._incoming, self._outgoing = ssl.MemoryBIO(), ssl.MemoryBIO()
         self._tls = context.wrap_bio(self._incoming, self._outgoing, server_side=True)
         self._incoming.write(self._first)
@@ -147,12 +146,12 @@ class ServerHandshake(Protocol):
             self.transport.write(data)
 
     def _pause(self, yes: bool) -> None:
-        """Stop reading from a client that sends much before the handshake's next step, or read on."""
+        """Pause or resume reading. Reading pauses if a client sends too much before the next handshake step."""
         if yes != self._paused:
             self._paused = yes
             (self.transport.pauseProducing if yes else self.transport.resumeProducing)()
 
-    # -- its end ---------------------------------------------------------------------------------------------------
+    # -- completion ------------------------------------------------------------------------------------------------
 
     def _judged(self, verdict: Any) -> None:
         if self._done or self.transport.disconnecting:
@@ -165,7 +164,7 @@ class ServerHandshake(Protocol):
         self._hand_on(self._speaker(SecurePeer(printed_address(self.transport.getPeer()), name)))
 
     def _speaker(self, peer: SecurePeer) -> Protocol | None:
-        """Make the protocol the client has agreed on; None when it is not spoken here or its cipher is too weak."""
+        """Create the negotiated protocol. Return None if the port does not serve it or the cipher is too weak."""
         tls, new_connection = self._tls, self._secured.new_connection
         assert tls is not None
         if tls.selected_alpn_protocol() != "h2" or new_connection is None:
@@ -176,7 +175,7 @@ class ServerHandshake(Protocol):
         return Session(self._port, peer, new_connection)
 
     def _hand_on(self, successor: Protocol | None) -> None:
-        """Give the connection to the protocol above; without one it ends."""
+        """Pass the connection to ``successor``, or close it if ``successor`` is None."""
         tls = self._tls
         assert tls is not None
         self._done = True
@@ -198,7 +197,7 @@ class ServerHandshake(Protocol):
         self.transport.abortConnection()
 
     def _reject(self, error: str, certificate: Any = None) -> None:
-        """Report, once, that this client was not let in, and why."""
+        """Report, at most once, that this client was rejected and why."""
         if self._done:
             return
         self._done = True

@@ -1,6 +1,6 @@
-"""An open TLS connection: the Protocol of a transport, and the transport of the Protocol above it.
+"""An established TLS connection, which is the protocol of one transport and the transport of another protocol.
 
-It is on memory BIOs, by ``ssl``: Twisted's own, by pyOpenSSL, takes twice the time.
+It uses the ``ssl`` module with memory BIOs. Twisted's own implementation uses pyOpenSSL and takes twice as long.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ from zope.interface import classImplements
 from pyetcd.transport.http2.send_buffer import Piece
 
 _RECORD: Final = 16384
-"""Bytes the largest record carries: one read takes a whole one."""
+"""The maximum payload of a record in bytes, so that one read returns an entire record."""
 
 
 class TLSTransport(Protocol):
@@ -26,7 +26,7 @@ class TLSTransport(Protocol):
     transport: Any
 
     def __init__(self, tls: ssl.SSLObject, incoming: ssl.MemoryBIO, outgoing: ssl.MemoryBIO) -> None:
-        """Begin behind the handshake of ``tls``; bytes that came after it are in ``incoming``."""
+        """Continue after the handshake of ``tls``. ``incoming`` has the bytes that followed the handshake."""
         self.protocol: Any = None
         self._tls: ssl.SSLObject | None = tls
         self._read: Callable[[int], bytes] = tls.read
@@ -54,14 +54,14 @@ class TLSTransport(Protocol):
     def writeConnectionLost(self) -> None: ...
 
     def connectionLost(self, reason: Any = None) -> None:
-        self._tls = None  # a session may live a little longer than its connection; OpenSSL's state need not
+        self._tls = None  # free OpenSSL's state now, because a session may outlive its connection
         self._read = _closed
         protocol, self.protocol = self.protocol, None
         if protocol is not None:
             protocol.connectionLost(reason)
 
     def _decrypt(self) -> None:
-        """Give the protocol everything that has arrived in one piece; mostly it is one record."""
+        """Decrypt all received data, usually one record, and pass it to the protocol in one call."""
         incoming, ended = self._incoming, False
         data = b""
         try:
@@ -82,7 +82,7 @@ class TLSTransport(Protocol):
             self.readConnectionLost()
 
     def _read_on(self, first: bytes) -> tuple[bytes, bool]:
-        """Return the first record with those behind it, and whether the other side has said goodbye."""
+        """Return the first record joined with the following records, and whether the peer has closed TLS."""
         pieces, incoming = [first], self._incoming
         try:
             while pieces[-1] and incoming.pending:
@@ -115,7 +115,7 @@ class TLSTransport(Protocol):
         self.write(b"".join(data))
 
     def loseWriteConnection(self) -> None:
-        """End this side: first with TLS's farewell, then with the socket's."""
+        """Close the write side by sending close_notify and then shutting down the socket."""
         self._say_goodbye()
         self.transport.loseWriteConnection()
 
@@ -125,7 +125,7 @@ class TLSTransport(Protocol):
 
     def _say_goodbye(self) -> None:
         if self._tls is not None and not self.transport.disconnecting:
-            with suppress(ssl.SSLError):  # the other side's farewell is not waited for
+            with suppress(ssl.SSLError):  # do not wait for the peer's close_notify
                 self._tls.unwrap()
             self._flush()
 

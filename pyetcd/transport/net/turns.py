@@ -1,4 +1,4 @@
-"""The turns of a reactor as an EventLoop."""
+"""Adapts a Twisted reactor to the EventLoop interface."""
 
 from __future__ import annotations
 
@@ -7,12 +7,15 @@ from functools import partial
 from typing import Any
 
 Reactor = Any
-"""IReactorTime, IReactorFromThreads, IReactorThreads, IReactorSocket, IReactorTCP and IReactorUNIX: a LoopReactor or
-one of Twisted's own.  Zope's interfaces mean nothing to a type checker."""
+"""A LoopReactor or one of Twisted's own reactors.
+
+It provides IReactorTime, IReactorFromThreads, IReactorThreads, IReactorSocket, IReactorTCP and IReactorUNIX. The alias
+is Any because type checkers do not understand Zope interfaces.
+"""
 
 
 def soon_of(reactor: Reactor) -> Callable[..., object]:
-    """Return the reactor's way to run something in the next turn; LoopReactor has a quicker one than callLater."""
+    """Return a function that runs a callback in the next iteration. LoopReactor has a faster one than callLater."""
     return getattr(reactor, "soon", None) or partial(reactor.callLater, 0)
 
 
@@ -29,6 +32,6 @@ class Turns:
 
 
 def cancel(timer: Any) -> None:
-    """Cancel an IDelayedCall that may have run or been cancelled, which Twisted would not forgive."""
+    """Cancel an IDelayedCall if it is still active. Twisted raises an error for an inactive call."""
     if timer.active():
         timer.cancel()

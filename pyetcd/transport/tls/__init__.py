@@ -1,1 +1,1 @@
-"""tls: certificates, contexts and the checks of a handshake, as etcd makes them.  No sockets: net does the talking."""
+"""Certificates, TLS contexts and etcd's handshake checks. The net package handles the connections."""

@@ -1,4 +1,4 @@
-"""A client's certificate: who it names, and whether a host name is among them (Go's VerifyHostname)."""
+"""Reads the names in a client certificate, and matches host names as Go's VerifyHostname does."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ IPAddress = ipaddress.IPv4Address | ipaddress.IPv6Address
 
 @dataclass(frozen=True, slots=True)
 class Certificate:
-    """The parts of a client's certificate that decide whether it is let in."""
+    """The fields of a client certificate that determine whether the client is accepted."""
 
     common_name: str
     dns_names: tuple[str, ...]
@@ -30,7 +30,7 @@ class Certificate:
 
 
 def _matches(pattern: str, host: str) -> bool:
-    """Compare a name with a pattern, whose star stands for the whole first label and nothing else."""
+    """Match a name against a pattern. A wildcard must be the entire first label and matches exactly one label."""
     wanted, labels = host.removesuffix(".").split("."), pattern.split(".")
     if len(wanted) != len(labels) or not all(wanted):
         return False

@@ -1,6 +1,7 @@
-"""Checks of a client's certificate beyond its chain: revocation, allowed names, the address it is used from.
+"""Checks a client certificate for revocation, allowed names and the client's address.
 
-The first two are done at once; the last may need a resolver, because a certificate may name hosts only.
+The first two checks run immediately. The address check may need DNS lookups, because a certificate may contain only
+host names.
 """
 
 from __future__ import annotations
@@ -17,9 +18,10 @@ _cached_lists: dict[str, tuple[bytes, frozenset[int]]] = {}
 
 
 def check_allowed(certificate: Certificate, cns: tuple[str, ...], hostnames: tuple[str, ...]) -> None:
-    """Raise TLSProblem when the certificate bears none of the names on a list.
+    """Raise TLSProblem if the certificate has none of the allowed names.
 
-    The lists are those of --client-cert-allowed-hostname, --peer-cert-allowed-cn and --peer-cert-allowed-hostname."""
+    The names come from --client-cert-allowed-hostname, --peer-cert-allowed-cn and --peer-cert-allowed-hostname.
+    """
     if cns and certificate.common_name not in cns:
         raise TLSProblem("client certificate authentication failed")
     if hostnames and not any(certificate.covers(host) for host in hostnames):
@@ -27,9 +29,10 @@ def check_allowed(certificate: Certificate, cns: tuple[str, ...], hostnames: tup
 
 
 def check_revoked(path: str, chain: Iterable[x509.Certificate]) -> None:
-    """Raise TLSProblem when a certificate of ``chain`` is on the revocation list at ``path``.
+    """Raise TLSProblem if a certificate of ``chain`` is on the revocation list at ``path``.
 
-    The list is read at every handshake.  It is DER: etcd reads no PEM here."""
+    The list is read at every handshake. It must be DER, because etcd does not accept a PEM revocation list.
+    """
     revoked = _revoked(path, read_file(path))
     for certificate in chain:
         serial = certificate.serial_number
@@ -51,9 +54,10 @@ def _revoked(path: str, content: bytes) -> frozenset[int]:
 
 
 def check_address(certificate: Certificate, address: str) -> tuple[str, ...]:
-    """Check that the certificate of a member or scraper is for the address it calls from, else raise TLSProblem.
+    """Raise TLSProblem unless a peer's or metrics scraper's certificate can be valid for its source address.
 
-    Returns the names that a resolver has to be asked about; empty when the check is done."""
+    Return the names that still have to be resolved, or an empty tuple if the check is complete.
+    """
     if not certificate.ip_addresses and not certificate.dns_names:
         return ()
     if certificate.ip_addresses:
@@ -66,7 +70,7 @@ def check_address(certificate: Certificate, address: str) -> tuple[str, ...]:
 
 
 def check_names(address: str, names: tuple[str, ...]) -> None:
-    """Ask the resolver whether one of ``names`` is that of an address, else raise TLSProblem.  This blocks."""
+    """Raise TLSProblem unless DNS associates one of ``names`` with ``address``. This blocks."""
     trouble = ""
     try:
         if _named(socket.gethostbyaddr(address), names):

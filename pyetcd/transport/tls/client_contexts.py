@@ -1,7 +1,7 @@
-"""OpenSSL contexts for the handshakes this member begins, and the judgement of the server it finds.
+"""OpenSSL contexts for outgoing connections, and the checks of the server's certificate.
 
-The libraries for certificates are loaded by the first handshake: members that talk to each other in plain save 50 ms
-of CPU at each start.
+The certificate libraries are imported at the first handshake. Members without peer TLS save 50 ms of CPU time at each
+start.
 """
 
 from __future__ import annotations
@@ -14,7 +14,7 @@ from pyetcd.transport.tls.info import TLSInfo
 class ClientContexts:
     """The contexts for connections to other members.
 
-    ``verify`` is False for certificates that members make themselves (--peer-auto-tls).
+    ``verify`` is False if the members use self-signed certificates (--peer-auto-tls).
     """
 
     def __init__(self, info: TLSInfo, *, verify: bool = True) -> None:
@@ -24,9 +24,7 @@ class ClientContexts:
         self._context: ssl.SSLContext | None = None
 
     def current(self) -> ssl.SSLContext:
-        """Return the context for the handshake that begins now; it is made anew when a file has changed.
-
-        Raises ConnectionError."""
+        """Return the context for a new handshake, and rebuild it if a file has changed. Raises ConnectionError."""
         from pyetcd.transport.tls.files import TLSProblem, read_file
 
         try:
@@ -38,7 +36,7 @@ class ClientContexts:
         return self._context
 
     def judge(self, tls: ssl.SSLObject) -> None:
-        """Raise ConnectionError when a server bears none of the names that callers must bear, too."""
+        """Raise ConnectionError if the server's certificate has none of the names that are allowed for peers."""
         info = self._info
         der = tls.getpeercert(binary_form=True)
         if der and (info.allowed_cns or info.allowed_hostnames):
@@ -60,7 +58,7 @@ class ClientContexts:
         return (info.client_cert_file or info.cert_file, info.client_key_file or info.key_file)
 
     def _new_context(self) -> ssl.SSLContext:
-        """Make a context without ALPN: official listeners agree on h2 and cannot speak it."""
+        """Create a context without ALPN, because etcd's peer listeners negotiate h2 but cannot serve it."""
         from pyetcd.transport.tls.contexts import choose_suites, load_pair, trust
         from pyetcd.transport.tls.files import authorities
 

@@ -1,6 +1,7 @@
-"""The client's first message, read before OpenSSL sees it (RFC 8446 §4.1.2).
+"""Parses the ClientHello before OpenSSL receives it (RFC 8446 §4.1.2).
 
-A rejection is logged with it, and some clients that OpenSSL would let pass must be refused."""
+Its fields are logged with a rejection, and are needed to reject some clients that OpenSSL would accept.
+"""
 
 from __future__ import annotations
 
@@ -29,7 +30,7 @@ def looks_like_tls(first: bytes) -> bool:
 
 
 def hello_size(first: bytes) -> int | None:
-    """Return the size in bytes of the first record; None while its head is not complete."""
+    """Return the size of the first record in bytes, or None if its header is incomplete."""
     if len(first) < RECORD_HEAD:
         return None
     length: int = struct.unpack_from(">H", first, 3)[0]
@@ -37,7 +38,7 @@ def hello_size(first: bytes) -> int | None:
 
 
 def read_hello(first: bytes) -> ClientHello:
-    """Read the first record; an empty hello when that fails (OpenSSL will find the words)."""
+    """Parse the first record. Return an empty ClientHello if it is malformed, so that OpenSSL reports the error."""
     try:
         return _read(memoryview(first)[RECORD_HEAD:])
     except (IndexError, struct.error, UnicodeDecodeError):

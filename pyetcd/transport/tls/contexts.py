@@ -1,7 +1,7 @@
-"""OpenSSL contexts for the handshakes of a listener, made anew when certificate or key have changed on disk.
+"""OpenSSL contexts for a listener. A context is rebuilt when the certificate or the key changes on disk.
 
-There is no session resumption: every connection is judged by the certificates, authorities and revocations of its
-own time.
+Session resumption is disabled, so every connection is checked against the current certificates, CAs and revocation
+lists.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ _VERSIONS = {
     "TLS1.3": ssl.TLSVersion.TLSv1_3,
 }
 _SECURITY_LEVEL = "@SECLEVEL=1"
-"""Accepts the RSA keys Go accepts, from 1024 bits on."""
+"""Accepts the same RSA keys as Go, which are those of at least 1024 bits."""
 
 
 class ServerContexts:
@@ -40,9 +40,10 @@ class ServerContexts:
         self._context = self._new_context()
 
     def current(self) -> ssl.SSLContext:
-        """Return the context for the handshake that begins now.
+        """Return the context for a new handshake.
 
-        Raises TLSProblem when the files have become unusable; it is logged, too."""
+        If the files have become unusable, the error is logged and TLSProblem is raised.
+        """
         info = self.info
         try:
             pair = read_file(info.cert_file), read_file(info.key_file)
@@ -63,7 +64,8 @@ class ServerContexts:
         choose_suites(context, info)
         context.set_alpn_protocols(["h2"])
         context.options |= ssl.OP_NO_TICKET | ssl.OP_NO_RENEGOTIATION | ssl.OP_NO_COMPRESSION
-        context.options &= ~ssl.OP_CIPHER_SERVER_PREFERENCE  # as Go: what the client computes fastest
+        # As in Go, prefer the cipher that is fastest for the client.
+        context.options &= ~ssl.OP_CIPHER_SERVER_PREFERENCE
         context.num_tickets = 0
         if info.demands_certificate:
             trust(context, self._authorities, ssl.Purpose.CLIENT_AUTH)
@@ -71,9 +73,10 @@ class ServerContexts:
 
 
 def trust(context: ssl.SSLContext, known: bytes | None, purpose: ssl.Purpose) -> None:
-    """Demand a certificate of ``known`` authorities (DER; None: those of the system) from the other side."""
+    """Require a certificate from one of the ``known`` CAs (DER), or from a system CA if ``known`` is None."""
     context.verify_mode = ssl.CERT_REQUIRED
-    context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN  # Go trusts whatever stands in the file, roots or not
+    # Go trusts every certificate in the file, even if it is not a root.
+    context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN
     if known is None:
         context.load_default_certs(purpose)
     elif known:
@@ -85,7 +88,7 @@ def _no_password() -> str:
 
 
 def load_pair(context: ssl.SSLContext, cert_file: str, key_file: str) -> None:
-    """Load the certificate this side shows.  Raises TLSProblem."""
+    """Load the certificate and key that this side presents. Raises TLSProblem."""
     refuse: Callable[[], str] = _no_password
     try:
         with _tidy(cert_file) as cert, _tidy(key_file) as key:
@@ -96,9 +99,10 @@ def load_pair(context: ssl.SSLContext, cert_file: str, key_file: str) -> None:
 
 @contextmanager
 def _tidy(path: str) -> Iterator[str]:
-    """Give a path of the same PEM blocks as OpenSSL writes them, because it reads few others.
+    """Yield the path of a file with the same PEM blocks in OpenSSL's format, because OpenSSL accepts few variations.
 
-    A copy is in memory where the system can do that."""
+    If a copy is needed, it is kept in memory where the operating system supports that.
+    """
     content = read_file(path)
     tidy = b"".join(text for _, text in blocks(content))
     if tidy == content:
@@ -111,7 +115,7 @@ def _tidy(path: str) -> Iterator[str]:
 
 
 def choose_suites(context: ssl.SSLContext, info: TLSInfo) -> None:
-    """Set versions of the protocol and ciphers, as the flags say.  Raises TLSProblem."""
+    """Set the protocol versions and cipher suites from the flags. Raises TLSProblem."""
     context.minimum_version = _VERSIONS[info.min_version or "TLS1.2"]
     context.maximum_version = _VERSIONS[info.max_version]
     names = openssl_names(info.cipher_suites) if info.cipher_suites else list(USUAL)
@@ -130,9 +134,10 @@ def check_settings(info: TLSInfo) -> None:
 
 
 def check_client_pair(info: TLSInfo) -> None:
-    """Raise TLSProblem when the pair this side shows as a client cannot be used.
+    """Raise TLSProblem if the certificate and key that this side presents as a client are unusable.
 
-    The same for two lists of allowed clients, by common and by host name: one is enough."""
+    It is also an error to set both allowed common names and allowed host names.
+    """
     if bool(info.client_key_file) != bool(info.client_cert_file):
         raise TLSProblem(
             f"ClientKeyFile and ClientCertFile must both be present or both absent: key: {info.client_key_file}, "

@@ -1,4 +1,4 @@
-"""Certificate and key files, read and judged in the words of Go's crypto/tls and os packages."""
+"""Reads and validates certificate and key files, with the error messages of Go's crypto/tls and os packages."""
 
 from __future__ import annotations
 
@@ -21,11 +21,11 @@ class TLSProblem(Exception):
 
 
 class FileMissing(TLSProblem):
-    """A file that is not there."""
+    """A file does not exist."""
 
 
 def read_file(path: str) -> bytes:
-    """Return the content of a file.  Raises TLSProblem in Go's words."""
+    """Return the contents of a file. Raises TLSProblem with Go's error message."""
     try:
         with open(path, "rb") as file:
             return file.read()
@@ -37,9 +37,9 @@ def read_file(path: str) -> bytes:
 
 
 def blocks(pem: bytes) -> Iterator[tuple[str, bytes]]:
-    """Yield (type, text) of every PEM block; the text as OpenSSL writes it, whatever was done to its lines.
+    """Yield the type and the text of every PEM block, with the text normalized to OpenSSL's format.
 
-    Like Go, and unlike OpenSSL, this takes blank lines inside a block, and passes over headers.
+    Like Go and unlike OpenSSL, this accepts blank lines inside a block and skips headers.
     """
     for kind, body in _BLOCK.findall(pem):
         data = b"".join(b"".join(line for line in body.split(b"\n") if b":" not in line).split())
@@ -124,7 +124,7 @@ def read_pair(cert_file: str, key_file: str) -> tuple[bytes, bytes]:
 
 
 def authorities(path: str) -> bytes:
-    """Return every certificate of a file, in DER one behind the other; nothing for a file without any."""
+    """Return all certificates in a file as concatenated DER. The result is empty if there are none."""
     return b"".join(
         _certificate(text.replace(kind.encode("latin-1"), b"CERTIFICATE")).public_bytes(_ENCODING)
         for kind, text in blocks(read_file(path))

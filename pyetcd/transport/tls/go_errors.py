@@ -1,4 +1,4 @@
-"""Errors of handshakes: OpenSSL's reasons in the words Go's crypto/tls has for them, as etcd logs them."""
+"""Translates OpenSSL handshake errors to the messages of Go's crypto/tls, which etcd logs."""
 
 from __future__ import annotations
 
@@ -39,7 +39,7 @@ EOF = "EOF"
 
 
 def handshake_error(error: ssl.SSLError) -> str:
-    """Return the text that the log has for an error of OpenSSL's."""
+    """Return the log message for an OpenSSL error."""
     if isinstance(error, (ssl.SSLEOFError, ssl.SSLZeroReturnError)):
         return EOF
     if isinstance(error, ssl.SSLCertVerificationError):

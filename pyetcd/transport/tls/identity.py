@@ -1,15 +1,15 @@
-"""The address of a client behind TLS, with the name in its certificate."""
+"""The address of a TLS client, together with the name in its certificate."""
 
 from __future__ import annotations
 
 
 class SecurePeer(str):
-    """The address of a client behind TLS, as ``127.0.0.1:4711``."""
+    """The address of a TLS client, such as ``127.0.0.1:4711``."""
 
     __slots__ = ("common_name",)
 
     common_name: str | None
-    """The common name of its verified certificate; None when none was asked for."""
+    """The common name of the verified client certificate, or None if no certificate was requested."""
 
     def __new__(cls, address: str, common_name: str | None) -> SecurePeer:
         peer = super().__new__(cls, address)

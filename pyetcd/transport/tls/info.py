@@ -19,10 +19,13 @@ class TLSInfo(NamedTuple):
     allowed_hostnames: tuple[str, ...] = ()
     skip_client_san_verification: bool = False
     cipher_suites: tuple[str, ...] = ()
-    """Names as Go's crypto/tls knows them; empty: all that are sound."""
+    """Names from Go's crypto/tls. An empty tuple selects the default secure suites."""
     min_version: str = ""
     max_version: str = ""
-    """``TLS1.2``, ``TLS1.3``, or nothing: oldest 1.2, newest there is."""
+    """``TLS1.2``, ``TLS1.3`` or empty.
+
+    The default minimum is TLS 1.2, and the default maximum is the newest version.
+    """
 
     @property
     def empty(self) -> bool:
@@ -31,7 +34,7 @@ class TLSInfo(NamedTuple):
 
     @property
     def demands_certificate(self) -> bool:
-        """True when every client has to show a certificate."""
+        """True if every client must present a certificate."""
         return bool(self.trusted_ca_file) or self.client_cert_auth
 
     def __str__(self) -> str:

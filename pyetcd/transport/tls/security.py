@@ -1,4 +1,4 @@
-"""A listener's part in a handshake: the context it begins with, the judgement at its end, the log line of a failure."""
+"""A listener's TLS policy: choosing the context, checking the client after the handshake, and reporting failures."""
 
 from __future__ import annotations
 
@@ -20,9 +20,11 @@ _NUMBERS = {"TLS1.2": 0x0303, "TLS1.3": 0x0304}
 
 
 class ClientRefused(Exception):
-    """The refusal of a client.
+    """A client was rejected.
 
-    ``alert`` is sent to it when the handshake has not begun yet; ``certificate`` is the one it has shown."""
+    ``alert`` is sent to the client if the handshake has not started. ``certificate`` is the certificate that the client
+    presented.
+    """
 
     def __init__(self, text: str, alert: int | None = None, certificate: Certificate | None = None) -> None:
         super().__init__(text)
@@ -31,14 +33,14 @@ class ClientRefused(Exception):
 
 
 class Rejection(NamedTuple):
-    """The facts about a refused client, for the log."""
+    """The details of a rejected client, for the log."""
 
     remote: str
     server_name: str
     certificate: Certificate | None
     error: str
     quiet: bool
-    """The client only went away."""
+    """True if the client merely disconnected."""
 
 
 RunOnThread = Callable[[Callable[[], object], Callable[[BaseException | None], None]], None]
@@ -46,9 +48,10 @@ RunOnThread = Callable[[Callable[[], object], Callable[[BaseException | None], N
 
 
 class Security:
-    """The judge of one listener's clients.
+    """Accepts or rejects the clients of one listener.
 
-    ``own_address_only``: certificates speak for the address their owner calls from (members, scrapers).
+    With ``own_address_only``, a certificate must match the client's source address. This applies to peers and metrics
+    scrapers.
     """
 
     def __init__(
@@ -69,7 +72,7 @@ class Security:
         self._versions = frozenset(range(lowest, highest + 1))
 
     def begin(self, hello: ClientHello) -> ssl.SSLContext:
-        """Return the context for a client that said ``hello``.  Raises ClientRefused."""
+        """Return the context for a client that sent ``hello``. Raises ClientRefused."""
         if hello.versions and self._versions.isdisjoint(hello.versions):
             raise ClientRefused(unsupported_versions(hello.versions), ALERT_PROTOCOL_VERSION)
         if hello.protocols and not {"h2", "http/1.1"} & set(hello.protocols):
@@ -82,9 +85,10 @@ class Security:
     def judge(
         self, tls: ssl.SSLObject, address: str, done: Callable[[Certificate | ClientRefused | None], None]
     ) -> None:
-        """Judge the client at the other end of a finished handshake.
+        """Check the client after a completed handshake.
 
-        ``done`` gets its certificate (None: it has shown none), or the refusal."""
+        ``done`` receives the client's certificate, None if it presented no certificate, or a ClientRefused.
+        """
         leaf = tls.getpeercert(binary_form=True) if self._info.demands_certificate else None
         if leaf is None:
             done(None)

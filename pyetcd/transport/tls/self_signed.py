@@ -1,4 +1,4 @@
-"""--auto-tls and --peer-auto-tls: a certificate made at the first start, found again at later ones."""
+"""Creates the self-signed certificate of --auto-tls and --peer-auto-tls at the first start, and reuses it later."""
 
 from __future__ import annotations
 
@@ -21,9 +21,10 @@ _PEM = serialization.Encoding.PEM
 
 
 def self_signed(folder: Path, hosts: Iterable[str], years: int, log: LineLog) -> tuple[str, str]:
-    """Return the paths of certificate and key in ``folder``, made when they are not there.
+    """Return the paths of the certificate and the key in ``folder``, creating them if they do not exist.
 
-    ``hosts``: the names and addresses they are for.  Raises TLSProblem."""
+    ``hosts`` are the names and addresses for the certificate. Raises TLSProblem.
+    """
     if years == 0:
         problem = "selfSignedCertValidity is invalid,it should be greater than 0"
         log.warn("cannot generate cert", error=problem)

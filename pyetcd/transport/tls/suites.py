@@ -1,6 +1,6 @@
-"""Cipher suites: the names Go's crypto/tls knows, and what OpenSSL calls them.
+"""Maps the cipher suite names of Go's crypto/tls to OpenSSL's names.
 
-Suites of TLS 1.3 are not configurable, neither in Go nor here; their names are accepted and change nothing.
+As in Go, TLS 1.3 suites are not configurable. Their names are accepted but have no effect.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ OPENSSL_NAMES: dict[str, str | None] = {
     "TLS_ECDHE_ECDSA_WITH_CHACHA20_POLY1305_SHA256": "ECDHE-ECDSA-CHACHA20-POLY1305",
     "TLS_ECDHE_RSA_WITH_CHACHA20_POLY1305": "ECDHE-RSA-CHACHA20-POLY1305",
     "TLS_ECDHE_ECDSA_WITH_CHACHA20_POLY1305": "ECDHE-ECDSA-CHACHA20-POLY1305",
-    # Go calls these insecure, and knows them all the same.
+    # Go considers these suites insecure, but still recognizes them.
     "TLS_RSA_WITH_RC4_128_SHA": None,
     "TLS_RSA_WITH_3DES_EDE_CBC_SHA": None,
     "TLS_RSA_WITH_AES_128_CBC_SHA": "AES128-SHA",

@@ -1,1 +1,1 @@
-"""Twisted's reactor on a loop of asyncio's kind, with the loop's own transports."""
+"""A Twisted reactor that runs on an asyncio-compatible event loop and uses the loop's own transports."""

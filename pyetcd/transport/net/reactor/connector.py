@@ -1,4 +1,4 @@
-"""Connections that the reactor opens."""
+"""Outgoing connections of the reactor."""
 
 from __future__ import annotations
 
@@ -14,11 +14,11 @@ from twisted.python.failure import Failure
 from pyetcd.transport.net.reactor.transport import LoopTransport
 
 Open = Callable[[Callable[[], LoopTransport]], Coroutine[Any, Any, object]]
-"""A function that opens a transport of the loop, which it makes with its argument."""
+"""A function that opens a connection on the loop. Its argument creates the connection's LoopTransport."""
 
 
 class LoopConnector(BaseConnector):
-    """Twisted's connector, which has the states and the time limit, over a transport of the loop."""
+    """Twisted's connector, with its states and timeout, on top of a LoopTransport."""
 
     def __init__(self, factory: Any, timeout: float, reactor: Any, open: Open, destination: IAddress) -> None:
         super().__init__(factory, timeout, reactor)

@@ -13,8 +13,10 @@ from zope.interface import classImplements
 from pyetcd.transport.net.reactor.transport import LoopTransport, address_of
 
 _AT_ONCE: Final = 100
-"""Connections that may wait on Python's own loop.  It accepts all of them in one go, and must leave descriptors free
-for the member's files."""
+"""The maximum backlog on asyncio's own loop.
+
+That loop accepts its entire backlog in one step, and descriptors must remain free for the member's files.
+"""
 
 
 class LoopPort:

@@ -1,4 +1,4 @@
-"""The loop below the reactor: uvloop's where it is installed, else asyncio's own."""
+"""Creates the reactor's event loop: uvloop if it is installed, and otherwise asyncio's own loop."""
 
 from __future__ import annotations
 

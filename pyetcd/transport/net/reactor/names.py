@@ -1,7 +1,7 @@
-"""Addresses of names, looked up on threads.
+"""Resolves host names on dedicated threads.
 
-The loops share few threads among all lookups, and a silent name server keeps each for ten seconds and more: the names
-that are known, in /etc/hosts or to another server, would wait behind those.
+The event loops use a small thread pool for all lookups, and an unresponsive name server blocks a thread for ten seconds
+or more. Names that /etc/hosts or another server could resolve would have to wait for those threads.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ Found = list[str] | OSError
 
 
 class Names:
-    """The lookups under way, with one thread for each name, however many wait for it."""
+    """The in-flight lookups. Each name uses one thread, however many callers wait for it."""
 
     def __init__(self, loop: asyncio.AbstractEventLoop) -> None:
         self._loop = loop
@@ -36,7 +36,7 @@ class Names:
         return found
 
     def _look_up(self, host: str) -> None:
-        """Ask the resolver, on the thread.  The loop may be closed by the time there is an answer."""
+        """Resolve a name on the lookup thread. The loop may be closed by the time the lookup returns."""
         try:
             rows = socket.getaddrinfo(host, None, type=socket.SOCK_STREAM)
             found: Found = [str(row[4][0]) for row in rows]

@@ -1,7 +1,7 @@
-"""Twisted's reactor on a loop of asyncio's kind.
+"""A Twisted reactor on an asyncio-compatible event loop.
 
-Connections are carried by the loop's own transports, which cost a quarter of the CPU of Twisted's.  Any number of these
-reactors may live in one process, each on a thread of its own; none is the global one unless ``install`` makes it so.
+Connections use the loop's own transports, which need a quarter of the CPU time of Twisted's. A process may run any
+number of these reactors, each on its own thread. None is the global reactor unless ``install`` is called.
 """
 
 from __future__ import annotations
@@ -27,9 +27,9 @@ from pyetcd.transport.net.reactor.transport import LoopTransport, address_of
 
 
 class LoopReactor(AsyncioSelectorReactor):
-    """Timers and connections of the loop; everything else as Twisted has it."""
+    """A reactor that uses the loop's timers and connections, and inherits everything else from Twisted."""
 
-    _registerAsIOThread = False  # that thread is the global reactor's
+    _registerAsIOThread = False  # only the global reactor registers its thread
 
     def __init__(self, loop: asyncio.AbstractEventLoop | None = None) -> None:
         self.loop = loop or new_loop()
@@ -38,7 +38,7 @@ class LoopReactor(AsyncioSelectorReactor):
         super().__init__(self.loop)
         self.seconds = self.loop.time
         self.soon = self.loop.call_soon
-        """A callLater(0, …) for half the CPU, which cannot be cancelled."""
+        """Like callLater(0, …), but it uses half the CPU time and cannot be canceled."""
 
     # -- IReactorTime, IReactorFromThreads -------------------------------------------------------------------------
 
@@ -57,10 +57,10 @@ class LoopReactor(AsyncioSelectorReactor):
 
     def stop(self) -> None:
         super().stop()  # type: ignore[no-untyped-call]
-        self.soon(self.runUntilCurrent)  # Twisted's own timers would fire the shutdown
+        self.soon(self.runUntilCurrent)  # Twisted relies on its own timers to fire the shutdown event
 
     def on_uncaught(self, tell: Callable[[str, BaseException | None], object]) -> None:
-        """Have ``tell`` told, with a few words, of each exception that a callback has let through."""
+        """Call ``tell`` with a short message and the exception whenever a callback raises."""
 
         def handle(_loop: object, context: dict[str, Any]) -> None:
             tell(str(context.get("message") or "unhandled exception in the event loop"), context.get("exception"))
@@ -68,7 +68,7 @@ class LoopReactor(AsyncioSelectorReactor):
         self.loop.set_exception_handler(handle)
 
     def close(self) -> None:
-        """Close the loop behind the end of ``run``, with the descriptors that wake it."""
+        """Close the loop and its wakeup descriptors after ``run`` has returned."""
         for reader in tuple(self._internalReaders):
             self._internalReaders.discard(reader)
             self.removeReader(reader)  # type: ignore[no-untyped-call]
@@ -76,7 +76,7 @@ class LoopReactor(AsyncioSelectorReactor):
         self.loop.close()
 
     def getThreadPool(self) -> ThreadPool:
-        """Return a pool of daemons: a busy thread does not keep a process that ends."""
+        """Return a pool of daemon threads, so that a busy thread does not keep the process from exiting."""
         pool = super().getThreadPool()
         pool.threadFactory = partial(Thread, daemon=True)  # type: ignore[assignment]
         return pool
@@ -124,7 +124,7 @@ class LoopReactor(AsyncioSelectorReactor):
 
 
 def install(loop: asyncio.AbstractEventLoop | None = None) -> None:
-    """Make one the global reactor of the process."""
+    """Install a LoopReactor as the global reactor of the process."""
     from twisted.internet.main import installReactor
 
     reactor = LoopReactor(loop)

@@ -1,4 +1,4 @@
-"""A timer of the loop as Twisted's ``callLater`` returns one."""
+"""An event loop timer with the interface that Twisted's ``callLater`` returns."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from zope.interface import classImplements
 
 
 class LoopTimer:
-    """One delayed call; it is in ``pending`` until it runs or is cancelled."""
+    """One delayed call; it is in ``pending`` until it runs or is canceled."""
 
     __slots__ = ("_action", "_handle", "_loop", "_pending")
 
@@ -29,7 +29,7 @@ class LoopTimer:
         action()
 
     def _end(self) -> Callable[[], object]:
-        """Return the action, which does not wait any more; raise as Twisted does when it did not wait."""
+        """Deactivate the timer and return its action. Raises Twisted's error if the timer is not active."""
         action = self._waiting()
         self._action = None
         self._pending.discard(self)
@@ -48,7 +48,8 @@ class LoopTimer:
         self._handle.cancel()
 
     def getTime(self) -> float:
-        when: Callable[[], float] = getattr(self._handle, "when", self._loop.time)  # one for the next turn has no time
+        # A call_soon handle has no scheduled time.
+        when: Callable[[], float] = getattr(self._handle, "when", self._loop.time)
         return when()
 
     def reset(self, seconds: float) -> None:

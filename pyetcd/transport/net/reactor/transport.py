@@ -1,4 +1,4 @@
-"""A transport of the loop as Twisted's protocols know one."""
+"""Adapts an event loop transport to Twisted's transport interfaces."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ from pyetcd.errors import reason
 PIECE: Final = 8192
 LARGEST_PIECE: Final = 32 * 1024
 PATIENCE: Final = 0.002
-"""Seconds one read may take of a turn before the others have theirs."""
+"""Seconds for which one read may be processed before other connections get to run."""
 
 BuildProtocol = Callable[["LoopTransport"], Any]
 """A function that returns the protocol of a new transport, or None where the connection is not wanted."""
@@ -29,19 +29,20 @@ BuildProtocol = Callable[["LoopTransport"], Any]
 class LoopTransport(asyncio.Protocol):
     """The transport of one connection.
 
-    ``protocol`` may be exchanged at any time, as that of Twisted's own transports."""
+    As with Twisted's own transports, ``protocol`` may be replaced at any time.
+    """
 
     def __init__(
         self, soon: Callable[[Callable[[], object]], object], build: BuildProtocol, lost: Callable[[Failure], object]
     ) -> None:
-        """Wait for the loop's connection.  ``lost`` is called behind the protocol's connectionLost."""
+        """``lost`` is called after the protocol's connectionLost."""
         self.protocol: Any = None
         self.connected = self.disconnecting = self.disconnected = False
         self._soon = soon
         self._build = build
         self._lost = lost
         self._unread = b""
-        self._refuses = False  # the protocol wants no more for now
+        self._refuses = False  # the protocol has paused reading
         self._paused = False  # the loop does not read
         self._reads_soon = False
         self._ended = False
@@ -63,7 +64,7 @@ class LoopTransport(asyncio.Protocol):
             self.protocol.makeConnection(self)
 
     def data_received(self, data: bytes) -> None:
-        if self._paused:  # uvloop begins to read behind connection_made, whatever was said there
+        if self._paused:  # uvloop starts reading after connection_made, even if that method paused it
             self._unread += data
             self._transport.pause_reading()
         elif len(data) > PIECE:
@@ -73,7 +74,7 @@ class LoopTransport(asyncio.Protocol):
             self.protocol.dataReceived(data)
 
     def eof_received(self) -> bool:
-        """Keep the connection: its protocol may have something to answer."""
+        """Keep the connection open, because its protocol may still have a response to send."""
         self._ended = True
         self._regulate()
         return True
@@ -95,7 +96,7 @@ class LoopTransport(asyncio.Protocol):
         if producer is not None:
             producer.stopProducing()
         why = Failure(ConnectionDone() if problem is None else ConnectionLost(reason(problem)))
-        protocol, self.protocol = self.protocol, None  # else each connection is a circle for the garbage collector
+        protocol, self.protocol = self.protocol, None  # break the reference cycle
         if protocol is not None:
             protocol.connectionLost(why)
         self._lost(why)
@@ -103,12 +104,13 @@ class LoopTransport(asyncio.Protocol):
     # -- reading ---------------------------------------------------------------------------------------------------
 
     def _read_on(self) -> None:
-        """Give the protocol a large read, which may hold thousands of requests, piece by piece.
+        """Pass a large read, which may contain thousands of requests, to the protocol in pieces.
 
-        After a while the rest is left for the next turn."""
+        After PATIENCE seconds, the rest is deferred to the next event loop iteration.
+        """
         self._reads_soon = False
         data, at, size = self._unread, 0, PIECE
-        before = began = perf_counter()  # the loop's own clock stands still during a turn
+        before = began = perf_counter()  # the loop's own clock does not advance during an iteration
         while at < len(data) and self._takes_more() and before < began + PATIENCE:
             piece = data[at : at + size]
             at += size
@@ -124,7 +126,7 @@ class LoopTransport(asyncio.Protocol):
         return self.connected and not self._refuses and not self.disconnecting
 
     def _regulate(self) -> None:
-        """Let the loop read on when the protocol has everything and wants more; then tell it of the end, too."""
+        """Resume reading if the protocol has consumed all data and is not paused. Report EOF after the last data."""
         if self._unread and not self._reads_soon and self._takes_more():
             self._reads_soon = True
             self._soon(self._read_on)
@@ -170,7 +172,7 @@ class LoopTransport(asyncio.Protocol):
 
     def loseWriteConnection(self) -> None:
         if self.connected and not self.disconnecting and self._transport.can_write_eof():
-            with suppress(OSError):  # the client has gone; only Python's own loop says so
+            with suppress(OSError):  # the client has disconnected; only asyncio's own loop raises this
                 self._transport.write_eof()
 
     def getPeer(self) -> IAddress:
@@ -219,14 +221,14 @@ class LoopTransport(asyncio.Protocol):
             self.loseConnection()
 
     def _pull(self) -> None:
-        """Ask a pull producer for its next piece when the transport takes more."""
+        """Ask a pull producer for its next piece if the transport has room."""
         self._soon(self._ask)
 
     def _ask(self) -> None:
         if self._producer is not None and not self._streaming and not self._full:
             self._producer.resumeProducing()
 
-    # -- IPushProducer: the protocol holds back what the other side sends ------------------------------------------
+    # -- IPushProducer: the protocol pauses and resumes reading ----------------------------------------------------
 
     def pauseProducing(self) -> None:
         self._refuses = True
