@@ -1,1 +1,1 @@
-"""The server: one member, built out of all the other folders, started and stopped."""
+"""Assembles a member from the lower layers, and starts and stops it."""

@@ -1,4 +1,4 @@
-"""Builds and connects everything of one member, bottom up; nothing runs yet when it is done (server.py starts it)."""
+"""Builds and connects the components of a member, lowest layer first. server.py starts them afterward."""
 
 from __future__ import annotations
 
@@ -33,14 +33,14 @@ from pyetcd.transport.http2.call import Call
 from pyetcd.transport.http2.limits import UNLIMITED_STREAMS, ConnectionSettings
 from pyetcd.transport.tls.identity import common_name_of
 
-GRPC_OVERHEAD_BYTES = 512 * 1024  # what a request may be larger than its log entry
+GRPC_OVERHEAD_BYTES = 512 * 1024  # how much larger than its log entry a request may be
 
 Crash = Callable[[BaseException], object]
-"""Called with why the member cannot go on.  Its state may be half changed: nothing may be written from then on."""
+"""Called with the fatal error of a member. The state may be partially updated, so nothing may be written afterward."""
 
 
 class MemberParts(NamedTuple):
-    """The objects that one member is made of, connected."""
+    """The connected components of one member."""
 
     config: Config
     log: Logger
@@ -56,7 +56,7 @@ class MemberParts(NamedTuple):
 
 
 def connect(config: Config, log: Logger, loop: ServerLoop, state: LoadedState, crash: Crash) -> MemberParts:
-    """Return the member of ``state``, with its services.  Raises StartError."""
+    """Build the member and its services from ``state``. Raises StartError."""
     space = StorageUsage(state.storage.backend, state.storage.background)
     compactor = Compactor(state.storage.backend, loop, config.compaction_sleep_interval, config.compaction_batch_limit)
     compactions = CompactionTimings(compactor, loop.now, time.time, _compaction_logger(log, space))
@@ -89,7 +89,7 @@ def grpc_settings(config: Config) -> ConnectionSettings:
 
 
 def largest_message(config: Config) -> int:
-    """Return the bytes of the largest request that is read at all."""
+    """Return the size in bytes of the largest request that the server reads."""
     return config.max_request_bytes + GRPC_OVERHEAD_BYTES
 
 

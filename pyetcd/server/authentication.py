@@ -1,4 +1,4 @@
-"""``--auth-token`` and its options: from the flag's text to a token provider and the auth store behind it."""
+"""Creates the token provider and the auth store from the value of ``--auth-token``."""
 
 from __future__ import annotations
 
@@ -18,16 +18,16 @@ DEFAULT_JWT_TTL = 300.0
 
 
 def open_auth(token: str, simple_ttl: float, backend: Backend, now: Callable[[], float]) -> AuthStore:
-    """Return the auth store of ``backend``, loaded.  Raises BadTokenOptions."""
+    """Load and return the auth store of ``backend``. Raises BadTokenOptions."""
     auth = AuthStore(backend, token_provider(token, simple_ttl, now))
     auth.load()
     return auth
 
 
 def token_provider(text: str, simple_ttl: float, now: Callable[[], float]) -> Tokens:
-    """Return the tokens of ``simple``, ``jwt,sign-method=…,…`` or nothing.  Raises BadTokenOptions.
+    """Return the token provider for ``simple``, ``jwt,sign-method=…,…`` or an empty string.
 
-    simple_ttl  seconds (--auth-token-ttl); jwt has its own option ``ttl``
+    ``simple_ttl`` is --auth-token-ttl in seconds. JWTs use their own ``ttl`` option. Raises BadTokenOptions.
     """
     kind, options = split(text)
     if kind == "simple":
@@ -40,7 +40,7 @@ def token_provider(text: str, simple_ttl: float, now: Callable[[], float]) -> To
 
 
 def split(text: str) -> tuple[str, dict[str, str]]:
-    """Return the kind of token and its options, each of which is name=value and stands there once."""
+    """Return the token type and its options. Each option must have the form name=value and appear only once."""
     kind, *pairs = text.split(",")
     options: dict[str, str] = {}
     for pair in pairs:
@@ -52,9 +52,9 @@ def split(text: str) -> tuple[str, dict[str, str]]:
 
 
 def signed_tokens(options: dict[str, str]) -> SignedTokens:
-    """Return the tokens of these options: ``sign-method`` (required), ``pub-key``, ``priv-key`` and ``ttl``.
+    """Return a JWT provider for the options ``sign-method`` (required), ``pub-key``, ``priv-key`` and ``ttl``.
 
-    Others mean nothing.
+    Other options are ignored.
     """
     try:
         ttl = duration_nanoseconds(options["ttl"]) / 1e9 if options.get("ttl") else DEFAULT_JWT_TTL
@@ -66,7 +66,7 @@ def signed_tokens(options: dict[str, str]) -> SignedTokens:
 
 
 def contents(path: str) -> bytes:
-    """Return the bytes of a key file; none for no path."""
+    """Return the contents of a key file, or empty bytes if ``path`` is empty."""
     if not path:
         return b""
     with open(path, "rb") as file:

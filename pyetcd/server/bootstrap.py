@@ -1,7 +1,7 @@
-"""From a data directory to the parts of a member: a new one, or one that restarts.
+"""Opens, checks and loads the data directory of a new or restarting member.
 
-Nothing here proposes or serves; it opens, checks and loads what the disk holds.  What the log has beyond the state's
-applied index is handed to the engine, which has it applied again (docs/protocol/files.md#what-a-start-reads).
+This module does not propose or serve anything. Log entries after the applied index are passed to the Raft engine, which
+has them applied again (docs/protocol/files.md#what-a-start-reads).
 """
 
 from __future__ import annotations
@@ -46,11 +46,11 @@ AUTH_REVISION = b"authRevision"
 
 
 class StartError(Exception):
-    """The member cannot start; the text says what is wrong, where, and what to do."""
+    """The member cannot start. The message says what is wrong, where, and what to do."""
 
 
 class LoadedState(NamedTuple):
-    """A member's storage and what was in it, ready to be wired."""
+    """A member's storage and the state that was loaded from it."""
 
     member_id: int
     cluster_id: int
@@ -60,8 +60,9 @@ class LoadedState(NamedTuple):
     lessor: Lessor
     alarms: Alarms
     membership: Membership
-    is_new: bool  # it never ran before
-    running: Sequence[MemberInfo] = ()  # who was there when it joined; its log names them later, and as they were once
+    is_new: bool  # the member has never run before
+    # The members at the time this member joined. The log lists them only later, and with outdated attributes.
+    running: Sequence[MemberInfo] = ()
 
 
 def open_member(config: Config, log: Logger, loop: ServerLoop) -> LoadedState:
@@ -84,7 +85,7 @@ def open_member(config: Config, log: Logger, loop: ServerLoop) -> LoadedState:
 def _open_directory(config: Config, log: Logger) -> DataDirectory:
     if examine(config.data_dir, config.wal_dir).is_plain:
         return DataDirectory(config.data_dir, config.wal_dir)
-    from pyetcd.server.datadir.import_official import open_directory  # 4 ms of CPU and 0.4 MB that few starts need
+    from pyetcd.server.datadir.import_official import open_directory  # a lazy import saves 4 ms of CPU and 0.4 MB
     from pyetcd.server.datadir.official import InUse, Unusable
     from pyetcd.storage.bbolt.reader import BrokenFile
 
@@ -118,10 +119,10 @@ def _open_wal(
     config: Config, log: Logger, loop: ServerLoop, directory: DataDirectory, backend: RocksBackend, is_new: bool
 ) -> LoadedState:
     files = Files(durable=not config.unsafe_no_fsync, may_change=directory.must_be_ours)
-    check_unlocked(directory.wal)  # another data directory may name the same --wal-dir
+    check_unlocked(directory.wal)  # another data directory may use the same --wal-dir
     applied = int.from_bytes(backend.get(Bucket.META, CONSISTENT_INDEX) or b"", "big")
     if applied == 0:
-        initialise(backend)  # not in the log: a crash before the first flush may have taken it
+        initialise(backend)  # these rows are not in the WAL, so a crash before the first flush can lose them
     if config.force_new_cluster and not is_new:
         from pyetcd.server.datadir.force_new_cluster import force_new_cluster
 
@@ -150,7 +151,7 @@ def _open_wal(
 
 
 def new_in_memory(config: Config, _log: Logger, loop: ServerLoop) -> LoadedState:
-    """Return the state of a new member, of which nothing is left when it ends.  Raises ConfigError."""
+    """Return the state of a new member that keeps all data in memory. Raises ConfigError."""
     own_id, cluster_id, members = first_members(config)
     storage = MemoryStorage(loop.soon)
     initialise(storage.backend)
@@ -160,7 +161,7 @@ def new_in_memory(config: Config, _log: Logger, loop: ServerLoop) -> LoadedState
 def _create(
     config: Config, directory: DataDirectory, backend: Backend, files: Files, applied: int, log: Logger
 ) -> tuple[WalContents, Engine, Sequence[MemberInfo]]:
-    """Make log and engine of a member that never ran."""
+    """Create the WAL and the Raft engine of a new member."""
     if applied:
         raise StartError(readable(without_wal(directory.wal, directory.state, applied)))
     config, running = with_discovered_cluster(config, log), list[MemberInfo]()
@@ -183,7 +184,7 @@ def _create(
 
 
 def first_members(config: Config) -> tuple[int, int, list[MemberInfo]]:
-    """Return this member's id, the cluster's, and all members, as --initial-cluster has them.  Raises ConfigError."""
+    """Return the member ID, the cluster ID and all members according to --initial-cluster. Raises ConfigError."""
     cluster = parse_initial_cluster(config.initial_cluster)
     own = [*cluster.get(config.name, ()), *config.initial_advertise_peer_urls]
     verify_bootstrap(cluster, config.name, config.initial_advertise_peer_urls, Lookups(url.hostname for url in own))
@@ -195,36 +196,36 @@ def first_members(config: Config) -> tuple[int, int, list[MemberInfo]]:
 def _reopen(
     config: Config, directory: DataDirectory, backend: Backend, files: Files, applied: int, log: Logger
 ) -> tuple[WalContents, Engine, Sequence[MemberInfo]]:
-    """Open the log of a member that ran before; entries behind the applied index wait to be applied."""
+    """Open the WAL of a restarting member. Entries after the applied index are applied later."""
 
     def repaired(torn: TornTail) -> None:
         log.warn("repaired the end of the log, which a crash had cut off", path=readable(torn.path), offset=torn.offset)
 
     contents = recover(directory.wal, applied, files, repaired)
-    if contents.is_blank:  # its first start ended before the first entry was on disk
+    if contents.is_blank:  # the first run exited before it wrote an entry
         return _create(config, directory, backend, files, applied, log)
     own_id = identity(contents)[0]
     return contents, next_engine(config, own_id, contents.hard_state, contents.entries, applied, backend), ()
 
 
 def identity(contents: WalContents) -> tuple[int, int]:
-    """Return member id and cluster id from the head of the log."""
+    """Return the member ID and the cluster ID from the WAL's metadata record."""
     record = metadata.Metadata.FromString(contents.metadata)
     return record.NodeID, record.ClusterID
 
 
 CHECKPOINT_SECONDS = 300.0
-"""How often the remaining time of a long lease goes through the log, with the feature gate LeaseCheckpoint."""
+"""Interval at which the remaining TTL of a long lease is checkpointed, if the LeaseCheckpoint feature gate is on."""
 
 
 def initialise(backend: Backend) -> None:
-    """Write the rows that etcd's buckets hold before the first entry."""
+    """Write the rows that etcd's buckets contain before the first entry is applied."""
     backend.put(Bucket.AUTH, AUTH_REVISION, (1).to_bytes(8, "big"))
     backend.commit()
 
 
 def minimum_ttl(config: Config) -> int:
-    """Seconds below which a lease's TTL is raised (docs/protocol/lease.md#minimum-ttl)."""
+    """Return the minimum lease TTL in seconds. Shorter TTLs are raised to it (docs/protocol/lease.md#minimum-ttl)."""
     ticks = 3 * config.election_ticks // 2
     return -(-ticks * config.heartbeat_interval // 1000)
 
@@ -242,13 +243,13 @@ def load_state(
     lessor.load(attachments(store) if has_leases else ())
     alarms = Alarms(backend)
     alarms.load()
-    membership = Membership(backend, cluster_id, config.max_learners, alone=False)  # its log may have had others
+    membership = Membership(backend, cluster_id, config.max_learners, alone=False)  # the log may contain other members
     membership.load()
     return LoadedState(member_id, cluster_id, storage, engine, store, lessor, alarms, membership, is_new)
 
 
 def attachments(index: Index) -> Iterator[tuple[bytes, int]]:
-    """Yield key and lease id of every live key that has a lease; etcd does not store these pairs either."""
+    """Yield the key and lease ID of every live key that has a lease. Like etcd, pyetcd does not store these pairs."""
     for leaf in index.live.leaves:
         for key, framed in zip(leaf.keys, leaf.framed, strict=True):
             if lease := lease_of(framed):

@@ -1,4 +1,4 @@
-"""A member that keeps nothing: its log and its state are in memory, and gone with it."""
+"""In-memory storage for a member. The log and the state are lost when the member stops."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ Rows = list[tuple[bytes, bytes]]
 
 
 class MemoryStorage:
-    """A Storage without files and threads: what is written counts in a later turn of the loop."""
+    """A Storage without files or threads. Background jobs run in a later event loop iteration."""
 
     def __init__(self, soon: Callable[..., object]) -> None:
         self.wal = MemoryWal()
@@ -30,7 +30,7 @@ class MemoryStorage:
 
 
 class MemoryWal:
-    """Forgets every entry at once: a member that does not start again never reads one."""
+    """Discards every entry, because an in-memory member never restarts and so never reads its WAL."""
 
     def __init__(self) -> None:
         self.bytes_written = 0
@@ -42,7 +42,7 @@ class MemoryWal:
 
 
 class MemoryState(MemoryBackend):
-    """A backend in memory that says how large etcd's database file would be."""
+    """An in-memory backend that reports the size that etcd's database file would have."""
 
     def __init__(self) -> None:
         super().__init__()
@@ -64,19 +64,19 @@ class MemoryState(MemoryBackend):
         self._account.grow()
 
     def size(self) -> int:
-        """Return the bytes that the file would take."""
+        """Return the size in bytes that the database file would have."""
         return self._account.high_water
 
     def size_in_use(self) -> int:
-        """Return the bytes of it that would hold data."""
+        """Return the number of bytes in the file that would be in use."""
         return self._account.in_use
 
     def compact_files(self) -> None:
-        """Drop the free pages from the account; there is nothing to rewrite."""
+        """Remove the free pages from the reported size. There are no files to rewrite."""
         self._account.shrink()
 
     def snapshot(self) -> MemorySnapshot:
-        """Return everything as it is now."""
+        """Return a copy of all buckets."""
         return MemorySnapshot({bucket: self.scan(bucket, b"", None) for bucket in Bucket})
 
     def _discount(self, bucket: Bucket, key: bytes) -> None:
@@ -86,18 +86,18 @@ class MemoryState(MemoryBackend):
 
 
 class MemorySnapshot:
-    """The buckets as they were at one moment."""
+    """A point-in-time copy of the buckets."""
 
     def __init__(self, buckets: dict[Bucket, Rows]) -> None:
         self._buckets = buckets
 
     def rows(self, bucket: str) -> Iterator[tuple[bytes, bytes]]:
-        """Return all entries of a bucket, ascending."""
+        """Return all rows of a bucket in ascending order."""
         return iter(self._buckets[Bucket(bucket)])
 
 
 class NoCheckpoints:
-    """Checkpoints of a log that forgets everything, and so never grows long."""
+    """A checkpointer that does nothing, because an in-memory WAL keeps no entries."""
 
     def __init__(self) -> None:
         self.encoding_timings = Histogram()
@@ -108,7 +108,7 @@ class NoCheckpoints:
 
 
 class TurnWorker:
-    """A Worker without a thread: each job has a turn of the loop."""
+    """A Worker without a thread. Each job is scheduled on the event loop."""
 
     def __init__(self, soon: Callable[..., object]) -> None:
         self._soon = soon
@@ -117,7 +117,7 @@ class TurnWorker:
         self._soon(partial(self._run, job, done))
 
     def close(self) -> None:
-        """Do nothing: what was submitted still has its turn."""
+        """Do nothing. Jobs that have been submitted still run."""
 
     def _run(self, job: Job, done: Done) -> None:
         try:

@@ -1,4 +1,4 @@
-"""A member in memory that begins with the state of a past moment.  Writes are taken, and gone when it ends."""
+"""An in-memory member that starts from a past state. It accepts writes, which are lost when it stops."""
 
 from __future__ import annotations
 
@@ -20,10 +20,10 @@ from pyetcd.state.mvcc.compaction import FINISHED, SCHEDULED
 
 
 def in_memory(state: PastState) -> MemoryState:
-    """Return a backend with the keys and leases of a state; the leases do not end.
+    """Return a backend with the keys and leases of ``state``. The leases do not expire.
 
-    Members are left out, whose names would be in the way, and users: nobody should need yesterday's passwords.
-    Raises what ``rows`` does.
+    Members are omitted because their names would conflict. Users are omitted so that old passwords are not needed.
+    Exceptions from ``rows`` are propagated.
     """
     backend = MemoryState()
     for key, value in state.rows(Bucket.META):
@@ -37,7 +37,7 @@ def in_memory(state: PastState) -> MemoryState:
 
 
 def load_from(backend: MemoryState) -> Load:
-    """Return what ``build`` needs to have a server on these rows."""
+    """Return the ``Load`` function with which ``build`` creates a server on this backend."""
 
     def load(config: Config, _log: Logger, loop: ServerLoop) -> LoadedState:
         own_id, cluster_id, members = first_members(config)
@@ -50,7 +50,7 @@ def load_from(backend: MemoryState) -> Load:
 
 
 class PastServer:
-    """A server that calls ``serving`` when clients are let in."""
+    """A server that calls ``serving`` when it begins to accept clients."""
 
     def __init__(self, server: Server, serving: Callable[[], object]) -> None:
         self.server = server

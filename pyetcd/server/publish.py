@@ -1,6 +1,7 @@
-"""The proposals of a member about itself before it serves: its attributes and, when it is due, the cluster version.
+"""Proposes a member's attributes, and the cluster version if necessary, before the member serves clients.
 
-On a fresh member these are entries 3 and 4; a restart adds the attributes only."""
+For a new member, these proposals are entries 3 and 4. A restart adds only the attributes.
+"""
 
 from __future__ import annotations
 
@@ -22,7 +23,7 @@ RETRY_SECONDS = 0.05
 
 
 class Publisher:
-    """Publishes this member, then calls back."""
+    """Publishes the attributes of this member, and then calls a callback."""
 
     def __init__(self, member: Member, versions: VersionMonitor, config: Config, log: Logger) -> None:
         self.member = member
@@ -32,16 +33,15 @@ class Publisher:
         self._done: Callable[[EtcdError | None], object] | None = None
 
     def start(self, done: Callable[[EtcdError | None], object]) -> None:
-        """Begin as soon as there is a leader; ``done`` is called with None when everything is applied.
+        """Start as soon as there is a leader, and call ``done`` with None when the proposals have been applied.
 
-        It gets an error when that will never be: the disk takes nothing, or the server stops.  Anything else is tried
-        again.
+        ``done`` receives an error if the disk fails or the server stops. All other errors are retried.
         """
         self._done = done
         self._attributes()
 
     def stop(self) -> None:
-        """Give up, if it is not over."""
+        """Cancel the publication if it has not finished."""
         self._end(Stopped())
 
     def _end(self, error: EtcdError | None) -> None:
@@ -50,9 +50,9 @@ class Publisher:
             done(error)
 
     def _attributes(self) -> None:
-        """Propose name and client URLs, once the member is listed in its state.
+        """Propose the name and the client URLs, once the member appears in its own membership.
 
-        With its name in there, a member that joins would hear of no entry before the leader's state.
+        If a joining member published its name earlier, it might receive no entries before the leader's snapshot.
         """
         if self.member.id not in self.member.membership.members:
             self._again(NoLeader(), self._attributes)
@@ -74,7 +74,7 @@ class Publisher:
         self.log.info(messages.PUBLISHED, self._shown({"cluster-id": format_id(self.member.cluster_id)}))
         if self.member.engine.is_alone:
             self.versions.update(self._have_version)
-        else:  # the leader sees to it
+        else:  # the leader updates the cluster version
             self._end(None)
 
     def _shown(self, cluster: dict[str, str] | None = None) -> dict[str, str]:

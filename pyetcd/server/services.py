@@ -1,4 +1,4 @@
-"""The RPCs of a member, and what they share."""
+"""Builds the gRPC services of a member and their shared components."""
 
 from __future__ import annotations
 
@@ -40,13 +40,13 @@ from pyetcd.transport.http2.send_buffer import Traffic
 
 
 class Service(Protocol):
-    """A service of api/rpc: a table of methods."""
+    """A service in api/rpc, which provides a list of methods."""
 
     def methods(self) -> list[Method]: ...
 
 
 class Services(NamedTuple):
-    """The router that finds every method, and what lives longer than a call."""
+    """The method router and the components that outlive a single request."""
 
     router: ServiceRouter
     traffic: Traffic
@@ -55,20 +55,20 @@ class Services(NamedTuple):
     leases: LeaseService
     sessions: InternalClient
     passwords: PasswordWorker
-    json_reader: ThreadWorker  # of large bodies
+    json_reader: ThreadWorker  # parses large request bodies
 
     def end_streams(self, text: str) -> None:
-        """End every call that would go on for ever."""
+        """End all streams and requests that could otherwise stay open indefinitely."""
         self.watches.end_all(Code.UNAVAILABLE, text)
         self.end_writing_streams(text)
 
     def end_writing_streams(self, text: str) -> None:
-        """End the calls among these that change something."""
+        """End only the long-lived requests that modify state: locks, elections and lease keep-alives."""
         self.sessions.end_all(Code.UNAVAILABLE, text)
         self.leases.end_all(Code.UNAVAILABLE, text)
 
     def close(self) -> None:
-        """End the threads; blocks until their jobs under way are finished."""
+        """Stop the threads. This blocks until their current jobs have finished."""
         self.observation.close()
         self.passwords.close()
         self.json_reader.close()
@@ -83,7 +83,7 @@ def build_services(
     space: StorageUsage,
     guard: Guard,
 ) -> Services:
-    """Return every service on ``member``; ``guard`` judges their callers."""
+    """Build all services for ``member``. ``guard`` authorizes their callers."""
     watches = WatchService(member, progress_interval=config.watch_progress_notify_interval, permit=guard.watch_refusal)
     leases = LeaseService(member, guard)
     passwords = PasswordWorker(ThreadWorker(loop.from_thread, "passwords"), config.bcrypt_cost, os.urandom)
@@ -123,7 +123,7 @@ def build_services(
 
 
 def _router(services: Iterable[Service], absent: Iterable[bytes], has_leader: Callable[[], bool]) -> ServiceRouter:
-    """Return the router; ``absent``: methods that the release of etcd which is shown did not have."""
+    """Return the router. ``absent`` lists the methods that the emulated etcd release does not have."""
     methods = [method for service in services for method in service.methods() if method.path not in absent]
     if header_log.wanted(os.environ):
         return header_log.HeaderLoggingRouter(methods, has_leader, sys.stderr.write)

@@ -1,4 +1,4 @@
-"""The line that shows the whole configuration at the start, field by field as etcd writes it."""
+"""The fields of the log messages that show the configuration, in the same form and order as etcd's."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ from pyetcd.version import build, go_arch, go_os, runtime
 
 
 def starting_fields(config: Config, *, member_initialized: bool, initial_cluster: str) -> dict[str, Any]:
-    """Return the fields of ``starting an etcd server``; without ``initial_cluster`` the member exists already."""
+    """Return the fields of ``starting an etcd server``. ``initial_cluster`` is empty for an existing member."""
     return {
         **_program(config),
         "member-initialized": member_initialized,

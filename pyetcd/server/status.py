@@ -1,4 +1,4 @@
-"""The member as its HTTP endpoints and metrics see it."""
+"""Exposes the status of a member to the HTTP endpoints and the metrics."""
 
 from __future__ import annotations
 
@@ -100,12 +100,12 @@ class MemberStatus:
         return stored.decode() if stored else None
 
     def alarms(self) -> Iterable[str]:
-        """Return the names of the alarms that are raised."""
+        """Yield the names of the active alarms."""
         for row in self.member.alarms.get():
             yield alarm_name(rpc.AlarmMember.FromString(row).alarm)
 
     def raft_status(self) -> dict[str, object]:
-        """Return raft's state (debug.vars.RaftSource); the leader alone knows how far the others are."""
+        """Return the Raft status (debug.vars.RaftSource). Only the leader knows the progress of the other members."""
         member, engine = self.member, self.member.engine
         matched = engine.matched() if member.is_leader else {}
         return {
@@ -126,7 +126,7 @@ class MemberStatus:
     def check_read(self, linearizable: bool, done: Callable[[str | None], object]) -> None:
         """Read one key, as etcd's health checks do.
 
-        Official etcd ends when its disk fails.  Ours goes on serving reads, but the linearizable check fails.
+        etcd exits when its disk fails. pyetcd keeps serving reads, but its linearizable check fails.
         """
 
         def read(error: EtcdError | None) -> None:

@@ -1,4 +1,4 @@
-"""The log and the state of a member: in a data directory, or in memory (memory.py)."""
+"""The storage interface of a member, and its on-disk implementation. memory.py has the in-memory implementation."""
 
 from __future__ import annotations
 
@@ -27,33 +27,33 @@ DEFAULT_SNAPSHOT_COUNT = 10_000
 
 
 class Snapshot(Protocol):
-    """The buckets as they were at one moment."""
+    """A point-in-time view of the buckets."""
 
     @property
     def rows(self) -> Callable[[str], Iterator[tuple[bytes, bytes]]]:
-        """The entries of a bucket, ascending."""
+        """A function that returns the rows of a bucket in ascending order."""
 
 
 class StateBackend(Backend, Protocol):
-    """A backend with what quota, Status, metrics, Snapshot and Defragment ask of it."""
+    """A backend with the methods that the quota, the metrics and the Status, Snapshot and Defragment RPCs need."""
 
     @property
     def commit_timings(self) -> Histogram: ...
 
     def size(self) -> int:
-        """Return the bytes that etcd's database file would take."""
+        """Return the size in bytes that etcd's database file would have."""
 
     def size_in_use(self) -> int:
-        """Return the bytes of it that would hold data."""
+        """Return the number of bytes in that file that would be in use."""
 
     def snapshot(self) -> Snapshot: ...
 
     def compact_files(self) -> None:
-        """Give free space back; runs on the storage's worker."""
+        """Reclaim free space. Runs on the storage's background worker."""
 
 
 class StorageWal(Wal, Protocol):
-    """A write-ahead log that counts."""
+    """A write-ahead log with metrics."""
 
     @property
     def bytes_written(self) -> int: ...
@@ -63,7 +63,7 @@ class StorageWal(Wal, Protocol):
 
 
 class Checkpoints(Protocol):
-    """Knows how far the state is in the backend, and has it flushed when the log has become long."""
+    """Tracks the applied index, and flushes the backend when the WAL has grown long."""
 
     @property
     def encoding_timings(self) -> Histogram: ...
@@ -75,7 +75,7 @@ class Checkpoints(Protocol):
 
 
 class Storage(Protocol):
-    """Log and state of one member, open."""
+    """The open WAL and database of one member."""
 
     @property
     def wal(self) -> StorageWal: ...
@@ -85,17 +85,17 @@ class Storage(Protocol):
 
     @property
     def background(self) -> Worker:
-        """Rewrites the state while the loop goes on."""
+        """The worker that flushes and rewrites the database without blocking the event loop."""
 
     @property
     def checkpoints(self) -> Checkpoints: ...
 
     def close(self) -> None:
-        """Write what waits and let go of everything.  Blocks."""
+        """Write all pending data and release all resources. This blocks."""
 
 
 class DiskStorage:
-    """A Storage in the data directory; one thread writes the log, one flushes and rewrites the state."""
+    """A Storage in the data directory. One thread writes the WAL, and another flushes and rewrites the database."""
 
     def __init__(
         self,
@@ -131,10 +131,10 @@ class DiskStorage:
         )
 
     def close(self) -> None:
-        """Write what waits, flush the state so that a restart replays nothing, release the lock.  Blocks.
+        """Write all pending data, flush the database so that a restart replays nothing, and release the lock.
 
-        Nothing is written into a directory that is no longer this server's, and all is left open: RocksDB writes when
-        it closes.
+        This blocks. If the directory no longer belongs to this server, nothing is written to it. The files are then
+        left open, because RocksDB writes when it is closed.
         """
         if fate := self.directory.fate:
             self._log.warn(fate)
@@ -149,7 +149,7 @@ class DiskStorage:
             self._log.error("failed to close the data directory", error=readable(error))
 
     def damaged(self, damage: DamagedState) -> None:
-        """Log that something in the state cannot be read."""
+        """Log that part of the database is unreadable."""
         self._log.error(messages.DAMAGED, error=str(damage))
 
     def _log_slow_sync(self, seconds: float) -> None:
@@ -159,10 +159,13 @@ class DiskStorage:
         self._log.info("saved snapshot to disk", {"snapshot-index": index})
 
     def _checkpoint_failed(self, error: BaseException) -> None:
-        """Log the failure; the log keeps everything, and the next checkpoint tries again."""
+        """Log the failure. The WAL keeps all entries, and the next checkpoint retries."""
         self._log.error("failed to save a checkpoint of the state", error=str(error))
 
 
 def _entries(snapshot_count: int) -> int:
-    """Return the entries between checkpoints; the default is etcd's, ours has been measured (storage/checkpoint.py)."""
+    """Return the number of entries between checkpoints.
+
+    etcd's default is replaced with a value that was measured for pyetcd (storage/checkpoint.py).
+    """
     return ENTRIES if snapshot_count in (0, DEFAULT_SNAPSHOT_COUNT) else snapshot_count + 1

@@ -1,4 +1,4 @@
-"""The disk, for Status, Snapshot and Defragment."""
+"""Gives the Status, Snapshot and Defragment RPCs access to the database."""
 
 from __future__ import annotations
 
@@ -21,11 +21,11 @@ class StorageUsage:
         self._backend = backend
 
     def rows(self) -> Callable[[str], Iterator[tuple[bytes, bytes]]]:
-        """Return a reader of all buckets as they are now."""
+        """Return a function that reads a snapshot of the current buckets."""
         return self._backend.snapshot().rows
 
     def defragment_at_start(self, threshold: int, log: Logger) -> None:
-        """Give free space back if there are ``threshold`` bytes (--bootstrap-defrag-threshold-megabytes)."""
+        """Defragment if at least ``threshold`` bytes are free (--bootstrap-defrag-threshold-megabytes)."""
         size, used = self.size(), self.size_in_use()
         if size - used >= threshold:
             self.defragment(lambda error: log.error("failed to defragment", error=error) if error else None)
@@ -37,5 +37,5 @@ class StorageUsage:
         log.info("Skipping defragmentation", fields)
 
     def defragment(self, done: Callable[[BaseException | None], object]) -> None:
-        """Rewrite the tables on the disk's thread; reads go on, writes wait behind it as in etcd."""
+        """Rewrite the tables on the background thread. As in etcd, writes wait for this. Reads continue."""
         self._worker.submit(self._compact_files, done)

@@ -1,1 +1,1 @@
-"""Comparisons of the members' data, and who differs."""
+"""Detects corruption by comparing the hashes of the members' data."""

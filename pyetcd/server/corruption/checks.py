@@ -1,10 +1,10 @@
-"""Corruption checks (docs/protocol/maintenance.md#corruption-checks): hashes of this member, compared with the others'.
+"""Corruption checks, which compare the hashes of the members (docs/protocol/maintenance.md#corruption-checks).
 
-    --feature-gates=InitialCorruptCheck=true   the whole store is hashed before anything is served
-    --corrupt-check-time                       now and then twice in a row, and once by each of the others
-    --feature-gates=CompactHashCheck=true      the hashes of compactions
+- ``--feature-gates=InitialCorruptCheck=true`` hashes the entire store before the member serves requests.
+- ``--corrupt-check-time`` periodically hashes the store twice on the leader and once on each other member.
+- ``--feature-gates=CompactHashCheck=true`` compares the hashes that compactions compute.
 
-Hashing reads every block of the state, so it finds what cannot be read, too.
+Hashing reads every block of the database, so it also finds unreadable blocks.
 """
 
 from __future__ import annotations
@@ -33,7 +33,11 @@ from pyetcd.state.mvcc.hashes import HashResult
 
 
 class CorruptionChecks:
-    """Start it when the member serves; initial() comes before.  Without ``ask_hashes`` there is no other member."""
+    """Runs the corruption checks of a member.
+
+    Call initial() before the member serves, and start() when it begins to serve. The default ``ask_hashes`` is for a
+    single node.
+    """
 
     def __init__(self, member: Member, config: Config, log: Logger, ask_hashes: AskHashes = no_peers) -> None:
         self._ask_hashes = ask_hashes
@@ -45,7 +49,7 @@ class CorruptionChecks:
         self._me = {"local-member-id": format_id(member.id)}
 
     def initial(self) -> None:
-        """Read and hash the whole store.  Blocks; DiskFailure when it cannot be read."""
+        """Read and hash the entire store. This blocks, and raises DiskFailure if the store cannot be read."""
         from pyetcd.server.corruption.initial import differing
 
         self._log.info("starting initial corruption check", self._with_timeout())
@@ -59,7 +63,7 @@ class CorruptionChecks:
         self._log.info(messages.NO_CORRUPTION, self._me)
 
     def start(self) -> None:
-        """Begin what the configuration asks for."""
+        """Start the periodic checks that the configuration enables."""
         interval = self._config.corrupt_check_time
         if interval > 0:
             self._log.info("enabled corruption checking", {**self._me, "interval": Seconds(interval)})
@@ -74,7 +78,7 @@ class CorruptionChecks:
         self._cancels.clear()
 
     def _every(self, interval: float, what: str, check: Callable[[Callable[[], None]], None]) -> None:
-        """Check in ``interval`` seconds, and again that long after it has ended."""
+        """Run ``check`` after ``interval`` seconds, and again ``interval`` seconds after each run finishes."""
 
         def again() -> None:
             if what in self._cancels:
@@ -82,7 +86,7 @@ class CorruptionChecks:
 
         self._cancels[what] = self._member.later(interval, lambda: check(again))
 
-    # -- the store, hashed twice ----------------------------------------------------------------------------------
+    # -- periodic hash check --------------------------------------------------------------------------------------
 
     def _check_hash(self, done: Callable[[], None]) -> None:
         if not self._member.is_leader:
@@ -91,7 +95,7 @@ class CorruptionChecks:
         self._hash(lambda first: self._ask_hashes(first.hash_revision, partial(self._hash_again, first, done)), done)
 
     def _hash_again(self, first: HashResult, done: Callable[[], None], peers: PeerHashes) -> None:
-        """Hash the store a second time, once this leader is known to have led all the time."""
+        """Confirm that this member is still the leader, and then hash the store a second time."""
 
         def confirmed(error: EtcdError | None) -> None:
             if error is not None:
@@ -103,7 +107,7 @@ class CorruptionChecks:
         self._member.linearizable(confirmed)
 
     def _hash(self, then: Callable[[HashResult], object], done: Callable[[], None]) -> None:
-        """Hash the store in slices; one that cannot be read ends the check."""
+        """Hash the store incrementally. A read error ends the check."""
 
         def hashed(result: HashResult | EtcdError) -> None:
             if isinstance(result, EtcdError):
@@ -133,7 +137,7 @@ class CorruptionChecks:
     # -- compactions ----------------------------------------------------------------------------------------------
 
     def _check_compact_hashes(self, done: Callable[[], None]) -> None:
-        """Compare compactions, newest first, until one was compared with all members."""
+        """Compare compaction hashes, newest first, until one has been compared with all members."""
         if not self._member.is_leader:
             done()
             return
@@ -142,7 +146,7 @@ class CorruptionChecks:
         self._check_compaction(unchecked, len(unchecked), done)
 
     def _check_compaction(self, unchecked: list[HashResult], count: int, done: Callable[[], None]) -> None:
-        """Compare the last of ``unchecked``, of which there were ``count``."""
+        """Compare the last hash in ``unchecked``. ``count`` is the original length of the list."""
         if not unchecked:
             self._finish_compactions(count, done)
             return

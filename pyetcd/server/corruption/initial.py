@@ -1,4 +1,4 @@
-"""The check of a restarting member's data against the others', before it speaks to them in any other way."""
+"""Compares the data of a restarting member with its peers before any other peer communication."""
 
 from __future__ import annotations
 
@@ -14,9 +14,9 @@ from pyetcd.transport.tls.client_contexts import ClientContexts
 
 
 def differing(member: Member, config: Config, own: HashResult, log: Logger) -> int:
-    """Return how many of the other members have other data at the revision of ``own``.  Blocks.
+    """Return the number of peers whose data differs at the revision of ``own``. This blocks.
 
-    Those that do not answer, are behind, or have compacted more prove nothing.
+    Peers that do not respond, are lagging, or have compacted further are not counted.
     """
     context = peer_contexts(config)
     count = 0

@@ -1,4 +1,4 @@
-"""Hashes of other members' data, and what follows from them (docs/protocol/maintenance.md#corruption-checks)."""
+"""Compares the hashes of peers to identify corrupt members (docs/protocol/maintenance.md#corruption-checks)."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ PATH = "/members/hashkv"
 
 
 class PeerHash(NamedTuple):
-    """``revision``: the member's own when it answered."""
+    """A peer's response to a hash request. ``revision`` is the peer's current revision when it responded."""
 
     hash: int
     compact_revision: int
@@ -22,13 +22,13 @@ class PeerHash(NamedTuple):
 
 
 PeerHashes = Mapping[int, PeerHash | None]
-"""Hashes by member; None for one that has not answered."""
+"""Hashes by member ID. The value is None for a member that did not respond."""
 AskHashes = Callable[[int, Callable[[PeerHashes], object]], object]
-"""Asks all others for the hash of a revision."""
+"""Requests the hash at a revision from all peers."""
 
 
 def no_peers(_revision: int, answered: Callable[[PeerHashes], object]) -> None:
-    """Answer at once, for a member that is alone; implements AskHashes."""
+    """Implement AskHashes for a single node by responding immediately with no hashes."""
     answered({})
 
 
@@ -38,14 +38,15 @@ def question(revision: int) -> bytes:
 
 
 def peer_hash(told: dict[str, Any]) -> PeerHash:
-    """Return the hash in an answer's JSON.  Raises LookupError or TypeError."""
+    """Return the hash in a JSON response. Raises LookupError or TypeError."""
     return PeerHash(told.get("hash", 0), told.get("compact_revision", 0), told["header"].get("revision", 0))
 
 
 def suspects(own: HashResult, now: HashResult, revision: int, peers: PeerHashes, log: Logger) -> Iterable[int]:
-    """Yield the members whose data cannot be the leader's, whose store is at ``revision`` now.
+    """Yield the members whose data is inconsistent with the leader's.
 
-    ``own`` was the leader's hash when they were asked, ``now`` is its present one.
+    ``own`` is the leader's hash from when the peers were asked. ``now`` and ``revision`` are the leader's current hash
+    and revision.
     """
     for member, peer in peers.items():
         if peer is None:
@@ -69,17 +70,17 @@ def suspects(own: HashResult, now: HashResult, revision: int, peers: PeerHashes,
 
 
 class CompactionVerdict(NamedTuple):
-    """The result of comparing one compaction.  ``is_final``: older ones need not be compared."""
+    """The result of comparing one compaction. If ``is_final`` is true, older compactions need not be compared."""
 
     is_final: bool
-    corrupt: tuple[int, ...] = ()  # members; 0 when it cannot be told which
+    corrupt: tuple[int, ...] = ()  # member IDs, or 0 if the corrupt member cannot be identified
 
 
 NOT_COMPARED = CompactionVerdict(is_final=False)
 
 
 def judge_compaction(leader: int, own: HashResult, peers: PeerHashes, log: Logger) -> CompactionVerdict:
-    """Return who has another hash of a compaction than the majority."""
+    """Identify the members whose compaction hash differs from that of the majority."""
     by_hash: dict[int, list[int]] = {own.hash: [leader]}
     compared = 0
     for member, peer in peers.items():

@@ -1,1 +1,1 @@
-"""Work on a data directory while no server runs on it: recognise, import, restore, check."""
+"""Offline operations on a data directory: classify, import, restore and check."""

@@ -1,11 +1,13 @@
-"""The kind of a data directory, judged by its contents.  Every command asks here before it works on one.
+"""Classifies a data directory by its contents. Every command does this before it uses a directory.
 
-DATA/member/    a member: of ours (snap/rocks) or of official etcd (snap/db), with its log
-DATA/pyetcd/    what an import has made of official etcd's (import_official.py)
-DATA/migrate/   what a migration remembers; that of an export has no member beside it
-DATA/replace.json  what a replacement of members remembers; the new ones may have folders beside it
+  DATA/member/       a pyetcd member (snap/rocks) or an etcd member (snap/db), with its WAL
+  DATA/pyetcd/       the data imported from etcd (import_official.py)
+  DATA/migrate/      the state of a migration; an export has no member directory
+  DATA/replace.json  the state of a rolling replacement; the new members may have directories next to it
 
-The folders alone say nothing: starts that failed leave them behind.  A member is there when its log or its state is."""
+The existence of a directory means nothing, because failed starts leave directories behind. A member exists only if its
+WAL or its database exists.
+"""
 
 from __future__ import annotations
 
@@ -22,7 +24,7 @@ from pyetcd.storage.rocks import RocksBackend
 from pyetcd.storage.wal_reader import list_segments
 
 OURS, PARTIAL = "pyetcd", "pyetcd.partial"
-"""Names of an import of official etcd's directory, complete and under way (import_official.py)."""
+"""Directory names of a complete import and an import in progress (import_official.py)."""
 MIGRATION, REPLACEMENT = "migrate", "replace.json"
 
 _LEFT_BY_STARTS = re.compile(r"lock|.*\.(tmp|broken)")
@@ -31,13 +33,13 @@ _LEFT_BY_MIGRATIONS = re.compile(r"control|fenced|ui-key|.*\.new")
 
 
 class DirKind(Enum):
-    """The value is what a refusal says of the directory."""
+    """The kinds of data directory. Each value is the phrase that error messages use for the kind."""
 
-    EMPTY = "holds no member"  # nothing, or what is left of a start that came to nothing
-    STRANGE = "holds files of something else"  # where a member or a migration would have its own
+    EMPTY = "holds no member"  # empty, or only the leftovers of a failed start
+    STRANGE = "holds files of something else"  # in the directory of a member or a migration
     MEMBER = "holds a member that is no mirror"
     OFFICIAL = "holds a member of official etcd"
-    MIRROR = "mirrors another cluster"  # or is about to: the copy may be under way
+    MIRROR = "mirrors another cluster"  # the initial copy may still be in progress
     SUCCESSOR = "holds a member that took over from another cluster"
     EXPORT = "holds what pyetcd migrate export remembers"
     REPLACEMENT = "holds what pyetcd migrate replace remembers"
@@ -48,15 +50,15 @@ SERVED = frozenset((DirKind.EMPTY, DirKind.STRANGE, DirKind.MEMBER, DirKind.OFFI
 MIGRATED = frozenset((DirKind.EMPTY, DirKind.MIRROR, DirKind.SUCCESSOR))
 EXPORTED = frozenset((DirKind.EMPTY, DirKind.EXPORT))
 REPLACED = frozenset((DirKind.EMPTY, DirKind.REPLACEMENT))
-"""Kinds that a plain start, ``migrate start``, ``migrate export`` and ``migrate replace`` may work on."""
+"""The kinds that a normal start, ``migrate start``, ``migrate export`` and ``migrate replace`` accept."""
 
 
 class Contents(NamedTuple):
-    """The kind of a data directory, with the reasons for it.
+    """The classification of a data directory.
 
-    member      the folder of the member, whether it is there or not
-    has_member  whether one of ours is there: it has a log
-    why         what is unclear, and what to do
+    - ``member`` is the path of the member's directory, whether or not it exists.
+    - ``has_member`` is true if there is a pyetcd member with a WAL.
+    - ``why`` explains why the kind is UNCLEAR, and what to do.
     """
 
     path: str
@@ -67,11 +69,11 @@ class Contents(NamedTuple):
 
     @property
     def is_plain(self) -> bool:
-        """True when nothing of official etcd's is there, and no import of it."""
+        """True if the directory contains neither etcd's data nor an import of it."""
         return self.kind not in (DirKind.OFFICIAL, DirKind.UNCLEAR) and self.member == os.path.join(self.path, "member")
 
     def refusal(self, allowed: frozenset[DirKind]) -> str:
-        """Return why a command that may work on ``allowed`` must not work on this directory; empty when it may."""
+        """Return an error message if the directory's kind is not in ``allowed``, and an empty string otherwise."""
         if self.kind in allowed:
             return ""
         if self.kind is DirKind.UNCLEAR:
@@ -81,7 +83,7 @@ class Contents(NamedTuple):
 
 
 def examine(path: str, wal_dir: str = "") -> Contents:
-    """Return what a directory is, and change nothing.  OSError when it cannot be read."""
+    """Classify a data directory without modifying it. Raises OSError if it cannot be read."""
     original, imported = os.path.join(path, "member"), os.path.join(path, OURS)
     there = _member(path, original, wal_dir or os.path.join(original, "wal"))
     ours = _member(path, imported, os.path.join(wal_dir, OURS) if wal_dir else os.path.join(imported, "wal"))
@@ -94,7 +96,7 @@ def examine(path: str, wal_dir: str = "") -> Contents:
 
 
 def _member(path: str, folder: str, wal: str) -> Contents:
-    """Return what one folder is."""
+    """Classify one member directory."""
     state = os.path.join(folder, "snap", "rocks")
     has_state = os.path.exists(os.path.join(state, "CURRENT"))
     if os.path.exists(os.path.join(folder, "snap", "db")):
@@ -110,7 +112,7 @@ def _member(path: str, folder: str, wal: str) -> Contents:
 
 
 def _headless(wal: str, state: str) -> str:
-    """Return what is wrong with a state without a log; empty when it never saw an entry."""
+    """Return the error message for a database without a WAL, or an empty string if no entry was ever applied."""
     try:
         backend = RocksBackend(state, read_only=True)
         try:
@@ -123,7 +125,7 @@ def _headless(wal: str, state: str) -> str:
 
 
 def without_wal(wal: str, state: str, applied: int) -> str:
-    """Return what to tell people of a state that has seen entries and has no log."""
+    """Return the error message for a database that has applied entries but has no WAL."""
     return (
         f"{wal} has no log, but the state in {state} is at entry {applied}: "
         "bring the log back (was --wal-dir left out?), begin a restore that was interrupted anew, "
@@ -132,7 +134,7 @@ def without_wal(wal: str, state: str, applied: int) -> str:
 
 
 def _has_unknown_files(folder: str, left: re.Pattern[str]) -> bool:
-    """Return whether there are other files in the folder than failed starts leave behind."""
+    """Return whether the directory contains files other than the leftovers of failed starts."""
     return any(
         not left.fullmatch(name)
         for place, _, names in os.walk(folder)
@@ -145,7 +147,7 @@ def _has_unknown_files(folder: str, left: re.Pattern[str]) -> bool:
 
 
 def _with_migration(found: Contents) -> Contents:
-    """Return the same contents with what a migration remembers (migrate/journal.py, migrate/states.py)."""
+    """Refine the classification with the migration's state file (migrate/journal.py, migrate/states.py)."""
     if found.kind is DirKind.EMPTY and os.path.exists(os.path.join(found.path, REPLACEMENT)):
         return found._replace(kind=DirKind.REPLACEMENT)
     folder = os.path.join(found.path, MIGRATION)

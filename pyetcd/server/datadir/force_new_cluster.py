@@ -1,8 +1,9 @@
-"""The members behind the end of a log, and --force-new-cluster: a member of a lost cluster stands alone.
+"""Implements --force-new-cluster, which turns a member of a lost cluster into a single-node cluster.
 
-As in etcd the others are removed by membership changes that are committed by decree.  Entries of official etcd that
-were not committed are dropped (import_official.py); our own log keeps them, because a member alone acknowledges a write
-before it has noted the commit index."""
+As in etcd, the other members are removed by membership changes that are marked as committed without a quorum.
+Uncommitted entries in etcd's WAL are dropped (import_official.py). Those in pyetcd's WAL are kept, because a single
+node acknowledges a write before it records the commit index.
+"""
 
 from __future__ import annotations
 
@@ -19,7 +20,7 @@ from pyetcd.state.mvcc.backend import Backend, Bucket
 from pyetcd.storage.file_ops import Files
 from pyetcd.storage.recovery import recover
 
-_PEER_URL = "http://localhost:2380"  # etcd's, for a member that is not in its own cluster
+_PEER_URL = "http://localhost:2380"  # etcd's default, for a member that is missing from its own cluster
 
 
 def members_after(members: Mapping[int, MemberInfo], entries: Iterable[Entry]) -> dict[int, MemberInfo]:
@@ -41,7 +42,10 @@ def _change(members: dict[int, MemberInfo], change: ConfChange) -> None:
 
 
 def force_new_cluster(wal: str, backend: Backend, applied: int, files: Files) -> None:
-    """Let the log of a stopped member end with the removal of all others.  CorruptWal, DiskFailure, OSError."""
+    """Append entries that remove all other members to the WAL of a stopped member.
+
+    Raises CorruptWal, DiskFailure or OSError.
+    """
     contents = recover(wal, applied, files)
     if contents.is_blank:
         return
@@ -54,13 +58,13 @@ def force_new_cluster(wal: str, backend: Backend, applied: int, files: Files) ->
         writer = OfflineWal(contents, files)
         try:
             writer.append(entries, state)
-            writer.append((), state._replace(commit=entries[-1].index))  # never in one write: recovery.py
+            writer.append((), state._replace(commit=entries[-1].index))  # a separate write; see recovery.py
         finally:
             writer.close()
 
 
 def standalone_changes(members: Iterable[int], me: int, term: int, index: int) -> list[Entry]:
-    """Return entries behind ``index`` that remove all other members, and add ``me`` when it is not there."""
+    """Return the entries after ``index`` that remove all other members and add ``me`` if it is missing."""
     ids = sorted(members)
     changes = [ConfChange(ConfChangeType.REMOVE_NODE, other) for other in ids if other != me]
     if me not in ids:

@@ -1,4 +1,4 @@
-"""Data directories of a mirror: made of a snapshot of the cluster it mirrors, or of its keys."""
+"""Creates the data directory of a mirror from a snapshot of the source cluster or from its keys."""
 
 from __future__ import annotations
 
@@ -26,15 +26,15 @@ from pyetcd.storage.bbolt.page import Row
 from pyetcd.storage.bbolt.reader import BboltReader
 from pyetcd.storage.bbolt.writer import Image
 
-REMEMBERED = 8  # changes that tell this history from others
-LOOKED_AT = 10_000  # rows, for these
+REMEMBERED = 8  # the number of recent changes that identify this history
+LOOKED_AT = 10_000  # the maximum number of rows to search for those changes
 
 
 @dataclass(frozen=True, slots=True)
 class MirrorBuilder:
-    """Makes the data directory of a mirror.
+    """Creates the data directory of a mirror.
 
-    ``config``: the member that is to run; its identity comes from its own flags, as with any new member.
+    ``config`` is the configuration of the mirror. As with any new member, its identity comes from its own flags.
     """
 
     config: Config
@@ -43,9 +43,9 @@ class MirrorBuilder:
         return examine(str(data_dir)).has_member
 
     def from_snapshot(self, snapshot: Path, data_dir: Path) -> dict[bytes, int]:
-        """Make a data directory from a snapshot and return its latest changes, revisions by key.
+        """Create a data directory from a snapshot, and return the revisions of its latest changes by key.
 
-        Raises RestoreError, BrokenFile, ConfigError, OSError; then nothing is left of it.
+        Raises RestoreError, BrokenFile, ConfigError or OSError. A failure leaves no files behind.
         """
         config = self.config
         restore(
@@ -79,12 +79,10 @@ class MirrorBuilder:
         leases: Mapping[int, int],
         data_dir: Path,
     ) -> dict[bytes, int]:
-        """Make a data directory with these keys, everything before ``revision`` compacted.
+        """Create a data directory with the given keys, compacted at ``revision``.
 
-        Returns and raises what ``from_snapshot`` does.
-
-        rows    (main, sub, KeyValue) ascending, as often as it is called
-        leases  granted seconds by id
+        Each call of ``rows`` yields (main revision, sub-revision, KeyValue) in ascending order. ``leases`` maps lease
+        IDs to granted TTLs in seconds. The result and the exceptions are those of ``from_snapshot``.
         """
         snapshot = data_dir.with_suffix(".db")
         try:
@@ -95,7 +93,10 @@ class MirrorBuilder:
 
 
 def latest_changes(snapshot: Path) -> dict[bytes, int]:
-    """Return the last puts that still stand, revisions by key, the latest at the end; none of keys on leases."""
+    """Return the revisions of the latest puts by key, oldest first.
+
+    Puts that were overwritten or deleted, and keys with a lease, are skipped.
+    """
     found: dict[bytes, int] = {}
     changed: set[bytes] = set()
     with BboltReader(str(snapshot)) as reader:
@@ -112,7 +113,7 @@ def latest_changes(snapshot: Path) -> dict[bytes, int]:
 def _buckets(
     rows: Callable[[], Iterator[tuple[int, int, bytes]]], revision: int, leases: Mapping[int, int], bucket: str
 ) -> Iterator[Row]:
-    """Yield the rows of ``bucket`` in a snapshot of such a state."""
+    """Yield the rows of ``bucket`` for a snapshot with the given keys, revision and leases."""
     if bucket == Bucket.KEY:
         yield from ((to_key(pack(main, sub)), body) for main, sub, body in rows())
     elif bucket == Bucket.META:
@@ -124,7 +125,7 @@ def _buckets(
 
 
 def write_snapshot(path: Path, rows: Callable[[str], Iterator[Row]]) -> None:
-    """Write a snapshot file with its digest behind it, as official tools do."""
+    """Write a snapshot file followed by its SHA-256 digest, as etcd's tools do."""
     image = Image(Bucket, rows)
     deque(image.measure(), 0)
     digest = hashlib.sha256()

@@ -1,15 +1,16 @@
-"""Starting on a data directory of official etcd: its state and log are imported, the original stays as it is.
+"""Imports the database and the WAL of an etcd data directory at startup, without modifying the original data.
 
-    DATA/member/           official etcd's; only ever read
-    DATA/pyetcd.partial/   an import under way; an import that was interrupted is thrown away and begun anew
-    DATA/pyetcd/           what this server runs on, laid out as member/ is; it gets this name when it is complete
-      imported.json        what was imported, and the transaction of the database then
-    WAL-DIR/pyetcd/        the log, when --wal-dir names a folder of its own
+  DATA/member/           etcd's data, which is only read
+  DATA/pyetcd.partial/   an import in progress; an interrupted import is deleted and restarted
+  DATA/pyetcd/           the complete import, on which pyetcd runs; it has the same layout as member/
+    imported.json        what was imported, and the database's transaction ID at that time
+  WAL-DIR/pyetcd/        the WAL, if --wal-dir is set
 
-The state is copied as the database has it at its consistent index.  The new log begins there, with the entries behind
-it, the hard state and the identity of the old one; the start that follows applies the entries like after any restart.
-When official etcd has run on member/ again since, nothing is started: either history could be the one that is wanted.
-A member among others goes on as the member it was, and its old log is retired (retired_wal.py).
+The database is copied as of its consistent index. The new WAL begins at that index. It contains the later entries, the
+hard state and the identity of the old WAL. The server then applies the entries as it does after any restart.
+
+If etcd has run on member/ since the import, pyetcd does not start, because either history could be the right one. A
+member of a multi-node cluster keeps its identity, and its old WAL is moved aside (retired_wal.py).
 """
 
 from __future__ import annotations
@@ -48,14 +49,14 @@ _PROGRESS_SECONDS = 2.0
 
 
 def our_folder(data_dir: str) -> str:
-    """Return where the import of ``data_dir`` is, or would be."""
+    """Return the path of the import in ``data_dir``, whether or not it exists."""
     return os.path.join(data_dir, OURS)
 
 
 def open_directory(data_dir: str, wal_dir: str, log: Logger, *, force_new_cluster: bool = False) -> DataDirectory:
-    """Return the directory to run on: the configured one, or the import of official etcd's in it.
+    """Open the data directory. If it contains etcd's data, open the import of that data, importing it if necessary.
 
-    Raises InUse, Unusable, BrokenFile, CorruptWal, DirectoryInUse, DiskFailure, OSError.
+    Raises InUse, Unusable, BrokenFile, CorruptWal, DirectoryInUse, DiskFailure or OSError.
     """
     ours = our_folder(data_dir)
     found = examine(data_dir, wal_dir)
@@ -80,8 +81,8 @@ def _must_be_unchanged(official: OfficialDirectory, ours: str) -> None:
         imported = record["transaction"]
     except (OSError, ValueError, KeyError, TypeError) as error:
         raise Unusable(f"{ours} does not say what was imported ({error}): remove it to import anew") from None
-    if record.get("has-others"):  # official etcd cannot have gone on, though a refused start of it changes the file
-        retire_wal(official.wal, Files())  # in case the import ended before it came to that
+    if record.get("has-others"):  # etcd cannot have applied more entries, but even a failed start changes the file
+        retire_wal(official.wal, Files())  # in case the import was interrupted before this step
         return
     with BboltReader(database) as reader:
         txid = reader.meta.txid
@@ -98,7 +99,7 @@ def _must_be_unchanged(official: OfficialDirectory, ours: str) -> None:
 
 def _import(official: OfficialDirectory, data_dir: str, wal_dir: str, log: Logger, force_new_cluster: bool) -> None:
     started = time.monotonic()
-    root = HeldDirectory(data_dir)  # hours may pass, and then another directory may have its name
+    root = HeldDirectory(data_dir)  # an import can take hours, and the path may refer to another directory by then
     partial, ours = os.path.join(root.path, PARTIAL), our_folder(root.path)
     ours_wal = os.path.abspath(os.path.join(wal_dir, OURS)) if wal_dir else ""
     _make_room(partial, ours, ours_wal)
@@ -111,7 +112,7 @@ def _import(official: OfficialDirectory, data_dir: str, wal_dir: str, log: Logge
     _announce(found, log)
     target = DataDirectory(data_dir, ours_wal, member=partial)
     files = Files()
-    record: dict[str, object] = {"log": ours_wal}  # from now on a leftover there is known to be ours
+    record: dict[str, object] = {"log": ours_wal}  # identifies leftovers in that directory as belonging to this import
     try:
         files.write_file(os.path.join(partial, RECORD), json.dumps(record).encode())
         copy_rows(found.database, target.state, _Progress(found.size, log), found.members)
@@ -136,12 +137,12 @@ def _import(official: OfficialDirectory, data_dir: str, wal_dir: str, log: Logge
 
 
 def _make_room(partial: str, ours: str, ours_wal: str) -> None:
-    """Remove what an interrupted import has left, and nothing else.  Unusable when something else is in the way."""
+    """Remove only the leftovers of an interrupted import. Raises Unusable if a target directory has other files."""
     try:
         with open(os.path.join(partial, RECORD), encoding="utf-8") as file:
             begun = json.load(file)["log"]
     except (OSError, ValueError, KeyError):
-        begun = ""  # it had not come to the log
+        begun = ""  # the import had not started to write the WAL
     for place in filter(None, (ours, ours_wal)):
         if place != begun and os.path.isdir(place) and os.listdir(place):
             raise Unusable(
@@ -167,7 +168,7 @@ def _announce(found: Found, log: Logger) -> None:
 
 
 def _tail(found: Found, force_new_cluster: bool, log: Logger) -> tuple[list[Entry], HardState]:
-    """Return the entries behind the state, and the hard state with them."""
+    """Return the entries after the consistent index, and the matching hard state."""
     identity = metadata.Metadata.FromString(found.contents.metadata)
     old = found.contents.hard_state
     state = raise_term(HardState(old.term, old.vote, found.commit), found.term)
@@ -188,16 +189,16 @@ def _tail(found: Found, force_new_cluster: bool, log: Logger) -> tuple[list[Entr
 
 
 class CopyProgress(Protocol):
-    """Shows how far a copy is; both numbers are bytes."""
+    """Reports the progress of a copy. Both arguments are in bytes."""
 
     def checked(self, in_use: int) -> None: ...
     def copied(self, size: int) -> None: ...
 
 
 def copy_rows(database: str, state: str, progress: CopyProgress, members: Container[int] | None = None) -> None:
-    """Copy every row of every bucket, after every page of the file was read.  Raises BrokenFile.
+    """Verify every page of a bbolt file, and then copy every row of every bucket.
 
-    ``members``: the ids of those there are, when others may be listed.
+    If ``members`` is given, member records with other IDs are dropped. Raises BrokenFile.
     """
     with BboltReader(database) as reader:
         reader.check()
@@ -236,7 +237,7 @@ def _write_wal(target: DataDirectory, found: Found, entries: list[Entry], state:
             wal.record_snapshot(record, target.snap)
         if entries or state != HardState():
             wal.append(entries, state)
-            wal.append((), state)  # the commit index is noted behind what it speaks of: recovery.py
+            wal.append((), state)  # the commit index is written after the entries it covers; see recovery.py
     finally:
         wal.close()
 
@@ -257,7 +258,7 @@ def _record(found: Found, state: HardState) -> dict[str, object]:
 
 
 class _Progress:
-    """Log lines about a long copy: sizes once, then how far it is, now and then."""
+    """Logs the size of a long copy once, and then its progress periodically."""
 
     def __init__(self, size: int, log: Logger, now: Callable[[], float] = time.monotonic) -> None:
         self._size = size
@@ -268,7 +269,7 @@ class _Progress:
         self._copied = 0
 
     def checked(self, in_use: int) -> None:
-        """Tell that every page was read."""
+        """Log the database size after every page has been read."""
         self._in_use = in_use
         self._log.info(
             "recovered v3 backend",

@@ -1,4 +1,4 @@
-"""The data directory before anything is started: whether it is one, whose it is, and that no other process uses it."""
+"""Checks before startup that the data directory is valid, belongs to a member and is not in use."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from pyetcd.storage.directory import DirectoryInUse, lock_directory
 
 
 def with_data_dir(config: Config, log: Logger) -> Config:
-    """Return a configuration that names its data directory."""
+    """Return the configuration, with the default data directory if none was set."""
     if config.data_dir:
         return config
     path = f"{config.name}.etcd"
@@ -24,10 +24,10 @@ def with_data_dir(config: Config, log: Logger) -> Config:
 
 
 def claim(config: Config, log: Logger) -> int:
-    """Take the data directory for this process, if what is in it may be served; let go when the descriptor is closed.
+    """Lock the data directory and check that its contents can be served.
 
-    Raises FatalExit, with its line written, when another process has it, when it cannot be used, belongs to something
-    else, or is to be filled by joining.
+    Closing the returned file descriptor releases the lock. Logs the reason and raises FatalExit if the directory is in
+    use, is unusable, belongs to something else, or is to be filled by joining.
     """
     kind = identify(config.data_dir, log)
     if kind == "proxy":
@@ -50,7 +50,7 @@ def claim(config: Config, log: Logger) -> int:
 
 
 def _check_contents(config: Config, log: Logger) -> None:
-    """Refuse a directory by its contents, where etcd's own words above go by the folders' names."""
+    """Reject a directory based on its contents. The etcd-compatible messages above use only directory names."""
     found = examine(config.data_dir, config.wal_dir)
     if problem := found.refusal(SERVED):
         raise _refused(log, problem)
@@ -82,7 +82,7 @@ def identify(path: str, log: Logger) -> str:
 
 
 def _check_permission(path: str, log: Logger) -> None:
-    """Warn when others may read a directory that was there before (CVE-2020-15113); ours are private."""
+    """Warn if other users can read an existing directory (CVE-2020-15113). pyetcd creates private directories."""
     mode = os.stat(path).st_mode
     if stat.S_IMODE(mode) & 0o777 != 0o700:
         log.warn(

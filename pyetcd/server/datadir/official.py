@@ -1,10 +1,10 @@
-"""A data directory of official etcd 3.5, 3.6 or 3.7, opened for reading only (docs/protocol/files.md).
+"""Reads a data directory of etcd 3.5, 3.6 or 3.7 without modifying it (docs/protocol/files.md).
 
-    member/snap/db              the state up to its consistent index, as of etcd's last commit
-    member/snap/<index>.snap.db a state a leader sent, in force when the log has its snapshot record and db is older
-    member/wal/                 the log; the entries behind the consistent index have yet to be applied
+  member/snap/db               the state up to the consistent index, as of etcd's last commit
+  member/snap/<index>.snap.db  a snapshot from the leader; it replaces db if it is newer and the WAL records it
+  member/wal/                  the WAL; the entries after the consistent index have not been applied yet
 
-While this is open official etcd cannot start on the directory: the database is locked as etcd locks it.
+The database is locked in the same way as etcd locks it, so etcd cannot start while the directory is open.
 """
 
 from __future__ import annotations
@@ -38,16 +38,16 @@ class InUse(Exception):
 
 
 class Unusable(Exception):
-    """The directory cannot be taken over as it is; the text says why, where, and what to do."""
+    """The directory cannot be imported as it is. The message says why, where, and what to do."""
 
 
 def database_of(data_dir: str) -> str:
-    """Return where official etcd keeps its state."""
+    """Return the path of etcd's database file."""
     return os.path.join(data_dir, "member", "snap", "db")
 
 
 class OfficialDirectory:
-    """An official data directory, locked.  InUse, Unusable, OSError when it cannot be opened; read() comes next."""
+    """A locked etcd data directory. Call read() to load it. The constructor raises InUse, Unusable or OSError."""
 
     def __init__(self, data_dir: str, wal_dir: str = "") -> None:
         self.snap = os.path.join(data_dir, "member", "snap")
@@ -56,7 +56,7 @@ class OfficialDirectory:
         self._lock = _locked(self.database)
 
     def close(self) -> None:
-        """Let etcd in again."""
+        """Release the lock, so that etcd can use the directory again."""
         os.close(self._lock)
 
     def __enter__(self) -> OfficialDirectory:
@@ -66,7 +66,7 @@ class OfficialDirectory:
         self.close()
 
     def read(self) -> Found:
-        """Return everything but the rows.  Raises BrokenFile, CorruptWal, Unusable, OSError."""
+        """Read everything except the rows. Raises BrokenFile, CorruptWal, Unusable or OSError."""
         if not list_segments(self.wal):
             raise Unusable(
                 f"{self.database} has no log beside it: there is none in {self.wal} (was --wal-dir left out?)"
@@ -85,12 +85,12 @@ class OfficialDirectory:
                 f"{self._snapshot_name(missing[-1])} is missing"
             )
         found = Found(database, applied, contents, torn)
-        if found.members.keys() - found.agreed:  # a restored database has the members that agreed elsewhere
+        if found.members.keys() - found.agreed:  # a restored database has the Raft configuration of another cluster
             self._forget_removed(found)
         return found
 
     def _forget_removed(self, found: Found) -> None:
-        """Drop listed members that raft does not count, if the log goes back far enough to say so."""
+        """Drop the members that are not in the Raft configuration, if the WAL goes back far enough to determine it."""
         snapshot = newest_snapshot(self.snap, found.applied)
         try:
             contents, _ = read_tail(self.wal, snapshot.index)
@@ -100,7 +100,7 @@ class OfficialDirectory:
         found.members = {id: member for id, member in found.members.items() if id in known}
 
     def applied(self) -> int:
-        """Return the entry the database is at, 0 when that is unknown."""
+        """Return the database's consistent index, or 0 if it is unknown."""
         try:
             return self._applied(self.database)
         except BrokenFile:
@@ -139,13 +139,14 @@ def _locked(database: str) -> int:
 
 
 class Found:
-    """The facts about the member of an official directory.
+    """The state of the member in an etcd data directory.
 
-    database  the file in force
-    applied   the entry it is at (its consistent index)
-    contents  the log; ``entries`` are those behind ``applied``
-    torn      where the end of the log was cut off, when a crash left one
-    members   by id; ``agreed`` has the ids of those that raft counted when they last changed
+    - ``database`` is the path of the current database file.
+    - ``applied`` is the consistent index of that database.
+    - ``contents`` is the WAL. Its ``entries`` are those after ``applied``.
+    - ``torn`` is the position of the WAL's torn tail, if a crash left one.
+    - ``members`` has the members by ID.
+    - ``agreed`` has the IDs in the Raft configuration as of the last membership change.
     """
 
     def __init__(self, database: str, applied: int, contents: WalContents, torn: TornTail | None) -> None:
@@ -164,22 +165,25 @@ class Found:
 
     @property
     def commit(self) -> int:
-        """The commit index; etcd writes it lazily, so the state may be ahead of the log's."""
+        """The commit index. etcd writes it lazily, so the database can be ahead of the value in the WAL."""
         return max(self.contents.hard_state.commit, self.applied)
 
     def _term_of_wal(self) -> int:
-        """Return the term of the entry before the tail, or an earlier one: databases of etcd before 3.5 do not say."""
+        """Estimate the term of the last applied entry from the WAL.
+
+        Databases from before etcd 3.5 do not store the term. The result may be an earlier term.
+        """
         return min((entry.term for entry in self.contents.entries), default=self.contents.hard_state.term)
 
 
 def _ids(conf_state: bytes) -> set[int]:
-    """Return voters and learners of a raftpb.ConfState in JSON."""
+    """Return the IDs of the voters and learners in a JSON-encoded raftpb.ConfState."""
     fields = json.loads(conf_state)
     return {*(fields.get("voters") or ()), *(fields.get("learners") or ())}
 
 
 def number(reader: BboltReader, name: bytes) -> int:
-    """Return a number of the meta bucket, 0 when it was never written."""
+    """Return an integer from the ``meta`` bucket, or 0 if it was never written."""
     return int.from_bytes(dict(reader.rows(Bucket.META)).get(name, b""), "big")
 
 
@@ -204,7 +208,7 @@ def read_tail(wal: str, after: int, applied: int = 0) -> tuple[WalContents, Torn
 
 
 def checked_rows(reader: BboltReader, bucket: Bucket) -> Iterator[list[Row]]:
-    """Yield the rows of a bucket in batches; BrokenFile when one of the ``key`` bucket is no revision of a key."""
+    """Yield the rows of a bucket in batches. Raises BrokenFile if a row of the ``key`` bucket is invalid."""
     rows = reader.rows(bucket)
     while batch := list(islice(rows, _BATCH)):
         if bucket is Bucket.KEY:
@@ -214,9 +218,9 @@ def checked_rows(reader: BboltReader, bucket: Bucket) -> Iterator[list[Row]]:
 
 
 def check_revisions(path: str, raws: Sequence[bytes], bodies: Sequence[bytes], skip: int = 0) -> None:
-    """Raise BrokenFile, which names ``path``, when one of these rows of the ``key`` bucket is no revision of a key.
+    """Raise BrokenFile for ``path`` if one of these rows of the ``key`` bucket is not a valid revision of a key.
 
-    Before each key are ``skip`` bytes that do not belong to it.
+    The first ``skip`` bytes of each row key are a prefix that is ignored.
     """
     if not _are_puts(raws, bodies, skip):
         for raw, body in zip(raws, bodies, strict=True):
@@ -224,13 +228,16 @@ def check_revisions(path: str, raws: Sequence[bytes], bodies: Sequence[bytes], s
 
 
 def _are_puts(raws: Sequence[bytes], bodies: Sequence[bytes], skip: int) -> bool:
-    """Return whether all are puts of keys below 128 bytes, as nearly always; that takes a fifth of judging each."""
+    """Return whether all rows are puts of keys shorter than 128 bytes.
+
+    This is nearly always true, and the test takes a fifth of the time needed to check each row.
+    """
     size = skip + 17
     if set(map(len, raws)) != {size} or b"".join(raws)[skip + 8 :: size] != b"_" * len(raws):
         return False
     try:
         fields, sizes = (set(map(itemgetter(at), bodies)) for at in (0, 1))
-    except IndexError:  # a blank one
+    except IndexError:  # an empty row
         return False
     return fields == {0x0A} and min(sizes) > 0 and max(sizes) < 0x80
 
@@ -238,7 +245,7 @@ def _are_puts(raws: Sequence[bytes], bodies: Sequence[bytes], skip: int) -> bool
 def _check_revision(path: str, raw: bytes, body: bytes) -> None:
     try:
         packed = from_key(raw)
-        if not body and not packed & TOMBSTONE:  # restoring to a higher revision leaves one without a key
+        if not body and not packed & TOMBSTONE:  # a restore with a revision bump writes an empty row
             return
         if body[0] != 0x0A or not key_of_body(body):
             raise ValueError

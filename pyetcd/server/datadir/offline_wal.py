@@ -1,4 +1,4 @@
-"""Writing a log while no server runs on it: restores, imports, a member made to stand alone."""
+"""Writes a WAL while no server is running, for restores, imports and --force-new-cluster."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from pyetcd.storage.worker import SteppedWorker
 
 
 class OfflineWal:
-    """An open log whose writes are on disk when they return.  DiskFailure, WalLocked, OSError."""
+    """A WAL whose writes are on disk when they return. Raises DiskFailure, WalLocked or OSError."""
 
     def __init__(self, contents: WalContents, files: Files) -> None:
         self._files = files
@@ -23,17 +23,17 @@ class OfflineWal:
         self._wal = WriteAheadLog.open(contents, self._worker, lambda action, *args: action(*args), files=files)
 
     def append(self, entries: Sequence[Entry], state: HardState) -> None:
-        """Write entries and the hard state behind them."""
+        """Write the entries, followed by the hard state."""
         self._wal.save(Ready(1, state, list(entries), [], True), self._errors.append)
         self._finish()
 
     def record_snapshot(self, snapshot: SnapshotRecord, directory: str) -> None:
-        """Note that the state is at ``snapshot.index``: with a .snap file in ``directory``, then a record."""
+        """Record a snapshot at ``snapshot.index``: first a .snap file in ``directory``, and then a WAL record."""
         self._wal.save_snapshot(snapshot, lambda: write_snap(directory, snapshot, self._files), self._errors.append)
         self._finish()
 
     def close(self) -> None:
-        """Let go of the files."""
+        """Close the WAL's files."""
         self._wal.close()
 
     def _finish(self) -> None:

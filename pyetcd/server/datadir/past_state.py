@@ -1,7 +1,7 @@
-"""The state of a cluster at a past revision, as rows of etcd's buckets: a snapshot, and the changes behind it.
+"""Reconstructs the state at a past revision, as rows of etcd's buckets, from a snapshot and the changes after it.
 
-Revisions only grow, so the rows of the changes simply follow those of the snapshot.  The compact revision is noted as
-one that was asked for and not carried out: whatever starts on the rows, official etcd too, drops what it has to.
+Revisions only increase, so the rows of the changes follow the rows of the snapshot. The compact revision is recorded as
+scheduled but not finished. Any server that starts on the rows, including etcd, then finishes the compaction.
 """
 
 from __future__ import annotations
@@ -28,30 +28,30 @@ from pyetcd.storage.bbolt.reader import BboltReader
 
 DELETE = 1
 PUT_BYTES = 17
-"""The key of a put has so many bytes, that of a delete one more."""
+"""The length of the row key of a put. The row key of a delete is one byte longer."""
 UNKNOWN_SECONDS = 60
-"""The TTL of a lease that had ended before it could be asked for."""
+"""The TTL for a lease that ended before its TTL could be queried."""
 
 
 class SnapshotRevisions(NamedTuple):
-    """How far a snapshot goes, and how far it is compacted."""
+    """The latest revision and the compact revision of a snapshot."""
 
     revision: int
     compacted: int
 
 
 def revisions_of(snapshot: Path) -> SnapshotRevisions:
-    """Read what a snapshot file covers.  Raises BrokenFile, OSError."""
+    """Read the revision range of a snapshot file. Raises BrokenFile or OSError."""
     with BboltReader(str(snapshot)) as reader:
         compacted = int.from_bytes(dict(reader.rows(Bucket.META)).get(SCHEDULED, b"")[:8], "big")
         last = next((main_of(from_key(key)) for key, _ in reader.rows(Bucket.KEY, backwards=True)), 1)
-    return SnapshotRevisions(max(last, compacted), compacted)  # the last one may have left no row
+    return SnapshotRevisions(max(last, compacted), compacted)  # the latest revision may have no row
 
 
 def key_rows(snapshot: Path) -> Iterator[tuple[bool, KeyValue]]:
-    """Read every change that a snapshot file has, ascending, and whether it is a delete; then only the key is known.
+    """Yield (is_delete, KeyValue) for every change in a snapshot file, in ascending order.
 
-    Raises BrokenFile, OSError.
+    A delete has only its key and revision. Raises BrokenFile or OSError.
     """
     with BboltReader(str(snapshot)) as reader:
         for key, body in reader.rows(Bucket.KEY):
@@ -62,9 +62,9 @@ def key_rows(snapshot: Path) -> Iterator[tuple[bool, KeyValue]]:
 
 
 def key_at(snapshot: Path, revision: int, key: bytes) -> KeyValue | None:
-    """Return what a revision wrote to a key; None where the snapshot file has nothing of it.
+    """Return what ``revision`` wrote to ``key``, or None if the snapshot file has no such put.
 
-    Raises BrokenFile, OSError.
+    Raises BrokenFile or OSError.
     """
     found = None
     with BboltReader(str(snapshot)) as reader:
@@ -77,14 +77,14 @@ def key_at(snapshot: Path, revision: int, key: bytes) -> KeyValue | None:
 
 @dataclass
 class PastState:
-    """A state.
+    """The state of a cluster at a past revision.
 
-    snapshot  file with an earlier state, or with a later one that still has this revision
-    changes   gives what happened behind the snapshot: revisions, ascending, with their events (mvccpb.Event)
-    revision, compacted  of the state that is wanted
-    seconds   granted seconds of leases by id; the snapshot knows others
-    living    gives the ids of the leases there were, from those of the snapshot
-    is_dense  leaves out the rows that the compaction drops anyway
+    - ``snapshot`` is a file with an earlier state, or with a later state that still contains this revision.
+    - ``changes`` returns the revisions after the snapshot in ascending order, each with its events (mvccpb.Event).
+    - ``revision`` and ``compacted`` are the revision and the compact revision to reconstruct.
+    - ``seconds`` maps lease IDs to granted TTLs. The TTLs of other leases come from the snapshot.
+    - ``living`` receives the lease IDs in the snapshot, and returns the IDs that existed at the revision.
+    - ``is_dense`` omits the rows that the compaction would remove.
     """
 
     snapshot: Path
@@ -98,14 +98,14 @@ class PastState:
     _newest: dict[bytes, bytes] | None = field(default=None, init=False)
 
     def rows(self, bucket: str) -> Iterator[Row]:
-        """Return the rows of a bucket, ascending; ``key`` has to be read before ``lease``.
+        """Return the rows of a bucket in ascending order. The ``key`` bucket must be read before ``lease``.
 
-        Raises BrokenFile, OSError, and what ``changes`` raises.
+        Raises BrokenFile, OSError, or any exception from ``changes``.
         """
         if bucket == Bucket.KEY:
             return self._dense_keys() if self.is_dense else self._keys()
         with BboltReader(str(self.snapshot)) as reader:
-            rows = [] if bucket == Bucket.ALARM else list(reader.rows(bucket))  # one would refuse writes
+            rows = [] if bucket == Bucket.ALARM else list(reader.rows(bucket))  # an alarm would block writes
         if bucket == Bucket.LEASE:
             return self._leases(rows)
         return iter(self._with_compaction(rows) if bucket == Bucket.META else rows)
@@ -114,7 +114,7 @@ class PastState:
         return sorted({**dict(rows), SCHEDULED: main_key(self.compacted)}.items()) if self.compacted else rows
 
     def _dense_keys(self) -> Iterator[Row]:
-        """Return what is newer than the compact revision, and of each key that lived there the last row before."""
+        """Yield the rows after the compact revision, and the latest row of each key that existed at that revision."""
         begin, stop = main_key(self.compacted), main_key(self.compacted + 1)
         if self._newest is None:
             old = takewhile(lambda row: row[0] < stop, self._keys())
@@ -137,7 +137,7 @@ class PastState:
             yield from self._rows_of(revision, events)
 
     def _rows_of(self, revision: int, events: Iterable[Any]) -> Iterator[Row]:
-        """Return the rows of a transaction: the place of an event in it is its sub revision."""
+        """Yield the rows of a transaction. The position of an event in the transaction is its sub-revision."""
         head = revision.to_bytes(8, "big") + b"_"
         for sub, event in enumerate(events):
             kv = event.kv
@@ -155,7 +155,10 @@ class PastState:
             self._bound.pop(key, None)
 
     def _leases(self, rows: list[Row]) -> Iterator[Row]:
-        """Return those there were, and every one that a living key names: without its lease the key would never end."""
+        """Yield the leases that existed, and every lease that a live key refers to.
+
+        Without its lease, a key would never expire.
+        """
         known = {lease.id: lease.ttl for lease in (from_record(row, 0) for _, row in rows)}
         living = self.living(known.keys())
         seconds = known | dict(self.seconds)
@@ -169,9 +172,9 @@ def state_in(snapshot: Path) -> PastState:
 
 
 def write_past(state: PastState, target: Path) -> None:
-    """Write the state as a snapshot file for its owner; the name appears when the file is whole.
+    """Write the state to a snapshot file that only its owner can read. The file appears only when it is complete.
 
-    Raises FileExistsError, and as ``rows`` does.
+    Raises FileExistsError, or any exception from ``rows``.
     """
     scratch = target.with_name(f".{target.name}.{os.getpid()}")
     with naming(target):
@@ -180,14 +183,14 @@ def write_past(state: PastState, target: Path) -> None:
         try:
             write_snapshot(scratch, state.rows)
             _sync(scratch)
-            os.link(scratch, target)  # unlike a renaming it replaces nothing
+            os.link(scratch, target)  # unlike a rename, this never replaces an existing file
             sync_folder(target.parent)
         finally:
             scratch.unlink()
 
 
 def refuse_existing(target: Path) -> None:
-    """Raises FileExistsError when there is something."""
+    """Raise FileExistsError if ``target`` exists."""
     if os.path.lexists(target):
         raise FileExistsError(EEXIST, os.strerror(EEXIST), str(target))
 

@@ -1,7 +1,7 @@
-"""The members as raft knows them in an official directory.
+"""Determines the Raft membership of an etcd data directory.
 
-Databases written by etcd 3.5 may also list some that were removed long ago: up to then etcd went by its snapshot file
-and the log behind it, and never looked.
+A database written by etcd 3.5 may also list members that were removed long ago. Up to that version, etcd took the
+membership from the snapshot file and the later WAL entries, and ignored the list in the database.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ from pyetcd.storage.wal_reader import CorruptWal, SnapshotRecord
 
 
 def newest_snapshot(directory: str, applied: int) -> SnapshotRecord:
-    """Return the newest readable .snap file that is not behind entry ``applied``; one of entry 0 if there is none."""
+    """Return the newest readable .snap file at or before index ``applied``, or a record with index 0."""
     found = SnapshotRecord(0, 0, ConfState())
     for name in os.listdir(directory):
         if name.endswith(".snap"):
@@ -32,9 +32,9 @@ def newest_snapshot(directory: str, applied: int) -> SnapshotRecord:
 
 
 def members_at(snapshot: SnapshotRecord, entries: Iterable[Entry], applied: int) -> set[int]:
-    """Return the ids of the members as of entry ``applied``; ``entries`` follow the snapshot.
+    """Return the member IDs as of index ``applied``. ``entries`` are the entries after the snapshot.
 
-    Changes that were refused count, too: this can only name one member too many.
+    Rejected changes are also counted. At worst, this includes an extra member.
     """
     members = snapshot.conf_state or ConfState()
     ids = {*members.voters, *members.learners}

@@ -1,8 +1,8 @@
-"""A data directory from a snapshot: the old state under a new cluster's identity.
+"""Restores a snapshot to a data directory with a new cluster identity.
 
-What is written: docs/protocol/files.md#restore-and-etcdutl.  The state keeps its revisions, leases, users and alarms;
-members are those of the new cluster only, and the log begins anew, with one membership change per member, so that
-no client of the old cluster takes this one for it.
+For the files that are written, see docs/protocol/files.md#restore-and-etcdutl. Revisions, leases, users and alarms are
+kept. The members are replaced with those of the new cluster, and a new WAL begins with one membership change per
+member. This prevents clients from mistaking the new cluster for the old cluster.
 """
 
 from __future__ import annotations
@@ -38,7 +38,7 @@ _BATCH_BYTES = 4 << 20
 
 
 class RestoreError(Exception):
-    """The snapshot cannot be restored there; the text says why."""
+    """The snapshot cannot be restored to the target directory. The message says why."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -53,13 +53,13 @@ class Restore:
     initial_cluster_token: str
     initial_advertise_peer_urls: Sequence[Url]
     skip_hash_check: bool = False
-    bump_revision: int = 0  # with --mark-compacted: everything up to the higher revision then counts as compacted
+    bump_revision: int = 0  # used with --mark-compacted; the store is then compacted at the raised revision
 
 
 def restore(plan: Restore) -> None:
-    """Restore a snapshot; everything is checked before the first file is made, and nothing stays when it fails.
+    """Restore a snapshot. All checks run before the first file is created, and a failure leaves no files behind.
 
-    Raises RestoreError, BrokenFile, ConfigError, OSError.
+    Raises RestoreError, BrokenFile, ConfigError or OSError.
     """
     cluster = parse_initial_cluster(plan.initial_cluster)
     verify_bootstrap(cluster, plan.name, plan.initial_advertise_peer_urls)
@@ -70,14 +70,14 @@ def restore(plan: Restore) -> None:
     existed, made = os.path.isdir(plan.data_dir), []
     lock = _lock(plan.data_dir)
     try:
-        _check_targets(plan)  # again: another process may have been quicker
+        _check_targets(plan)  # check again, in case another process wrote there before the lock was acquired
         made = [os.path.join(plan.data_dir, "member") if existed else plan.data_dir]
         if plan.wal_dir:
-            os.makedirs(plan.wal_dir, 0o700)  # and fails when it is there: another directory's log, perhaps
+            os.makedirs(plan.wal_dir, 0o700)  # fails if it exists, because it may be another member's WAL
             made.append(plan.wal_dir)
         _write(plan, ids[plan.name], cluster_id, members)
     except BaseException:
-        for each in made if leads_to(plan.data_dir, lock) else ():  # else the name has come to mean another directory
+        for each in made if leads_to(plan.data_dir, lock) else ():  # the path may now refer to another directory
             shutil.rmtree(each, ignore_errors=True)
         raise
     finally:
@@ -123,9 +123,9 @@ def _write(plan: Restore, member_id: int, cluster_id: int, members: list[MemberI
 
 
 def _mark_unfinished(backend: RocksBackend) -> None:
-    """Have a start refuse the state until its log is there, which comes last.
+    """Prevent a server from starting on the database until the WAL, which is written last, exists.
 
-    Otherwise a restore that was killed would leave a part of the keys for a server to begin with.
+    Otherwise a server could start with only some of the keys after a restore was killed.
     """
     backend.put(Bucket.META, CONSISTENT_INDEX, FIRST_INDEX.to_bytes(8, "big"))
     backend.commit()
@@ -133,7 +133,7 @@ def _mark_unfinished(backend: RocksBackend) -> None:
 
 
 def _copy(plan: Restore, backend: RocksBackend) -> None:
-    """Copy all rows but those of the old cluster's members."""
+    """Copy all rows except the member records of the old cluster."""
     last = 0
     with BboltReader(plan.snapshot) as reader:
         for bucket in Bucket:
@@ -153,13 +153,13 @@ def _copy(plan: Restore, backend: RocksBackend) -> None:
 
 
 def _bump(backend: RocksBackend, revision: int) -> None:
-    """Raise the revision, with a row without a key as official etcdutl makes it: members must agree."""
+    """Raise the revision by writing an empty row. The row must match etcdutl's, so that all members agree."""
     backend.put(Bucket.KEY, main_key(revision), b"")
     backend.put(Bucket.META, SCHEDULED, main_key(revision))
 
 
 def _join(backend: RocksBackend, cluster_id: int, members: list[MemberInfo]) -> Membership:
-    """Bring the state to where the membership changes of the log would have brought it."""
+    """Update the database as if the WAL's membership changes had been applied."""
     membership = Membership(backend, cluster_id)
     for member in members:
         membership.add(member)
@@ -170,7 +170,7 @@ def _join(backend: RocksBackend, cluster_id: int, members: list[MemberInfo]) -> 
 
 
 def _write_wal(directory: DataDirectory, files: Files, member_id: int, membership: Membership) -> None:
-    """Write one committed membership change for each member, and the snapshot record that says the state has them."""
+    """Write one committed membership change per member, and a snapshot record that marks the changes as applied."""
     members = membership.sorted()
     record = metadata.Metadata(NodeID=member_id, ClusterID=membership.cluster_id)
     create_wal(directory.wal, record.SerializeToString(), files)

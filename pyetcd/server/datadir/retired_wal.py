@@ -1,7 +1,8 @@
-"""The log of an official member among others, once its directory was imported: where official etcd does not look.
+"""Hides the original WAL from etcd after a member of a multi-node cluster has been imported.
 
-From then on pyetcd votes and acknowledges writes in this member's name.  Official etcd on the old log would know
-nothing of that, and the cluster could lose writes.  Without a log it counts as a new member, which the others refuse.
+After the import, pyetcd votes and acknowledges writes as this member. If etcd started on the old WAL, it would not know
+about those votes and writes, and the cluster could lose data. Without a WAL, etcd starts as a new member, which the
+other members reject.
 """
 
 from __future__ import annotations
@@ -31,13 +32,13 @@ def must_have_engine(data_dir: str) -> None:
 
 
 def before_retirement(wal: str) -> str:
-    """Return the folder that has the segments which were in ``wal``, retired or not."""
+    """Return the directory that contains the segments of ``wal``, whether or not they have been moved aside."""
     folder = os.path.join(wal, FOLDER)
     return folder if not list_segments(wal) and os.path.isdir(folder) else wal
 
 
 def retire_wal(wal: str, files: Files) -> None:
-    """Move all segments in ``wal`` into a folder beside them, over none that is there."""
+    """Move all segments in ``wal`` to a subdirectory, without overwriting existing files."""
     folder = os.path.join(wal, FOLDER)
     targets = {each.path: os.path.join(folder, os.path.basename(each.path)) for each in list_segments(wal)}
     waiting = {path: target for path, target in targets.items() if not os.path.exists(target)}

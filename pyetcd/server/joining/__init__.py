@@ -1,1 +1,1 @@
-"""How a new member finds the others, and its place among them."""
+"""Lets a new member discover its peers and join their cluster."""

@@ -1,4 +1,4 @@
-"""The initial cluster of a new member that was not told who the others are (docs/protocol/membership.md#discovery)."""
+"""Finds the initial cluster through a discovery service or DNS (docs/protocol/membership.md#discovery)."""
 
 from __future__ import annotations
 
@@ -10,9 +10,9 @@ from pyetcd.operations.logs.logger import Logger
 
 
 def with_discovered_cluster(config: Config, log: Logger) -> Config:
-    """Return the configuration with the initial cluster that a discovery service or the DNS has, if one is to be asked.
+    """Return the configuration with the discovered initial cluster, or unchanged if discovery is not configured.
 
-    Blocks, until all members are there.  Raises ConfigError in etcd's words.
+    Blocks until all members are known. Raises ConfigError with etcd's message.
     """
     if config.discovery_endpoints:
         return _from_service(config, log)
@@ -20,7 +20,7 @@ def with_discovered_cluster(config: Config, log: Logger) -> Config:
 
 
 def _from_service(config: Config, log: Logger) -> Config:
-    from pyetcd.server.joining.discovery_service import DiscoveryService  # it loads a gRPC client
+    from pyetcd.server.joining.discovery_service import DiscoveryService  # imports a gRPC client
 
     if config.initial_cluster_state == "existing":
         raise ConfigError("discovery URL should not be set when joining existing initial cluster")

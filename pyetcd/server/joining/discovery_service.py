@@ -1,7 +1,9 @@
-"""An etcd that members of a new cluster meet at: ``--discovery-endpoints`` and ``--discovery-token``.
+"""Client for etcd's discovery service (``--discovery-endpoints`` and ``--discovery-token``).
 
-/_etcd/registry/TOKEN/_config/size   how many they will be; written before
-/_etcd/registry/TOKEN/members/ID     each member's ``name=URL``; the first ones belong to the cluster
+The members of a new cluster register under these keys:
+
+  /_etcd/registry/TOKEN/_config/size   the cluster size, which is written beforehand
+  /_etcd/registry/TOKEN/members/ID     each member's ``name=URL``; the first to register form the cluster
 """
 
 from __future__ import annotations
@@ -28,7 +30,7 @@ from pyetcd.transport.tls.contexts import check_settings
 from pyetcd.transport.tls.files import TLSProblem, authorities, read_pair
 from pyetcd.transport.tls.info import TLSInfo
 
-_LOOK_SECONDS = 0.5  # between two looks whether everybody is there
+_LOOK_SECONDS = 0.5  # the polling interval while waiting for the other members
 _LONGEST_PAUSE = 256.0
 
 
@@ -43,14 +45,14 @@ Reply = TypeVar("Reply", bound=Message)
 
 
 class DiscoveryService:
-    """Asked while a member starts; every call blocks, and is tried again for ever."""
+    """A client that is used during startup. Every request blocks and is retried indefinitely."""
 
     def __init__(self, config: Config, log: Logger) -> None:
         """Raises ConfigError for endpoints and certificates that cannot be used."""
         self._config = config
         self._log = log
         self._prefix = f"/_etcd/registry/{config.discovery_token}"
-        self._told: set[str] = set()  # members in the log
+        self._told: set[str] = set()  # members that have already been logged
         self._tunnels: list[TLSTunnel] = []
         try:
             credentials = _credentials(config)
@@ -110,7 +112,10 @@ class DiscoveryService:
         return ",".join(list(members.values())[:size])
 
     def _check(self, key: str) -> tuple[int, dict[str, str]]:
-        """Return the cluster's size and its members so far; raises ConfigError when there is no room for ``key``."""
+        """Return the cluster size and the registered members.
+
+        Raises ConfigError if the cluster is full without ``key``.
+        """
         size, members = self._size(), self._members()
         if len(members) >= size and key not in list(members)[:size]:
             raise ConfigError("discovery: cluster is full")
@@ -130,7 +135,7 @@ class DiscoveryService:
         return size
 
     def _members(self) -> dict[str, str]:
-        """Return the entry of each registered member, in the order in which they came."""
+        """Return the value of each registered member, in order of registration."""
         prefix = f"{self._prefix}/members"
         request = rpc.RangeRequest(key=prefix.encode(), range_end=prefix[:-1].encode() + b"t")
         rows = self._ask("KV/Range", request, rpc.RangeResponse).kvs
@@ -151,7 +156,7 @@ class DiscoveryService:
     # -- calls ----------------------------------------------------------------------------------------------------
 
     def _ask(self, method: str, request: Message, kind: type[Reply]) -> Reply:
-        """Return the answer of the first endpoint that gives one."""
+        """Return the response of the first endpoint that responds."""
         pause = 1.0
         while True:
             for channel in self._channels:
@@ -175,7 +180,7 @@ class DiscoveryService:
 
     def _identity(self, channel: grpc.Channel, method: str) -> list[tuple[str, str]]:
         user, password = self._config.discovery_user, self._config.discovery_password
-        if not password:  # official members take both out of one flag only in their help text
+        if not password:  # etcd's help text documents user:password in one flag, but etcd does not implement it
             user, _, password = user.partition(":")
         if not user or method == "Auth/Authenticate":
             return []
@@ -184,13 +189,13 @@ class DiscoveryService:
 
 
 def _speaks_tls(config: Config) -> bool:
-    """Tell whether any flag is about TLS; an endpoint without a scheme goes by that."""
+    """Return whether any discovery TLS flag is set. If so, an endpoint without a scheme uses TLS."""
     files = (config.discovery_cert, config.discovery_key, config.discovery_cacert)
     return any(files) or config.discovery_insecure_skip_tls_verify or not config.discovery_insecure_transport
 
 
 def _credentials(config: Config) -> grpc.ChannelCredentials:
-    """Make credentials of files that official etcd takes, too.  Raises TLSProblem in its words."""
+    """Create credentials from the same files that etcd accepts. Raises TLSProblem with etcd's message."""
     ca, certificate, key = config.discovery_cacert, config.discovery_cert, config.discovery_key
     if certificate or key:
         check_settings(TLSInfo(cert_file=certificate, key_file=key))
@@ -201,6 +206,6 @@ def _credentials(config: Config) -> grpc.ChannelCredentials:
 
 
 def _unchecked(config: Config) -> SSLContext:
-    """Connect to a server that may show any certificate.  Raises ConnectionError."""
+    """Return a TLS context that accepts any server certificate. Raises ConnectionError."""
     own = TLSInfo(cert_file=config.discovery_cert, key_file=config.discovery_key)
     return ClientContexts(own, verify=False).current()

@@ -1,6 +1,6 @@
-"""Questions that block, asked side by side: a name server or member that is silent holds up none of the others.
+"""Runs blocking lookups concurrently, so that an unresponsive name server or member does not delay the others.
 
-Every question has a thread of its own, which ends with the process: none can be called back from the resolver.
+Each lookup runs on its own daemon thread, because a call to the resolver cannot be canceled.
 """
 
 from __future__ import annotations
@@ -18,11 +18,11 @@ from pyetcd.operations.config.initial_cluster import resolve_host
 T = TypeVar("T")
 
 PATIENCE: Final = 10.0
-"""Seconds that the lookup of a name may take: a resolver gives each of its servers five."""
+"""Timeout in seconds for a name lookup. A resolver waits five seconds for each of its servers."""
 
 
 def side_by_side(questions: Iterable[Callable[[], T]]) -> Iterator[T]:
-    """Ask all at once, and yield the answers as they come.  Raises what a question raises."""
+    """Call all functions concurrently, and yield the results as they arrive. Exceptions are propagated."""
     answers: SimpleQueue[tuple[T | None, BaseException | None]] = SimpleQueue()
     threads = [Thread(target=_answer, args=(each, answers), name="question", daemon=True) for each in questions]
     for thread in threads:
@@ -31,11 +31,11 @@ def side_by_side(questions: Iterable[Callable[[], T]]) -> Iterator[T]:
         answer, error = answers.get()
         if error is not None:
             raise error
-        yield answer  # type: ignore[misc]  # there is one where there is no error
+        yield answer  # type: ignore[misc]  # not None if there is no error
 
 
 def addresses(host: str, patience: float = PATIENCE) -> list[str]:
-    """Return the addresses of a host, in the order in which they are to be tried.  Raises OSError."""
+    """Return the addresses of a host in the order in which to try them. Raises OSError."""
     if _is_address(host):
         return [host]
     answers: SimpleQueue[tuple[list[str] | None, BaseException | None]] = SimpleQueue()
@@ -50,9 +50,9 @@ def addresses(host: str, patience: float = PATIENCE) -> list[str]:
 
 
 class Lookups:
-    """A Resolver that looks all its names up at once, when it is asked for the first of them.
+    """A Resolver that looks up all its host names concurrently on the first call.
 
-    A name without an address in time stays a name, as one without an address at all.
+    A name is returned unchanged if it has no address or if its lookup times out.
     """
 
     def __init__(

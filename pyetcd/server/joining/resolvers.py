@@ -1,4 +1,4 @@
-"""What resolv.conf says: who is asked for a name, and which names are tried."""
+"""Parses resolv.conf for the name servers and the search list."""
 
 from __future__ import annotations
 
@@ -10,21 +10,21 @@ from typing import NamedTuple
 MOST_SERVERS = 3
 MOST_DOTS = 15
 LONGEST_NAME = 254
-"""With the dot at its end."""
+"""Includes the trailing dot."""
 
 
 class Resolvers(NamedTuple):
-    """Defaults are those of Go, whose resolver official etcd uses."""
+    """Resolver settings. The defaults are those of Go's resolver, which etcd uses."""
 
     servers: Sequence[str] = ("127.0.0.1", "::1")
     search: Sequence[str] = ()
     dots: int = 1
-    """A name with fewer is tried with the search list first."""
+    """A name with fewer dots is tried with the search list first."""
     patience: float = 5.0
     attempts: int = 2
 
     def names(self, name: str) -> Iterator[str]:
-        """Return the names to ask for, in order; ``name`` alone when it ends with a dot."""
+        """Yield the names to query, in order. A name that ends with a dot is not combined with the search list."""
         if name.endswith("."):
             yield name
             return
@@ -40,7 +40,7 @@ class Resolvers(NamedTuple):
 
 
 def read_resolvers(path: str) -> Resolvers:
-    """Read a resolv.conf; one that cannot be read counts as empty."""
+    """Parse a resolv.conf file. An unreadable file is treated as empty."""
     try:
         with open(path, encoding="utf-8", errors="replace") as file:
             lines = [line.split() for line in file if line[:1] not in "#;"]
@@ -61,7 +61,7 @@ def read_resolvers(path: str) -> Resolvers:
 
 
 def _is_address(words: Sequence[str]) -> bool:
-    """Go does not look up names of name servers."""
+    """Return whether the word is an IP address. Go ignores name servers that are given by name."""
     try:
         return bool(words and ipaddress.ip_address(words[0]))
     except ValueError:

@@ -1,7 +1,7 @@
-"""How a new member finds its place in a cluster that runs (docs/protocol/membership.md#joining).
+"""Lets a new member join a running cluster (docs/protocol/membership.md#joining).
 
-One that ran before and lost its disk is refused: the votes and acknowledgements it gave would be forgotten, and with
-them perhaps writes.
+A member that has run before and lost its data is rejected. It would have forgotten its votes and acknowledgments, so
+the cluster could lose writes.
 """
 
 from __future__ import annotations
@@ -25,16 +25,16 @@ from pyetcd.state.cluster.membership import MemberInfo
 from pyetcd.transport.tls.client_contexts import ClientContexts
 
 _PATIENCE = 10.0
-"""Seconds for each answer."""
+"""Timeout in seconds for each response."""
 _GLANCE = 1.0
-"""Seconds for each answer where members that do not answer do not matter: they may all be starting."""
+"""Timeout in seconds when a response is optional, because all members may still be starting."""
 NO_ANSWER = (OSError, ValueError, LookupError, TypeError, http.client.HTTPException)
-"""What get_json() and the reading of its answer may raise."""
+"""The exceptions that get_json() and the parsing of its result can raise."""
 UNREACHABLE = "cannot fetch cluster info from peer urls: could not retrieve cluster information from the given URLs"
 
 
 class Place(NamedTuple):
-    """The place of a new member in a running cluster: who it is, and who the others are."""
+    """The identity of a new member in a running cluster, and the members of that cluster."""
 
     own_id: int
     cluster_id: int
@@ -42,7 +42,7 @@ class Place(NamedTuple):
 
 
 def find_place(config: Config, resolve: Resolver = resolve_host) -> Place:
-    """Ask the members of --initial-cluster, all at once.  Blocks.  Raises ConfigError with etcd's text."""
+    """Query the members in --initial-cluster concurrently. This blocks. Raises ConfigError with etcd's message."""
     cluster = parse_initial_cluster(config.initial_cluster)
     if config.name not in cluster:
         raise ConfigError(f'couldn\'t find local name "{config.name}" in the initial cluster configuration')
@@ -66,7 +66,7 @@ def find_place(config: Config, resolve: Resolver = resolve_host) -> Place:
 
 
 def must_begin(config: Config, own_id: int, members: Sequence[MemberInfo]) -> None:
-    """Refuse to begin a cluster that runs already, with this member in it.  Blocks.  Raises ConfigError."""
+    """Raise ConfigError if this member has already been bootstrapped in a running cluster. This blocks."""
     urls = sorted(url for member in members if member.id != own_id for url in member.peer_urls)
     if not urls:
         return
@@ -92,7 +92,10 @@ def _must_be_new(own: MemberInfo, members: Sequence[MemberInfo]) -> None:
 def _match(
     name: str, cluster: Mapping[str, Sequence[Url]], members: Sequence[MemberInfo], resolve: Resolver
 ) -> MemberInfo:
-    """Return the member with the URLs of the own entry; every other one must be in the flag, too."""
+    """Return the member whose URLs match the entry for ``name``.
+
+    All other members must also be in --initial-cluster.
+    """
     if len(cluster) != len(members):
         raise ConfigError("error validating peerURLs: member count is unequal")
     left = dict(cluster)
@@ -112,7 +115,7 @@ def _match(
 
 
 def _ask_members(url: str, context: ClientContexts, patience: float) -> tuple[int, list[MemberInfo]] | None:
-    """Ask ``url`` for the cluster's id and members; return None when it gives no usable answer."""
+    """Request the cluster ID and the members from ``url``. Return None if there is no valid response."""
     try:
         headers, body = get_json(url, "/members", context, patience)
         return int(headers["x-etcd-cluster-id"], 16), [MemberInfo.from_json(json.dumps(row).encode()) for row in body]
@@ -121,9 +124,9 @@ def _ask_members(url: str, context: ClientContexts, patience: float) -> tuple[in
 
 
 def _check_versions(config: Config, members: Sequence[MemberInfo], context: ClientContexts) -> None:
-    """Raise unless one of the other members answers, and the cluster version is not beyond this release.
+    """Raise ConfigError unless a peer responds and the cluster version is not newer than this release.
 
-    While the cluster is taken down to another release, only that one may join.
+    During a downgrade, only the target release may join.
     """
     own = parse_release(config.release.version)
     versions = list(filter(None, side_by_side(partial(_ask_version, member, context) for member in members)))
@@ -134,7 +137,7 @@ def _check_versions(config: Config, members: Sequence[MemberInfo], context: Clie
 
 
 def _ask_version(member: MemberInfo, context: ClientContexts) -> ClusterVersion | None:
-    """Return the cluster's version as a member has it; None when it does not answer."""
+    """Return the cluster version that a member reports, or None if the member does not respond."""
     for url in member.peer_urls:
         try:
             return parse_release(str(get_json(url, "/version", context, _PATIENCE)[1]["etcdcluster"]))
@@ -144,7 +147,7 @@ def _ask_version(member: MemberInfo, context: ClientContexts) -> ClusterVersion 
 
 
 def _is_taken_down(members: Sequence[MemberInfo], context: ClientContexts) -> bool:
-    """Return whether a downgrade is enabled, as the first member says that answers."""
+    """Return whether a downgrade is enabled, according to the first member that responds."""
     urls = [url for member in members for url in member.peer_urls]
     answers = side_by_side(partial(_ask_downgrade, url, context) for url in urls)
     return next((answer for answer in answers if answer is not None), False)
@@ -160,9 +163,10 @@ def _ask_downgrade(url: str, context: ClientContexts) -> bool | None:
 def get_json(
     url: str, path: str, context: ClientContexts, patience: float = _PATIENCE, body: bytes | None = None
 ) -> tuple[Mapping[str, str], Any]:
-    """Return the headers of an answer, their names in lower case, and its JSON.  Blocks; raises one of NO_ANSWER.
+    """Send a GET request, and return the response headers with lowercase names and the JSON body.
 
-    ``patience``: seconds that the lookup of the name, the connection and the answer may take, each.
+    This blocks, and raises one of NO_ANSWER. ``patience`` is the timeout in seconds, which applies separately to the
+    name lookup, the connection and the response.
     """
     parts = urlsplit(url)
     kind = http.client.HTTPSConnection if parts.scheme == "https" else http.client.HTTPConnection
@@ -181,7 +185,7 @@ def get_json(
 
 
 def _connect(host: str, port: int, patience: float) -> socket.socket:
-    """Connect to the first address of ``host`` that takes it; the lookup that http.client makes has no end."""
+    """Connect to the first reachable address of ``host``. The name lookup in http.client has no timeout."""
     failure: OSError = ConnectionError(f"{host} has no address")
     for address in addresses(host, patience):
         try:

@@ -1,4 +1,4 @@
-"""Members of a new cluster out of the DNS: ``--discovery-srv`` and ``--discovery-srv-name``."""
+"""Discovers the members of a new cluster from DNS SRV records (``--discovery-srv`` and ``--discovery-srv-name``)."""
 
 from __future__ import annotations
 
@@ -25,15 +25,15 @@ _SERVICES = (("https", "etcd-server-ssl"), ("http", "etcd-server"))
 
 
 class NotFound(Exception):
-    """The DNS has no answer; the text is Go's."""
+    """The DNS lookup failed. The message matches Go's."""
 
 
 class NoAnswer(OSError):
-    """A name server sent something that is not the answer."""
+    """A name server sent a message that is not a valid response to the query."""
 
 
 def find_members(config: Config, log: Logger) -> tuple[list[str], str]:
-    """Return ``name=URL`` of each member, and what went wrong; blocks."""
+    """Return ``name=URL`` for each member, and the text of any errors. This blocks."""
     nodes: list[str] = []
     problems = []
     suffix = f"-{config.discovery_srv_name}" if config.discovery_srv_name else ""
@@ -58,7 +58,10 @@ def find_members(config: Config, log: Logger) -> tuple[list[str], str]:
 
 
 def _nodes(config: Config, scheme: str, service: str) -> Iterator[str]:
-    """Yield the members of a service: the one with an address of our own gets our name, the others numbers."""
+    """Yield the members of a service.
+
+    The member at an advertised address gets the local name, and others are numbered.
+    """
     found = lookup(f"_{service}._tcp.{config.discovery_srv}")
     advertised = config.initial_advertise_peer_urls
     resolve = Lookups([*(url.hostname for url in advertised), *(host for host, _ in found)])
@@ -77,7 +80,7 @@ def _nodes(config: Config, scheme: str, service: str) -> Iterator[str]:
 
 
 def _address(host: str, resolve: Resolver) -> str:
-    """Return the address of a host, empty when it has none."""
+    """Return the IP address of a host, or an empty string if it has none."""
     found = resolve(host)
     try:
         return str(ipaddress.ip_address(found))
@@ -86,9 +89,9 @@ def _address(host: str, resolve: Resolver) -> str:
 
 
 def lookup(name: str) -> list[tuple[str, int]]:
-    """Hosts and ports of the SRV records, best first.  Raises NotFound.
+    """Return the hosts and ports of the SRV records, in order of preference. Raises NotFound.
 
-    As Go's resolver, which official etcd asks: one server after another, and one name of the search list after another.
+    Like Go's resolver, which etcd uses, this tries the servers and the names from the search list one at a time.
     """
     resolvers = read_resolvers(RESOLVERS)
     problem = ""
@@ -101,7 +104,7 @@ def lookup(name: str) -> list[tuple[str, int]]:
 
 
 def _lookup_one(name: str, resolvers: Resolvers) -> list[tuple[str, int]]:
-    """Ask for the records of exactly this name.  Raises NotFound with the server and the reason."""
+    """Query the records of exactly this name. Raises NotFound with the server and the reason."""
     problem = ""
     for server in [*resolvers.servers] * resolvers.attempts:
         asked = f"[{server}]" if ":" in server else server
@@ -118,7 +121,10 @@ def _lookup_one(name: str, resolvers: Resolvers) -> list[tuple[str, int]]:
 
 
 def _records(answer: dns.Message) -> list[tuple[str, int]]:
-    """Return the targets in an answer, none for an unknown name; raises OSError when another server may know more."""
+    """Return the targets in a response, or an empty list for an unknown name.
+
+    Raises OSError if another server should be tried.
+    """
     if answer.rCode not in (dns.OK, dns.ENAME):
         raise OSError("server misbehaving")
     if answer.rCode == dns.OK and not (answer.answers or answer.additional or answer.auth or answer.recAv):
@@ -129,7 +135,7 @@ def _records(answer: dns.Message) -> list[tuple[str, int]]:
 
 
 def _ask(server: str, name: str, patience: float) -> dns.Message:
-    """Over UDP, and over TCP when the answer does not fit.  Raises OSError."""
+    """Send the query over UDP, and repeat it over TCP if the response is truncated. Raises OSError."""
     question = dns.Message(id=secrets.randbelow(1 << 16), recDes=1)
     question.addQuery(name.encode(), dns.SRV, dns.IN)
     data = question.toStr()
@@ -145,7 +151,7 @@ def _ask(server: str, name: str, patience: float) -> dns.Message:
 
 
 def _await_answer(udp: socket.socket, id: int, patience: float) -> dns.Message:
-    """Wait for the answer, and pass over what cannot be it: anybody may send that."""
+    """Wait for the response. Datagrams that do not match the query are ignored, because anyone can send them."""
     end = time.monotonic() + patience
     while (left := end - time.monotonic()) > 0:
         udp.settimeout(left)

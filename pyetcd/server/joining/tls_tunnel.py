@@ -1,4 +1,4 @@
-"""A socket of our own in front of a TLS server: gRPC's client cannot leave a certificate unchecked, OpenSSL can."""
+"""A local proxy to a TLS server. The gRPC client cannot skip certificate verification, but OpenSSL can."""
 
 from __future__ import annotations
 
@@ -21,16 +21,16 @@ from pyetcd.transport.net.reactor.reactor import LoopReactor
 from pyetcd.transport.net.turns import Reactor
 
 _PATIENCE = 60.0
-"""Seconds a connection may take to come about."""
+"""Connection timeout in seconds."""
 
 
 class TLSTunnel:
-    """Carries each connection to ``address`` on to ``host:port``, encrypted; on a thread of its own."""
+    """Forwards each connection to ``address`` to ``host:port`` over TLS. Runs on its own thread."""
 
     def __init__(self, host: str, port: int, context: ssl.SSLContext, failed: Callable[[Exception], object]) -> None:
-        """``failed`` hears, on that thread, why a connection could not be made."""
+        """``failed`` is called on the tunnel's thread with the error of each failed connection attempt."""
         context.set_alpn_protocols(["h2"])
-        self._folder = TemporaryDirectory(prefix="pyetcd-")  # for no other user
+        self._folder = TemporaryDirectory(prefix="pyetcd-")  # not accessible to other users
         path = str(Path(self._folder.name) / "tls")
         self.address = f"unix:{path}"
         self._reactor: Reactor = LoopReactor()
@@ -41,7 +41,7 @@ class TLSTunnel:
         blockingCallFromThread(self._reactor, self._reactor.listenUNIX, path, tunnel)  # type: ignore[arg-type]
 
     def close(self) -> None:
-        """Whatever is under way is cut off."""
+        """Stop the tunnel and drop any open connections."""
         self._reactor.callFromThread(self._reactor.stop)
         self._thread.join()
         self._reactor.close()
@@ -49,7 +49,7 @@ class TLSTunnel:
 
 
 class _Anybody:
-    """Lets every server be the one that was meant."""
+    """Provides a TLS context and accepts any server identity."""
 
     def __init__(self, context: ssl.SSLContext) -> None:
         self._context = context
@@ -61,7 +61,7 @@ class _Anybody:
 
 
 class _Entrance(Factory):
-    """Has each connection carried on to ``url``."""
+    """Forwards each accepted connection to ``url``."""
 
     noisy = False
 
@@ -84,7 +84,7 @@ class _Entrance(Factory):
 
 
 class _End(Proxy):
-    """An end of the tunnel; the other end is closed behind the last byte."""
+    """One end of the tunnel. When it closes, the other end is closed after its last byte has been sent."""
 
     transport: Any
 
@@ -95,11 +95,11 @@ class _End(Proxy):
 
 
 class _Far(_End, ProxyClient):
-    """The end at the server, which is encrypted."""
+    """The encrypted connection to the server."""
 
 
 class _Near(_End):
-    """The client's: nothing is read from it until there is a server to send it to."""
+    """The connection from the client. Reading is paused until the connection to the server is established."""
 
     def __init__(self, connect: Callable[[_Near], object]) -> None:
         self._connect = connect

@@ -1,1 +1,1 @@
-"""A member that follows another cluster."""
+"""A member that replicates another cluster during a migration."""

@@ -1,6 +1,7 @@
-"""The member as a mirror drives it on threads of its own: every call is done on the loop, and waited for.
+"""The interface through which ``pyetcd migrate`` controls a mirror member from other threads.
 
-So what a call returns is done, and what it says is applied is on disk.  ``pyetcd migrate`` is the one who calls."""
+Each call runs on the event loop and blocks until it has finished. Changes that a call reports as applied are on disk.
+"""
 
 from __future__ import annotations
 
@@ -25,13 +26,13 @@ from pyetcd.state.mvcc.query import Change
 from pyetcd.state.mvcc.record import body_of
 
 T = TypeVar("T")
-PATIENCE = 60.0  # seconds a call waits for the loop
-PACE_SECONDS = 0.02  # between writes that WritePolicy.SLOW lets pass
+PATIENCE = 60.0  # seconds that a call waits for the event loop
+PACE_SECONDS = 0.02  # the interval at which WritePolicy.SLOW releases writes
 DEACTIVATE = 2
 
 
 class MirrorControl:
-    """The member, for its mirror; migrate/member.py says what each call promises."""
+    """Controls a mirror member. migrate/member.py documents the contract of each method."""
 
     def __init__(self, mirror: MirroredMember, end: Callable[[], object]) -> None:
         """``end`` stops the server."""
@@ -42,7 +43,7 @@ class MirrorControl:
         self._end = end
 
     def _do(self, action: Callable[[], T]) -> T:
-        """Run ``action`` on the loop and wait for what it returns."""
+        """Run ``action`` on the event loop, wait for it, and return its result."""
         future: Future[T] = Future()
 
         def run() -> None:
@@ -54,11 +55,11 @@ class MirrorControl:
         self._loop.from_thread(run)
         return future.result(PATIENCE)
 
-    # -- what is mirrored -------------------------------------------------------------------------------------------
+    # -- replication ------------------------------------------------------------------------------------------------
 
     @property
     def revision(self) -> int:
-        """Acknowledged means on disk, so a restart finds it again."""
+        """The current revision. Acknowledged revisions are on disk, so they survive a restart."""
         return self._member.store.revision
 
     @property
@@ -66,7 +67,7 @@ class MirrorControl:
         return self._member.store.compact_revision
 
     def mirror(self, requests: Sequence[bytes]) -> list[str]:
-        """Write all requests in one write of the log; return the keys that came out otherwise than at the source."""
+        """Apply all requests with one WAL write, and return the keys whose results differ from the source cluster's."""
         futures: list[Future[ApplyResult]] = []
 
         def propose() -> None:

@@ -1,8 +1,8 @@
-"""Writes of a fenced member on their way to the cluster it mirrors, and the answers on their way back.
+"""Forwards the writes of a fenced member to the source cluster, and returns the responses.
 
-An answer waits until the mirror has got to its revision: who reads here after a write finds it.  Reads are as new as
-those of the other cluster (source_reads.py).  The header is this member's own.  While authentication is on no write is
-forwarded: a login here means nothing there.
+A response is delayed until the mirror has reached its revision, so a client can read its own writes. Reads are as
+current as reads from the source cluster (source_reads.py). Each response gets this member's header. Writes are not
+forwarded while authentication is enabled, because this member's tokens are not valid in the source cluster.
 """
 
 from __future__ import annotations
@@ -28,18 +28,18 @@ if TYPE_CHECKING:
     from pyetcd.member.member import Member
 
 Answered = Callable[[bytes, int, str], object]
-"""Called with the answer (body, 0, "") or the refusal (b"", code, text); on any thread."""
+"""Called on any thread with (body, 0, "") for a response, or with (b"", code, message) for an error."""
 
 
 class Outbound(SourceCluster, Protocol):
-    """The other cluster."""
+    """The connection to the source cluster."""
 
     def send(self, path: str, message: bytes, answered: Answered) -> Callable[[], None]:
-        """Send one call; the result cancels it."""
+        """Send one request, and return a function that cancels it."""
 
 
 class Forwarding:
-    """Implements mirror.write_gate.Forwarder; runs on the loop."""
+    """Implements mirror.write_gate.Forwarder. Runs on the event loop."""
 
     def __init__(self, member: Member, outbound: Outbound, loop: ServerLoop) -> None:
         self.member = member
@@ -53,7 +53,7 @@ class Forwarding:
 
     @property
     def under_way(self) -> int:
-        """Calls the other cluster has not answered."""
+        """The number of forwarded requests that are waiting for the source cluster."""
         return len(self._under_way)
 
     def unary(self, call: Call, path: bytes, message: bytes) -> None:
@@ -66,20 +66,20 @@ class Forwarding:
         call.on_cancel = cancel
 
     def send_renewal(self, path: str, message: bytes, answered: Answered) -> None:
-        """Send one request of a stream; ``answered`` is called on the loop."""
+        """Forward one request of a keep-alive stream. ``answered`` is called on the event loop."""
         self.outbound.send(path, message, partial(self._loop.from_thread, answered))
 
     def stream(self, call: Call, path: bytes) -> KeepAlives:
-        """Forward a stream of renewals, the only one that is."""
+        """Forward a lease keep-alive stream. No other streams are forwarded."""
         return KeepAlives(self, call, path.decode())
 
     def end_renewals(self, text: str) -> None:
-        """End all streams: leases live here from now on, and their clients have to begin anew."""
+        """End all keep-alive streams. This member now owns the leases, so clients must open new streams."""
         for each in list(self.renewals):
             each.end(Code.UNAVAILABLE, text)
 
     def end_waiting(self) -> None:
-        """Cancel calls that wait for other clients: they would wait for ever."""
+        """Cancel the requests that are waiting for other clients, because they would wait forever."""
         for path, cancel in list(self._under_way.values()):
             if path in WAITS_FOR_OTHERS:
                 cancel()
@@ -90,7 +90,7 @@ class Forwarding:
         if code:
             call.fail(code, text)
             return
-        revision = rpc.PutResponse.FromString(body).header.revision  # all responses have the header in one place
+        revision = rpc.PutResponse.FromString(body).header.revision  # the header is the same field in all responses
         self.when(revision, for_call(call, partial(self._reply, call, revision, body)))
 
     def _reply(self, call: Call, revision: int, body: bytes) -> None:
@@ -105,18 +105,18 @@ class Forwarding:
             heappush(self._waiting, (revision, self._order, action))
 
     def arrived(self) -> None:
-        """Run what has waited for the mirror's present revision."""
+        """Run the actions that were waiting for the mirror to reach its current revision."""
         revision = self.member.store.revision
         while self._waiting and self._waiting[0][0] <= revision:
             action = heappop(self._waiting)[2]
             try:
                 action()
             except Exception as error:
-                self._loop.failed(error, None)  # its call has ended
+                self._loop.failed(error, None)  # the action's request has already finished
 
 
 class KeepAlives:
-    """A stream of renewals: there is one call there for each, one after the other, answered in order."""
+    """A forwarded keep-alive stream. Each renewal is sent as a separate request, one at a time and in order."""
 
     def __init__(self, forwarding: Forwarding, call: Call, path: str) -> None:
         self._forwarding = forwarding
@@ -136,7 +136,7 @@ class KeepAlives:
         self._next()
 
     def end(self, code: Code, text: str = "") -> None:
-        """End the stream; the client hears no more."""
+        """End the stream with the given status."""
         self._forwarding.renewals.discard(self)
         if code is Code.OK:
             self.call.finish()

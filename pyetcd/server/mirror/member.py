@@ -1,4 +1,4 @@
-"""A member that mirrors another cluster, behind a write gate, until it takes the writes itself."""
+"""A member that replicates another cluster behind a write gate until the cutover makes it the primary."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ TAKEN_OVER = "etcdserver: this member takes the writes from now on"
 
 
 class MirroredMember:
-    """The switch between this member and another cluster: which of them takes the writes.  Runs on the loop."""
+    """Switches the primary role between this member and the other cluster. Runs on the event loop."""
 
     def __init__(self, parts: MemberParts, duties: LeaderDuties, *, takes_writes: bool) -> None:
         self.parts = parts
@@ -31,22 +31,23 @@ class MirroredMember:
         self.gate = WriteGate(failed=parts.loop.failed)
         parts.services.router.intercept(Layer.MIRROR, INTERCEPTED, self.gate.intercept)
         parts.services.router.intercept(Layer.MIRROR, (MEMBER_ADD,), lambda _, start: partial(self._add_member, start))
-        # Closed it waits for the migration, which knows what to do with writes a moment after the ports have opened.
+        # Until the migration sets a policy, shortly after the ports open, a member that is not the primary holds
+        # writes.
         self.gate.set(WritePolicy.OPEN if takes_writes else WritePolicy.HOLD)
 
     def _add_member(self, start: Callable[[Call, bytes], object], call: Call, message: bytes) -> None:
-        """Refuse other members while this one may have to mirror the other cluster, again perhaps."""
+        """Reject new members while this member may still need to replicate the other cluster, as after a rollback."""
         if self.admits_others:
             start(call, message)
         else:
             fail(call, Migrating())
 
     def forward_to(self, forwarding: Forwarding) -> None:
-        """Set where the gate sends writes while it forwards them."""
+        """Set the destination for the writes that the gate forwards."""
         self.gate.forwarder = self.forwarding = forwarding
 
     def take_over(self) -> None:
-        """Take writes, let leases end and compact from now on; nothing changes when it does so already."""
+        """Accept writes, and start lease expiry and auto-compaction. This is idempotent."""
         if not self.takes_writes:
             self.takes_writes = True
             self._duties.start()
@@ -55,7 +56,7 @@ class MirroredMember:
             self.forwarding.end_renewals(TAKEN_OVER)
 
     def hand_over(self, policy: WritePolicy) -> None:
-        """Leave the writes to another cluster from now on."""
+        """Stop accepting writes, because the other cluster becomes the primary."""
         self.takes_writes = False
         self.gate.set(policy)
         self._duties.stop()

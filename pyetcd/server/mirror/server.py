@@ -1,4 +1,4 @@
-"""A server whose member mirrors another cluster, and tells the mirror when it serves and when it ends."""
+"""A server for a mirror member, which notifies the migration when it begins to serve and when it stops."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ HAS_OTHERS = (
 
 
 class MirrorServer:
-    """A Server and its mirror, started and stopped together (process.serve.Running)."""
+    """Starts and stops a Server together with its mirror. Implements process.serve.Running."""
 
     def __init__(
         self,
@@ -30,11 +30,12 @@ class MirrorServer:
         stopping: Callable[[], object],
         end: Callable[[], object],
     ) -> None:
-        """
-        takes_writes  from the start
-        serving       is given the control of the member once it serves
-        stopping      runs before anything is stopped, on a thread of its own
-        end           what MirrorControl.stop() does
+        """Wrap ``server`` as a mirror.
+
+        - ``takes_writes`` says whether the member accepts writes from the start.
+        - ``serving`` is called with the member's MirrorControl when the member begins to serve.
+        - ``stopping`` is called on a separate thread before anything is stopped.
+        - ``end`` implements MirrorControl.stop().
         """
         self._server = server
         self._mirror = MirroredMember(server.parts, server.duties, takes_writes=takes_writes)
@@ -43,7 +44,7 @@ class MirrorServer:
         self._end = end
 
     def start(self) -> Deferred[None]:
-        """Start the server; raises StartError when the member is not alone."""
+        """Start the server. Raises StartError if the cluster has other members."""
         if not self._server.parts.member.engine.is_alone:
             raise StartError(HAS_OTHERS)
         return self._server.start()
@@ -57,8 +58,8 @@ class MirrorServer:
 
     async def _stop(self) -> None:
         reactor = self._server.parts.loop.reactor
-        try:  # on a thread: what it has to undo needs the member
+        try:  # on a thread, because the cleanup needs the member to keep running
             await deferToThreadPool(reactor, reactor.getThreadPool(), self._stopping)
-        except Exception as error:  # our own bug: the server stops all the same
+        except Exception as error:  # a bug in pyetcd; the server must still stop
             self._server.parts.log.error("failed to stop in order", error=error)
         await self._server.stop()

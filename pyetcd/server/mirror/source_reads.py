@@ -1,7 +1,8 @@
-"""Linearizable reads of a member that mirrors another cluster and takes writes to it.
+"""Linearizable reads on a mirror that forwards its writes to the source cluster.
 
-The other cluster has the last word, so it is asked how far it is, as a follower asks its leader, and the read waits
-until the mirror has got there.  One question serves every read that came before it was asked.
+The source cluster is the primary. Like a follower that asks its leader for the read index, the mirror requests the
+source's current revision, and the read waits until the mirror has reached it. One request serves all reads that arrived
+before it was sent.
 """
 
 from __future__ import annotations
@@ -16,23 +17,23 @@ from pyetcd.server.server_loop import ServerLoop
 from pyetcd.transport.http2.call import Call
 from pyetcd.transport.http2.method import Code
 
-PATIENCE = 7.0  # seconds; a follower of official etcd gives a read up after as many
+PATIENCE = 7.0  # seconds, the same as the read timeout of an etcd follower
 Read = tuple[Call, Callable[[], object]]
 Known = Callable[[int, str], object]
-"""Called with (revision, "") or (0, why it cannot be known); on any thread."""
+"""Called on any thread with (revision, "") on success, or with (0, error message) on failure."""
 
 
 class SourceCluster(Protocol):
-    """The other cluster."""
+    """The cluster that is being replicated."""
 
     def latest(self, known: Known) -> None:
-        """Ask for the revision that everything acknowledged before now is at or before."""
+        """Request a revision that includes every write acknowledged so far."""
 
 
 class SourceReads:
-    """The reads that wait; used on the loop.
+    """The reads that are waiting for the mirror to catch up. Runs on the event loop.
 
-    ``when(revision, action)`` runs an action once the mirror has a revision.
+    ``when(revision, action)`` runs an action once the mirror has reached a revision.
     """
 
     def __init__(
@@ -45,7 +46,7 @@ class SourceReads:
         self._asking = False
 
     def read(self, call: Call, action: Callable[[], object]) -> None:
-        """Run ``action`` with everything there that was acknowledged anywhere before now; the call fails otherwise."""
+        """Run ``action`` once the mirror has every write acknowledged so far, or fail the request if it cannot."""
         self._next.append((call, action))
         if not self._asking:
             self._ask()
@@ -72,7 +73,7 @@ class SourceReads:
             if call.open:
                 try:
                     action()
-                except Exception as error:  # the others are served
+                except Exception as error:  # the remaining reads are still served
                     self._loop.failed(error, call)
 
 

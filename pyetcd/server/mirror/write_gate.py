@@ -1,8 +1,8 @@
-"""The write gate of a member that mirrors another cluster: reads pass, writes are refused, held back or forwarded.
+"""The write gate of a mirror, which lets reads pass and rejects, holds or forwards writes.
 
-It stands in front of the methods, so that a member without one pays nothing.  What is held back is let through, in the
-order it came, when the gate opens; it is refused when the gate closes again.  Where writes are forwarded, reads wait
-until they are as new as at the other cluster.
+The gate is an interceptor, so a member without a gate has no overhead. Held writes proceed in arrival order when the
+gate opens, and are rejected if the policy changes to REFUSE. While writes are forwarded, reads wait until the mirror
+has caught up with the source cluster.
 """
 
 from __future__ import annotations
@@ -39,40 +39,40 @@ WRITES = frozenset(
         ),
     )
 )  # fmt: skip
-"""Methods that change what is mirrored."""
+"""Methods that modify replicated data."""
 READS = frozenset((b"/etcdserverpb.KV/Range", b"/etcdserverpb.KV/RangeStream"))
-"""Methods that promise the present unless asked for less."""
+"""Methods that are linearizable unless the request asks for a serializable read."""
 INTERCEPTED = WRITES | READS
 MOST_WAITING = 10_000
-"""Calls that may wait at a gate that holds; more are refused."""
+"""The maximum number of held requests. Further requests are rejected."""
 
 
 class WritePolicy(Enum):
-    """The rule for writes."""
+    """What the gate does with writes."""
 
-    OPEN = "open"  # everything passes
+    OPEN = "open"  # all requests pass
     REFUSE = "refuse"
-    HOLD = "hold"  # writes wait for the gate to open or to refuse
-    SLOW = "slow"  # writes wait for ``allow``; everything else passes
-    FORWARD = "forward"  # writes go to the cluster that is mirrored
+    HOLD = "hold"  # writes wait until the policy changes
+    SLOW = "slow"  # writes wait for ``allow``, and all other requests pass
+    FORWARD = "forward"  # writes go to the source cluster
 
 
 HOLDING = (WritePolicy.HOLD, WritePolicy.SLOW)
 ELSEWHERE = (WritePolicy.FORWARD, WritePolicy.HOLD)
-"""While another cluster has the last word, or may have got it back already."""
+"""The policies under which the other cluster is the primary, or may already be the primary again."""
 
 
 class Forwarder(Protocol):
-    """Takes writes to the other cluster."""
+    """Forwards writes to the source cluster."""
 
     def unary(self, call: Call, path: bytes, message: bytes) -> None:
-        """Answer ``call`` with what the other cluster says."""
+        """Forward a request, and respond to ``call`` with the source cluster's response."""
 
     def stream(self, call: Call, path: bytes) -> Inbound:
-        """Answer a stream with what the other cluster says."""
+        """Forward a stream, and relay the source cluster's responses."""
 
     def read(self, call: Call, action: Callable[[], object]) -> None:
-        """Run ``action`` once this member has everything the other cluster had when the call came."""
+        """Run ``action`` once this member has every write that the source cluster had when the request arrived."""
 
 
 def _raise(error: Exception, _call: WaitingCall | None) -> None:
@@ -80,7 +80,7 @@ def _raise(error: Exception, _call: WaitingCall | None) -> None:
 
 
 class WriteGate:
-    """Decides what becomes of each write.  ``failed``: see member.loop.Loop."""
+    """Applies the current WritePolicy to each write. For ``failed``, see member.loop.Loop."""
 
     def __init__(
         self,
@@ -93,19 +93,19 @@ class WriteGate:
         self._waiting: list[tuple[Start, Call, bytes]] = []
 
     def intercept(self, method: Method, start: Start) -> Start:
-        """Ask the gate before each call of one of the methods in INTERCEPTED."""
+        """Wrap the handler of a method in INTERCEPTED, so that each request passes through the gate."""
         if method.path in READS:
             return partial(self._read, range_is_serializable, start)
         return partial(self._stream if method.kind is Kind.BIDI else self._unary, method, start)
 
     def set(self, state: WritePolicy) -> None:
-        """Change the rule; what is held back follows it, unless the gate goes on holding."""
+        """Change the policy, and apply it to the held requests unless the new policy also holds writes."""
         self.state = state
         if state not in HOLDING:
             self._try_again(len(self._waiting))
 
     def allow(self, count: int) -> None:
-        """Let that many of the writes that wait pass, the oldest first."""
+        """Release up to ``count`` held writes, oldest first."""
         state, self.state = self.state, WritePolicy.OPEN
         self._try_again(count)
         self.state = state
@@ -149,26 +149,26 @@ class WriteGate:
     def _stream(self, method: Method, start: Start, call: Call) -> Inbound | None:
         if self.state in (WritePolicy.OPEN, WritePolicy.SLOW):
             return start(call)
-        if self.state in ELSEWHERE and self.forwarder is not None:  # renewals change no revision, so they go on
+        if self.state in ELSEWHERE and self.forwarder is not None:  # renewals do not change the revision
             return self.forwarder.stream(call, method.path)
         fail(call, Fenced())
         return _Refused()
 
 
 class _Refused:
-    """A stream that was refused, and has its answer."""
+    """A stream that has already been rejected."""
 
     def message(self, body: bytes) -> None:
-        """Do nothing: the refusal was its answer."""
+        """Ignore the message, because the stream has ended."""
 
     def half_close(self) -> None:
-        """Do nothing: the refusal was its answer."""
+        """Do nothing, because the stream has ended."""
 
 
 def only_reads(message: bytes) -> bool:
-    """Return whether a transaction's bytes hold no write.
+    """Return whether an encoded transaction is read-only.
 
-    Bytes that are no transaction are left to the service to refuse.
+    An invalid message counts as read-only, so that the service rejects it.
     """
     try:
         return is_read_only(parse_txn(rpc.TxnRequest, message))
@@ -177,9 +177,9 @@ def only_reads(message: bytes) -> bool:
 
 
 def range_is_serializable(message: bytes) -> bool:
-    """Return whether a range may be answered from what this member has.
+    """Return whether an encoded range request is serializable.
 
-    Bytes that are no range are left to the service to refuse.
+    An invalid message counts as serializable, so that the service rejects it.
     """
     try:
         return rpc.RangeRequest.FromString(message).serializable
@@ -188,7 +188,7 @@ def range_is_serializable(message: bytes) -> bool:
 
 
 def txn_is_serializable(message: bytes) -> bool:
-    """Return whether a transaction that only reads may be answered from what this member has."""
+    """Return whether an encoded read-only transaction is serializable."""
     try:
         return is_serializable(parse_txn(rpc.TxnRequest, message))
     except DecodeError:

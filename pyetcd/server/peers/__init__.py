@@ -1,1 +1,1 @@
-"""One member among others: connections, calls, states sent and received, and who leads."""
+"""Communication with the other members: connections, requests, snapshot transfers and leader changes."""

@@ -1,4 +1,4 @@
-"""Which raft a member runs on: the engine of a single voter, or the one of a member among others."""
+"""Selects the Raft engine of a member: the single-node engine or the multi-node engine."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ Chance = Callable[[int], int]
 def first_engine(
     config: Config, own_id: int, members: Sequence[MemberInfo], chance: Chance = random.randrange
 ) -> Engine:
-    """Make the engine of a member that never ran; its first entries add ``members``.  Raises ConfigError."""
+    """Create the engine of a new member, whose first entries add ``members``. Raises ConfigError."""
     entries = bootstrap_entries([(member.id, member.to_json()) for member in members])
     if len(members) == 1:
         return SoloEngine.bootstrap(own_id, entries)
@@ -40,7 +40,7 @@ def first_engine(
 def engine_for_others(
     config: Config, membership: Membership, chance: Chance = random.randrange
 ) -> Callable[[Engine], Engine]:
-    """Makes the next engine out of that of a member alone, which is to have others.  Raises ConfigError."""
+    """Return a function that converts a single-node engine to a multi-node engine. Raises ConfigError."""
     kind = _cluster_engine()
     return lambda alone: kind.succeed(alone, membership.conf_state(), **_settings(config, chance))
 
@@ -55,9 +55,10 @@ def next_engine(
     *,
     chance: Chance = random.randrange,
 ) -> Engine:
-    """Make the engine of a member that goes on; ``entries`` follow what is applied in ``backend``.  Raises ConfigError.
+    """Create the engine of a restarting or joining member. Raises ConfigError.
 
-    One that is new in a cluster has nothing yet: all it will know comes from the leader.
+    ``entries`` are the entries after the applied index of ``backend``. A joining member has no entries yet, and
+    receives everything from the leader.
     """
     membership = Membership(backend, 0, config.max_learners)
     membership.load()
@@ -94,9 +95,10 @@ def _settings(config: Config, chance: Chance) -> _Settings:
 
 
 def has_others(own_id: int, known: Sequence[int], entries: Sequence[Entry]) -> bool:
-    """Tell whether there are other members, or have been in this part of the log.
+    """Return whether the cluster has other members, or had any during ``entries``.
 
-    A new member that has heard nothing but a term yet knows of nobody, itself included: it waits for the leader's log.
+    A joining member that has received only a term does not know any member yet, not even itself. It also counts as
+    having peers, and waits for the leader's log.
     """
     changes = (decode_conf_change(entry.data) for entry in entries if entry.type == EntryType.CONF_CHANGE)
     return {*known, *(change.node_id for change in changes)} != {own_id}

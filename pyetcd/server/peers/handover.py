@@ -1,4 +1,4 @@
-"""A leader that is to stop hands leadership over first (docs/protocol/cluster.md#stopping)."""
+"""Transfers leadership before a leader stops (docs/protocol/cluster.md#stopping)."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from pyetcd.member.member import Member
 
 
 class Handover:
-    """Happens once in the life of a member, and only if it leads."""
+    """The leadership transfer at shutdown. It happens at most once, and only if the member is the leader."""
 
     def __init__(self, member: Member, log: LineLog) -> None:
         self._member = member
@@ -18,10 +18,10 @@ class Handover:
         self._own = {"local-member-id": f"{member.id:x}"}
         self._began = 0.0
         self._cancel: Callable[[], object] = bool
-        self._done: Callable[[], object] | None = None  # while it is under way
+        self._done: Callable[[], object] | None = None  # set during the transfer
 
     def begin(self, done: Callable[[], object]) -> None:
-        """``done`` is called when another member leads, when none can be had, or when it takes too long."""
+        """Start the transfer. ``done`` is called when it succeeds, is skipped or times out."""
         member, log, own = self._member, self._log, self._own
         leader = {"current-leader-member-id": f"{member.leader:x}"}
         voters = [id for id, info in member.membership.members.items() if not info.is_learner and id != member.id]
@@ -41,7 +41,7 @@ class Handover:
         done()
 
     def follow_leader(self) -> None:
-        """Take note of another leader, or of none for the moment."""
+        """Handle a leader change, and finish the transfer if another member is now the leader."""
         member = self._member
         if self._done is not None and member.leader not in (0, member.id):
             ids = {"old-leader-member-id": f"{member.id:x}", "new-leader-member-id": f"{member.leader:x}"}

@@ -1,4 +1,4 @@
-"""The end of streams that want a leader, when there is none for too long (docs/protocol/watch.md)."""
+"""Ends the streams that require a leader when there has been no leader for too long (docs/protocol/watch.md)."""
 
 from __future__ import annotations
 
@@ -10,11 +10,11 @@ from pyetcd.member.member import Member
 from pyetcd.server.services import Services
 
 PATIENCE = 2.5
-"""Election timeouts without a leader; etcd counts ticks of its own, and ends them after two to three."""
+"""The limit, in election timeouts. etcd uses its own ticker, and ends the streams after two to three timeouts."""
 
 
 class Leaderless:
-    """Watches and keep-alives with the header ``hasleader`` live through an election, not without quorum."""
+    """Lets watch and keep-alive streams with the ``hasleader`` header survive an election, but not a loss of quorum."""
 
     def __init__(self, member: Member, services: Services, election_seconds: float) -> None:
         self._member = member
@@ -23,7 +23,7 @@ class Leaderless:
         self._cancel: Callable[[], None] | None = None
 
     def follow_leader(self) -> None:
-        """Take note that there is a leader again, or none any more."""
+        """Start the timer when the leader is lost, and cancel it when there is a leader again."""
         if self._cancel is not None:
             self._cancel()
             self._cancel = None

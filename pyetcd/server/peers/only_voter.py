@@ -1,6 +1,6 @@
-"""Whether a member that has known others can do without the raft engine.
+"""Determines whether a member that has had peers can run without the Raft extension.
 
-Neither a learner, nor an addition that was refused, nor --force-new-cluster must keep a member from its data.
+A learner, a rejected addition or --force-new-cluster must not prevent a member from serving its data.
 """
 
 from __future__ import annotations
@@ -17,7 +17,10 @@ from pyetcd.state.mvcc.memory import MemoryBackend
 
 
 def is_only_voter(own_id: int, applied: Membership, entries: Sequence[Entry], commit: int) -> bool:
-    """Tell whether no other member has a vote from ``commit`` on, by trying the changes among ``entries`` on a copy."""
+    """Return whether this member is the only voter from index ``commit`` onward.
+
+    The membership changes in ``entries`` are applied to a copy of the membership.
+    """
     trial = Membership(MemoryBackend(), 0, applied.max_learners, False, dict(applied.members), set(applied.removed))
     for entry in (entry for entry in entries if entry.type == EntryType.CONF_CHANGE):
         if entry.index > commit and set(trial.conf_state().voters) - {own_id}:

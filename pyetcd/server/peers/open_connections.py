@@ -1,4 +1,4 @@
-"""Connections to peers that stay open between two questions: with TLS a new one costs ten times a question."""
+"""A pool of persistent connections to peers. With TLS, a new connection costs ten times as much as a request."""
 
 from __future__ import annotations
 
@@ -8,11 +8,11 @@ from pyetcd.consensus.rafthttp.dialer import Dialer
 from pyetcd.consensus.rafthttp.http_client import Answer, PeerConnection
 
 MOST_IDLE = 8
-"""To one URL."""
+"""The maximum number of idle connections for each URL."""
 
 
 class OpenConnections:
-    """Connections to the leader: one for each question under way, and those that wait for the next question."""
+    """A connection pool. Each request in flight has its own connection, and idle connections are reused."""
 
     def __init__(self, dialer: Dialer) -> None:
         self._dialer = dialer
@@ -20,7 +20,7 @@ class OpenConnections:
         self._closed = False
 
     async def ask(self, method: str, url: str, path: str, headers: Mapping[str, str], body: bytes) -> Answer:
-        """Raises OSError.  What a peer has closed while it was idle is no failure."""
+        """Send a request, and retry it if the peer had closed the idle connection. Raises OSError."""
         while (connection := self._take(url)) is not None:
             try:
                 return await self._ask(connection, method, url, path, headers, body)

@@ -104,7 +104,7 @@ def _remove(storage: DiskStorage, index: int) -> None:
 
 
 class StateOnDisk:
-    """A received_state.NewState in RocksDB."""
+    """Implements received_state.NewState with RocksDB."""
 
     _backend: RocksBackend
 

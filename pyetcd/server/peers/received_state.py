@@ -133,9 +133,9 @@ def check_index(consistent_index: int, snapshot_index: int) -> None:
 
 
 def read_state(database: str, index: Index) -> int | None:
-    """Fill a new index and its empty backend, in one walk over the file; see rebuild.load.
+    """Fill a new index and its empty backend in one pass over the file. See rebuild.load.
 
-    Raises BrokenFile or ValueError when something in the file does not hold: what was read by then counts for nothing.
+    Raises BrokenFile or ValueError if the file is corrupt. The rows that were read until then must be discarded.
     """
     backend = index.backend
     with BboltReader(database) as reader:
@@ -147,9 +147,9 @@ def read_state(database: str, index: Index) -> int | None:
 
 
 def read_tables(index: Index) -> int | None:
-    """Fill a new index from the tables of another member; see rebuild.load.
+    """Fill a new index from the tables of another member. See rebuild.load.
 
-    All of them are read, and with that checked.  Raises DamagedState, BrokenFile or ValueError as read_state does.
+    All tables are read, which also verifies them. Raises DamagedState, BrokenFile or ValueError, as read_state does.
     """
     backend = index.backend
     for bucket in Bucket:

@@ -21,7 +21,7 @@ PIECE_BYTES = 512 << 10
 
 
 class Copied(NamedTuple):
-    """Tables that are ready to leave behind their raftpb.Message."""
+    """Tables that are ready to be sent, and the raftpb.Message that precedes them."""
 
     message: bytes
     tables: SentTables
@@ -67,7 +67,7 @@ def _with_position(message: bytes, folder: str) -> bytes:
 
 
 async def pieces(tables: SentTables, reactor: Reactor) -> AsyncIterator[bytes]:
-    """Yield the tables; a disk that takes its time holds up nobody."""
+    """Yield the tables in chunks. They are read on a thread, so a slow disk does not block the event loop."""
     pool = reactor.getThreadPool()
     while piece := await deferToThreadPool(reactor, pool, tables.read, PIECE_BYTES):
         yield piece

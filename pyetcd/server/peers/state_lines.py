@@ -1,4 +1,4 @@
-"""What the log says of whole states on their way from member to member (docs/protocol/logs-and-metrics.md)."""
+"""Logs snapshot transfers between members (docs/protocol/logs-and-metrics.md)."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from pyetcd.storage.worker import Done, Worker
 
 
 class SentStates:
-    """The log lines about states that are sent, one for each member at a time."""
+    """Logs outgoing snapshots. Each peer receives at most one snapshot at a time."""
 
     def __init__(self, log: LineLog, own_id: int) -> None:
         self._log = log
@@ -25,11 +25,11 @@ class SentStates:
         self._fields: dict[int, dict[str, object]] = {}
 
     def begins(self, to: int, index: int) -> None:
-        """Note that a state is to be sent; its size is not known yet."""
+        """Record the start of a transfer, whose size is not known yet."""
         self._fields[to] = {"snapshot-index": index, "remote-peer-id": f"{to:x}"}
 
     def measured(self, to: int, size: int) -> None:
-        """Log that so many bytes are about to be sent."""
+        """Log that ``size`` bytes are about to be sent."""
         sizes = {"bytes": size, "size": human_bytes(size)}
         fields = self._fields.setdefault(to, {})
         fields |= sizes
@@ -37,7 +37,7 @@ class SentStates:
         self._log.info("sending database snapshot", fields)
 
     def ended(self, to: int, arrived: bool) -> None:
-        """Log whether the state has arrived; one that found no connection has no size."""
+        """Log the result of a transfer. If no connection could be made, the size is unknown."""
         fields = self._fields.pop(to, {})
         if arrived:
             self._log.info("sent database snapshot to writer", {name: fields.get(name) for name in ("bytes", "size")})

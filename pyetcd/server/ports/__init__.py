@@ -1,1 +1,1 @@
-"""Bound sockets, open ports, and what each speaks."""
+"""Binds the sockets and opens the ports, each with its protocols."""

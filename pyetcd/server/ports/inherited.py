@@ -1,7 +1,7 @@
-"""Client addresses of a member that has left: served here, so that clients with fixed lists need no change.
+"""Serves the client URLs of a removed member, so that clients with a fixed endpoint list keep working.
 
-They follow the membership.  They are taken when no member has the peer URLs of --inherited-from any more and this one
-votes, and given back when such a member joins again, as it will want to listen there.
+This member listens on the URLs when it is a voter and no member has the peer URLs in --inherited-from. It stops
+listening if such a member joins again, because that member needs the addresses.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ POLL_SECONDS = 0.1
 
 
 class InheritedAddresses:
-    """Takes and gives back --inherited-client-urls between ``start`` and ``stop``."""
+    """Opens and closes the ports for --inherited-client-urls between ``start`` and ``stop``."""
 
     def __init__(self, parts: MemberParts, listeners: Listeners, ports: Ports) -> None:
         self._urls = parts.config.inherited_client_urls
@@ -37,7 +37,7 @@ class InheritedAddresses:
             self._poll()
 
     def stop(self) -> None:
-        """Take no more addresses; what is open ends with the other ports."""
+        """Stop polling. Ports that are open are closed together with the other ports."""
         self._cancel()
 
     def _poll(self) -> None:
@@ -50,7 +50,10 @@ class InheritedAddresses:
             self._give_back()
 
     def _are_free(self) -> bool:
-        """Return whether the other member has left; one that is only down comes back to its address."""
+        """Return whether the other member has been removed.
+
+        A member that is only down will need its addresses again.
+        """
         members = self._member.membership.members
         own = members.get(self._member.id)
         if own is None or own.is_learner:
@@ -58,7 +61,7 @@ class InheritedAddresses:
         return not any(self._from.intersection(each.peer_urls) for each in members.values())
 
     def _take(self, url: Url) -> None:
-        """Open a port on one address, if it is free: the old process may not have ended yet."""
+        """Open a port on one address if it is free. The old process may not have exited yet."""
         try:
             self._open[url] = self._ports.open_client(self._listeners.bind_client(url))
         except (CannotListen, ListenError) as error:
@@ -67,7 +70,7 @@ class InheritedAddresses:
                 self._log.warn("waiting for an inherited client URL", url=str(url), error=str(error))
 
     def _give_back(self) -> None:
-        """Close the ports; clients that are connected stay."""
+        """Close the listeners. Existing client connections stay open."""
         self._log.info("giving inherited client URLs back", urls=[str(url) for url in self._open])
         for port in self._open.values():
             port.close_listener()

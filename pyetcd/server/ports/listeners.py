@@ -1,6 +1,7 @@
-"""Which sockets the member listens on, bound in etcd's order and refused in its words; nothing is accepted here.
+"""Binds the member's sockets in the same order as etcd, and with the same error messages.
 
-Peers come first, then clients, then metrics.  Client URLs of one address, plain and secure, share its socket.
+The order is peers, clients, metrics. HTTP and HTTPS client URLs with the same address share a socket. This module does
+not accept connections.
 """
 
 from __future__ import annotations
@@ -26,23 +27,23 @@ _NO_METRICS_PAIR = "client TLS key/cert (--cert-file, --key-file) must be provid
 
 
 class ListenError(Exception):
-    """A listener cannot be had; ``flags`` choose another address, where that would help."""
+    """A listener cannot be created. If another address would help, ``flags`` names the flags that set it."""
 
     flags = ""
 
 
 class ServingError(ListenError):
-    """The addresses are good, but serving securely cannot begin."""
+    """The addresses are valid, but TLS cannot be set up."""
 
 
 @dataclass(slots=True)
 class BoundListener:
-    """A bound socket and what is spoken there."""
+    """A bound socket and the protocols that it serves."""
 
     url: Url
     plain: bool = False
     contexts: ServerContexts | None = None
-    """The contexts of its TLS; None without TLS."""
+    """The TLS contexts, or None if TLS is not used."""
     http_only: bool = False
     secure: bool = False
     address: str = ""
@@ -50,7 +51,7 @@ class BoundListener:
     taken: socket.socket | None = None
 
     def hand_over(self) -> socket.socket:
-        """Return the bound socket, which listens from now on; the caller closes it.  Raises ListenError."""
+        """Start listening and return the socket, which the caller must close. Raises ListenError."""
         assert self.taken is not None
         try:
             self.taken.listen(BACKLOG)
@@ -75,7 +76,7 @@ class Listeners:
 
     @property
     def split(self) -> bool:
-        """HTTP has sockets of its own: on the others gRPC alone is spoken."""
+        """True if HTTP has separate sockets, in which case the other client sockets serve only gRPC."""
         return bool(self._config.listen_client_http_urls)
 
     def bind(self) -> None:
@@ -94,7 +95,7 @@ class Listeners:
             raise
 
     def _flags_of_the_missing(self) -> str:
-        """Return the flags that choose the address which could not be had."""
+        """Return the flags that set the address that could not be bound."""
         if any(listener.taken is None for listener in self.peers):
             return "--listen-peer-urls"
         missing = [listener for listener in self.clients if listener.taken is None]
@@ -105,7 +106,7 @@ class Listeners:
         return "--listen-metrics-urls"
 
     def close(self) -> None:
-        """Close the sockets that no port has got."""
+        """Close the sockets that have not been handed to a port."""
         for listener in (*self.peers, *self.clients, *self.metrics):
             if listener.taken is not None:
                 listener.taken.close()
@@ -117,7 +118,7 @@ class Listeners:
         listener.taken = bind(address, self._config.socket_reuse_port, listen=listen, beside=peers)
         listener.address = host_port(listener.taken)
 
-    # -- members ---------------------------------------------------------------------------------------------------
+    # -- peers -----------------------------------------------------------------------------------------------------
 
     def _bind_peers(self) -> None:
         config, log = self._config, self._log
@@ -138,7 +139,7 @@ class Listeners:
                 raise
 
     def _bind_peer(self, listener: BoundListener, info: TLSInfo) -> None:
-        """Bind a socket that does not listen yet: members that ask this one are refused, and do not wait."""
+        """Bind a socket without listening yet, so that connections from peers are refused instead of waiting."""
         self._bind(listener, listen=False)
         if listener.url.is_secure:
             if info.empty:
@@ -188,7 +189,7 @@ class Listeners:
                 )
 
     def _grouped(self) -> dict[str, BoundListener]:
-        """Return the listeners by address; a Unix socket's is its path."""
+        """Return the listeners by address. The address of a Unix socket is its path."""
         listeners: dict[str, BoundListener] = {}
         for url in self._config.listen_client_urls:
             self._add(listeners.setdefault(_place(url), BoundListener(url)), url)
@@ -236,7 +237,7 @@ class Listeners:
     # -- certificates ----------------------------------------------------------------------------------------------
 
     def _contexts(self, info: TLSInfo) -> ServerContexts:
-        from pyetcd.transport.tls.contexts import ServerContexts  # plain members can do without what it imports
+        from pyetcd.transport.tls.contexts import ServerContexts  # not needed without TLS
         from pyetcd.transport.tls.files import TLSProblem
 
         try:
@@ -245,7 +246,7 @@ class Listeners:
             raise ListenError(str(problem)) from None
 
     def _with_own(self, info: TLSInfo, wanted: bool, side: str, urls: Iterable[Url]) -> TLSInfo:
-        """Return ``info``, with --auto-tls and without a certificate one of the member's own making."""
+        """Return ``info``, with a self-signed certificate if automatic TLS is enabled and no certificate is set."""
         if not wanted:
             return info
         if not info.empty:
@@ -280,7 +281,7 @@ class Listeners:
 
 
 class OwnCertificateError(ListenError):
-    """The certificate of --auto-tls cannot be made: ``message`` and ``why`` are logged as the last words."""
+    """The certificate for --auto-tls cannot be created. ``message`` and ``why`` are logged as the fatal error."""
 
     def __init__(self, message: str, why: str) -> None:
         super().__init__(why)

@@ -1,4 +1,4 @@
-"""A library that is imported while the server serves: on a thread, for heartbeats do not wait for an import."""
+"""Imports a library on a thread while the server is running, so that the import does not delay heartbeats."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from pyetcd.transport.net.turns import Reactor
 
 
 class LoadedOnThread:
-    """Calls ``load``, which imports it, once: when it is first needed."""
+    """Calls ``load``, which imports the library, once on first use."""
 
     def __init__(self, load: Callable[[], object], reactor: Reactor) -> None:
         self._load = load
@@ -19,7 +19,7 @@ class LoadedOnThread:
         self._loading: Deferred[object] | None = None
 
     def then(self, action: Callable[[], object]) -> None:
-        """Call ``action`` when it is there: now, or in a moment."""
+        """Call ``action`` when the library has been imported, or immediately if it already has been."""
         if self._loading is None:
             self._loading = deferToThreadPool(self._reactor, self._reactor.getThreadPool(), self._load)
         self._loading.addCallback(lambda _: action())

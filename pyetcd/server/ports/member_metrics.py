@@ -1,4 +1,4 @@
-"""The sources of all numbers of /metrics, for one member."""
+"""Assembles the collectors for the /metrics endpoint of one member."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ from pyetcd.version import runtime
 
 
 def build_metrics(parts: MemberParts, transport: Callable[[], Transport | None], counters: HealthCounters) -> Metrics:
-    """Return the metrics of a member; ``transport`` gives None at a scrape while the member is alone."""
+    """Return the metrics of a member. ``transport`` is called at each scrape, and returns None for a single node."""
     config, state, member, services = parts.config, parts.state, parts.member, parts.services
     storage = state.storage
     return Metrics(
@@ -57,7 +57,7 @@ def build_metrics(parts: MemberParts, transport: Callable[[], Transport | None],
 
 
 def _refused_snapshots(parts: MemberParts, current: Callable[[], Transport | None]) -> dict[str, int]:
-    """Return the number of refused snapshots by sender; those of the time when the member was alone stay."""
+    """Return the number of rejected snapshots by sender, including those from when the member was a single node."""
     refused, transport = Counter(parts.member.refused.snapshots), current()
     if transport is not None:
         refused[UNKNOWN_SENDER] += transport.refused_snapshots
@@ -66,7 +66,7 @@ def _refused_snapshots(parts: MemberParts, current: Callable[[], Transport | Non
 
 
 def _peers(parts: MemberParts, current: Callable[[], Transport | None]) -> list[PeerStatus]:
-    """Return the status of each connection; members added to one that is alone have an empty one."""
+    """Return the status of each peer. Without a transport, each added member has an empty status."""
     transport = current()
     if transport is not None:
         return [*transport.departed, *(peer.status for peer in transport.peers.values() if not peer.remote)]

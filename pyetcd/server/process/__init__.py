@@ -1,1 +1,1 @@
-"""The parts that a process has once: signals, limits, the garbage collector, the exit status."""
+"""Process-wide concerns: signals, resource limits, the garbage collector and the exit status."""

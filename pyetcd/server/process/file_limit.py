@@ -1,4 +1,4 @@
-"""The number of files and connections the process may have open: as many as the system allows, as for Go programs."""
+"""Raises the limit on open files to the hard limit, as Go programs do."""
 
 from __future__ import annotations
 
@@ -8,11 +8,11 @@ from pyetcd.operations.logs.logger import Logger
 
 LEAST = 150
 _OPEN_MAX = 10_240
-"""macOS gives no more where it says that there is no limit."""
+"""The actual maximum on macOS when it reports that there is no limit."""
 
 
 def raise_file_limit(log: Logger) -> bool:
-    """Raise the limit; False, with the reason in the log in etcd's words, when it is too low for a member."""
+    """Raise the limit. If it is still too low for a member, log etcd's message and return False."""
     _, most = resource.getrlimit(resource.RLIMIT_NOFILE)
     try:
         resource.setrlimit(resource.RLIMIT_NOFILE, (most, most))

@@ -1,7 +1,7 @@
-"""--memory-mlock: nothing of the member is ever swapped out.
+"""Implements --memory-mlock, which prevents the member's memory from being swapped out.
 
-Official etcd locks the mapping of its database.  Ours holds the newest values in its own memory, so all is locked:
-what is there, and what comes later where no limit could make that fail in the middle of a write.
+etcd locks the memory map of its database. pyetcd keeps the latest values on its heap, so it locks all of its current
+memory. Future allocations are also locked, unless a limit could make an allocation fail during a write.
 """
 
 from __future__ import annotations
@@ -14,7 +14,7 @@ _CURRENT, _FUTURE = 1, 2
 
 
 def lock_memory() -> None:
-    """Lock the process's memory; OSError when the system does not allow it (CAP_IPC_LOCK, or a higher limit)."""
+    """Lock the process's memory. Raises OSError unless the process has CAP_IPC_LOCK or a high enough limit."""
     limit, _ = resource.getrlimit(resource.RLIMIT_MEMLOCK)
     unlimited = limit == resource.RLIM_INFINITY or os.geteuid() == 0
     libc = ctypes.CDLL(None, use_errno=True)

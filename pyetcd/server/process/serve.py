@@ -1,7 +1,7 @@
-"""A server with a process of its own, from the settings of the interpreter to the exit status.
+"""Runs a server as its own process, from the interpreter settings to the exit status.
 
-What there is once per process is decided here, and not in the server: signals, limits, the garbage collector, where
-libraries log, the loop's end.
+Process-wide settings belong in this module and not in the server: signals, resource limits, the garbage collector, the
+logging of libraries and stopping the event loop.
 """
 
 from __future__ import annotations
@@ -33,11 +33,11 @@ from pyetcd.storage.worker import SWITCH_INTERVAL
 from pyetcd.transport.net.reactor.reactor import LoopReactor
 from pyetcd.transport.net.turns import Reactor
 
-END_SECONDS = 20.0  # from the wish to end to the end, when the disk or a thread does not let go; Kubernetes waits 30
+END_SECONDS = 20.0  # the shutdown time limit, in case the disk or a thread hangs; Kubernetes waits 30 seconds
 
 
 class Running(Protocol):
-    """A Server, or one with something in addition; server/server.py says what each method does."""
+    """A Server or a wrapper around one. server/server.py documents the methods."""
 
     def start(self) -> Deferred[None]: ...
 
@@ -47,7 +47,7 @@ class Running(Protocol):
 
 
 class Process:
-    """The process of one server; ``exit_status`` is negative when a signal ended it."""
+    """The process of one server. ``exit_status`` is negative if a signal stopped the process."""
 
     def __init__(
         self, config: Config, log: Logger, reactor: Reactor, failed: Callable[[Exception], object] = lambda _: None
@@ -61,19 +61,19 @@ class Process:
         self._last_words: Callable[[], object] = lambda: None
 
     def plain_server(self) -> Server:
-        """Return the server of this configuration, with nothing in addition."""
+        """Build a Server for this configuration, without a wrapper."""
         return build(self.config, self.log, self.reactor, crash=self.crash, left=self.stop)
 
     def begin(self, build: Callable[[Process], Running]) -> None:
-        """Run on the reactor, which ends behind it."""
+        """Run the server on the reactor, and stop the reactor afterward."""
         Deferred.fromCoroutine(self.run(build)).addBoth(self._end)
 
     def _end(self, _result: object) -> None:
-        """Stop the reactor, not by stop(), which waits for its threads: one may wait for a name server."""
+        """Stop the reactor with crash(), because stop() waits for threads that may be blocked in a DNS lookup."""
         self.reactor.crash()
 
     async def run(self, build: Callable[[Process], Running]) -> None:
-        """Build the server, serve until stop() or a failure, close everything."""
+        """Build the server, serve until stop() is called or an error occurs, and then shut down."""
         server: Running | None = None
         try:
             server = build(self)
@@ -101,12 +101,12 @@ class Process:
         await self._stopping
 
     def stop(self) -> None:
-        """End in order, once the server serves; on the loop."""
+        """Request a graceful shutdown, which begins once the server is serving. Call this on the event loop."""
         if not self._stopping.called:
             self._stopping.callback(None)
 
     def crash(self, error: BaseException) -> None:
-        """End at once, as the state may be half changed: the next start replays the log from what is safe."""
+        """Exit immediately, because the state may be partially updated. The next start recovers from the WAL."""
         self.log.fatal("the member cannot go on", error=error)
         os._exit(2)
 
@@ -115,10 +115,10 @@ class Process:
         self.log.info(messages.RECEIVED_SIGNAL, signal=go_name(number))
         self.stop()
 
-    # -- a failure ------------------------------------------------------------------------------------------------
+    # -- failures -------------------------------------------------------------------------------------------------
 
     def _fail(self, error: Exception) -> None:
-        """Prepare the log's last words, of which etcd has three, by when it finds out."""
+        """Prepare the final log message. etcd uses one of three messages, depending on the stage that failed."""
         message, shown = messages.START_FAILED, readable(error)
         if isinstance(error, ServingError):
             self.log.error("setting up serving from embedded etcd failed.", error=shown)
@@ -146,9 +146,9 @@ def serve(
     build: Callable[[Process], Running] = Process.plain_server,
     failed: Callable[[Exception], object] = lambda _: None,
 ) -> int:
-    """Run the server that ``build`` makes until something ends it, and return the argument for end_process().
+    """Run the server that ``build`` creates until it stops, and return the status for end_process().
 
-    ``failed`` is called with what ended a server that could not start or go on, after the log's last line.
+    If the server fails to start or to keep running, ``failed`` is called with the error after the last log message.
     """
     end_at_once()
     if not raise_file_limit(log):
@@ -165,9 +165,10 @@ def serve(
 
 
 def freeze_garbage_collector() -> None:
-    """Keep the collector away from what was loaded: no pause may grow with the number of keys.
+    """Exclude the loaded objects from garbage collection, so that pauses do not grow with the number of keys.
 
-    It has not run since the start (cli/serve.py); the few cycles that imports leave behind stay, half a megabyte.
+    The collector has been disabled since startup (cli/serve.py). The few reference cycles from imports, about half a
+    megabyte, are never freed.
     """
     gc.freeze()
     gc.enable()

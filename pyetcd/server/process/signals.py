@@ -1,4 +1,4 @@
-"""SIGTERM and SIGINT, and the end of the process: in order once it serves, and never later than promised."""
+"""Handles SIGTERM and SIGINT. Once the server is serving, the shutdown is graceful and has a time limit."""
 
 from __future__ import annotations
 
@@ -20,21 +20,21 @@ def go_name(number: int) -> str:
 
 
 def end_at_once() -> None:
-    """Let SIGTERM and SIGINT end the process where it stands, as a starting etcd, until on_stop_signals().
+    """Let SIGTERM and SIGINT kill the process immediately until on_stop_signals() is called, as etcd does at startup.
 
-    Nothing is lost by it: what is on disk is good at every moment, and a start may take minutes.
+    Startup can take minutes. No data is lost, because the files on disk are consistent at all times.
     """
-    if signal.getsignal(signal.SIGINT) is signal.default_int_handler:  # else the parent process wants it ignored
+    if signal.getsignal(signal.SIGINT) is signal.default_int_handler:  # otherwise the parent has set it to be ignored
         signal.signal(signal.SIGINT, signal.SIG_DFL)
-    if os.getpid() == 1:  # which the kernel spares
+    if os.getpid() == 1:  # the kernel does not apply default signal actions to PID 1
         for number in _NAMES:
             signal.signal(number, lambda *_: os._exit(2))
 
 
 def on_stop_signals(stop: Callable[[int], object]) -> None:
-    """Call ``stop(number)`` at the first SIGTERM or SIGINT; further ones are swallowed, as in etcd.
+    """Call ``stop(number)`` on the first SIGTERM or SIGINT. As in etcd, further signals are ignored.
 
-    The handler runs between two instructions of the main thread: ``stop`` should only wake the loop
+    The handler can run between any two instructions of the main thread, so ``stop`` should only wake the event loop
     (``call_soon_threadsafe``).
     """
     seen = False
@@ -50,7 +50,7 @@ def on_stop_signals(stop: Callable[[int], object]) -> None:
 
 
 def end_within(seconds: float, status: Callable[[], int], tell: Callable[[], object]) -> None:
-    """End the process after so many seconds, whatever its threads and its disk wait for; ``tell`` comes first."""
+    """After ``seconds``, call ``tell`` and exit the process, even if a thread or the disk hangs."""
 
     def end() -> None:
         try:
@@ -64,7 +64,10 @@ def end_within(seconds: float, status: Callable[[], int], tell: Callable[[], obj
 
 
 def end_process(status: int) -> NoReturn:
-    """End at once, from any thread, without waiting for others; a negative status is the signal to die of."""
+    """Exit immediately from any thread, without waiting for other threads.
+
+    A negative status is the signal with which to kill the process.
+    """
     for stream in (sys.stdout, sys.stderr):
         with suppress(OSError, ValueError):
             stream.flush()
@@ -74,20 +77,20 @@ def end_process(status: int) -> NoReturn:
 
 
 def end_by_signal(number: int) -> NoReturn:
-    """End this process by the signal it was stopped with; process 1, which no signal kills, exits with 0."""
+    """Kill this process with the signal that stopped it. PID 1 cannot be killed that way, so it exits with status 0."""
     try:
         if os.getpid() != 1:
             _let_it_kill(number)
             os.kill(os.getpid(), number)
             signal.pthread_sigmask(signal.SIG_UNBLOCK, [number])
     finally:
-        os._exit(0)  # only reached when something keeps the signal from being delivered at once
+        os._exit(0)  # reached only if the signal is not delivered immediately
 
 
 def _let_it_kill(number: int) -> None:
     try:
         signal.signal(number, signal.SIG_DFL)
-    except ValueError:  # that is for the main thread alone, which may be waiting for the disk
+    except ValueError:  # signal.signal() works only on the main thread, which may be blocked on the disk
         import ctypes
 
         ctypes.pythonapi.PyOS_setsig(number, None)

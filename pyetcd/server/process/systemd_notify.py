@@ -10,7 +10,7 @@ from pyetcd.operations.logs.logger import Logger
 
 
 def notify_ready(log: Logger | None = None, environ: Mapping[str, str] = os.environ) -> bool:
-    """Tell the service manager that the server is ready, if there is one.  Returns whether it was told."""
+    """Notify the service manager, if there is one, that the server is ready. Return whether it was notified."""
     log = log or Logger()
     log.info("notifying init daemon")
     address = environ.get("NOTIFY_SOCKET", "")

@@ -1,4 +1,4 @@
-"""Libraries that Twisted imports wherever they are installed, and that a server of ours has no use for."""
+"""Prevents Twisted from importing optional libraries that pyetcd does not use."""
 
 from __future__ import annotations
 
@@ -6,11 +6,14 @@ import sys
 from typing import Final
 
 _UNUSED: Final = ("OpenSSL", "h2")
-"""Libraries for Twisted's own TLS and HTTP/2, which cost 80 ms of CPU and 13 MB, and 30 ms.  An old pyOpenSSL beside a
-new cryptography even fails."""
+"""The libraries for Twisted's own TLS and HTTP/2.
+
+Importing the first costs 80 ms of CPU and 13 MB, and the second costs 30 ms. An old pyOpenSSL even fails to import with
+a new version of cryptography.
+"""
 
 
 def leave_out_unused_libraries() -> None:
-    """Let Twisted find none of them.  To be called before it is imported, in a process of our own."""
+    """Make the imports of these libraries fail. Call this before Twisted is imported, and only in a pyetcd process."""
     for name in _UNUSED:
-        sys.modules.setdefault(name, None)  # type: ignore[arg-type]  # documented: the import then fails
+        sys.modules.setdefault(name, None)  # type: ignore[arg-type]  # None makes the import fail

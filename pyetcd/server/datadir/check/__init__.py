@@ -1,1 +1,1 @@
-"""The check of a data directory: all that can be known of it without starting a server on it."""
+"""Checks a data directory for corruption without starting a server."""

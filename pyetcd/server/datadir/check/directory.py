@@ -1,4 +1,4 @@
-"""The whole check of a data directory, ours or one of official etcd (docs/protocol/files.md)."""
+"""Runs all checks on a data directory of pyetcd or etcd (docs/protocol/files.md)."""
 
 from __future__ import annotations
 
@@ -33,13 +33,13 @@ from pyetcd.storage.wal_reader import CorruptWal, WalContents
 
 
 class CannotCheck(Exception):
-    """The directory has nothing to check, or is in use; the text says which."""
+    """The directory contains nothing to check, or is in use. The message says which."""
 
 
 def check_directory(path: str, wal_dir: str = "", *, original: bool = False, progress: Progress) -> Report:
-    """Look at everything.  ``original``: at official etcd's part of a directory that was imported.
+    """Run all checks on a data directory.
 
-    Raises CannotCheck, OSError.
+    If the directory was imported, ``original`` selects etcd's original files. Raises CannotCheck or OSError.
     """
     if not os.path.isdir(path):
         raise CannotCheck(f"{path} is no data directory")
@@ -65,7 +65,7 @@ def _check(path: str, wal_dir: str, original: bool, progress: Progress) -> Repor
     return _check_ours(path, found.member, os.path.join(wal_dir, OURS) if wal_dir and is_import else wal_dir, progress)
 
 
-# -- ours -----------------------------------------------------------------------------------------------------------
+# -- pyetcd's data --------------------------------------------------------------------------------------------------
 
 
 def _check_ours(path: str, member: str, wal_dir: str, progress: Progress) -> Report:
@@ -94,7 +94,7 @@ def _check_ours(path: str, member: str, wal_dir: str, progress: Progress) -> Rep
 
 
 def _applied_index(backend: RocksBackend) -> int:
-    """Return the index of the state, or 0 if its table is corrupt, which the check of the state reports."""
+    """Return the applied index, or 0 if its table is corrupt. The database check reports that corruption."""
     try:
         return _number(backend, CONSISTENT_INDEX)
     except DiskFailure:
@@ -103,9 +103,9 @@ def _applied_index(backend: RocksBackend) -> int:
 
 @contextmanager
 def _locked(path: str, member: str) -> Iterator[None]:
-    """Lock the directory as a server does, but make no lock file.
+    """Lock the directory as a server does, but do not create a lock file.
 
-    Where there is none, lock_directory() alone keeps servers out.
+    If there is no lock file, lock_directory() is enough to prevent a server from starting.
     """
     if not os.path.exists(os.path.join(member, "lock")):
         yield
@@ -117,7 +117,7 @@ def _locked(path: str, member: str) -> Iterator[None]:
         os.close(fd)
 
 
-# -- official etcd's ------------------------------------------------------------------------------------------------
+# -- etcd's data ----------------------------------------------------------------------------------------------------
 
 
 def _check_official(path: str, wal_dir: str, progress: Progress) -> Report:
@@ -146,7 +146,7 @@ def _check_official(path: str, wal_dir: str, progress: Progress) -> Report:
 
 
 class _Pages:
-    """Progress of the copy that makes the rows of a bbolt file quick to look at."""
+    """Reports progress while a bbolt file is copied to RocksDB, where its rows are faster to check."""
 
     def __init__(self, part: Part, progress: Progress) -> None:
         self._part = part
@@ -167,7 +167,7 @@ class _Pages:
 def _check_state(
     backend: RocksBackend, contents: WalContents | None, report: Report, state: Part, progress: Progress
 ) -> None:
-    """Read every row of every bucket; a table or page that cannot be read ends the check."""
+    """Read every row of every bucket. An unreadable table or page ends the check."""
     try:
         part = report.part("revisions")
         skip, batches = backend.columns(Bucket.KEY, BATCH)

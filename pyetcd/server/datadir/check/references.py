@@ -1,4 +1,4 @@
-"""The contents of the small buckets, and whether what they refer to is there."""
+"""Checks the lease, auth, alarm and member buckets, including the references between their records."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ ROOT = "root"
 
 
 def check_leases(backend: Backend, history: RowHistory, part: Part) -> None:
-    """Check that every lease can be read, and that every key bound to one finds it."""
+    """Check that every lease is readable, and that the lease of every attached key exists."""
     known: set[int] = set()
     for raw, value in backend.scan(Bucket.LEASE, b"", None):
         try:
@@ -38,7 +38,7 @@ def check_leases(backend: Backend, history: RowHistory, part: Part) -> None:
 
 
 def check_auth(backend: Backend, part: Part) -> None:
-    """Check users, roles, the roles of users, and that there is a root while authentication is on."""
+    """Check the users, the roles and the granted roles. If authentication is enabled, a root user must exist."""
     roles = {key.decode() for key, value in backend.scan(Bucket.AUTH_ROLES, b"", None) if _role(key, value, part)}
     users = {}
     for key, value in backend.scan(Bucket.AUTH_USERS, b"", None):
@@ -46,7 +46,7 @@ def check_auth(backend: Backend, part: Part) -> None:
         if user is not None:
             users[key.decode()] = set(user.roles)
     for name, granted in users.items():
-        for role in sorted(granted - roles - {ROOT}):  # which is granted without being made
+        for role in sorted(granted - roles - {ROOT}):  # the root role can be granted without being created
             part.problem(f"user {name!r} has the role {role!r}, which does not exist")
     enabled = backend.get(Bucket.AUTH, ENABLED_KEY) == b"\x01"
     if enabled and ROOT not in users.get(ROOT, ()):
@@ -78,7 +78,7 @@ def _user(key: bytes, value: bytes, part: Part) -> authpb.User | None:
 
 
 def check_alarms(backend: Backend, part: Part) -> None:
-    """Check that alarms can be read; one that is set is worth a note."""
+    """Check that the alarms are readable, and add a note for each active alarm."""
     rows = backend.scan(Bucket.ALARM, b"", None)
     for key, _ in rows:
         try:
@@ -91,7 +91,7 @@ def check_alarms(backend: Backend, part: Part) -> None:
 
 
 def read_members(backend: Backend, part: Part) -> dict[int, MemberInfo]:
-    """Return the members by id; each must stand under its own key, none among the removed."""
+    """Return the members by ID. Each record must be stored under its own ID and must not be listed as removed."""
     members: dict[int, MemberInfo] = {}
     for key, value in backend.scan(Bucket.MEMBERS, b"", None):
         try:

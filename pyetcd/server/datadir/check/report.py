@@ -1,28 +1,28 @@
-"""The findings of a check, as values."""
+"""Data classes for the results of a check."""
 
 from __future__ import annotations
 
 from collections.abc import Callable
 from dataclasses import dataclass, field
 
-MOST_PROBLEMS = 20  # of one part: the rest is counted only
+MOST_PROBLEMS = 20  # for each part; further problems are only counted
 
 Progress = Callable[[str, int], object]
-"""Called with what is being looked at, and how many of it so far."""
+"""Called with the kind of item that is being checked and the number of items checked so far."""
 
 
 @dataclass(slots=True)
 class Part:
-    """A part of the directory, with what was found there and what does not hold."""
+    """The results for one part of the directory: a summary of its contents and any problems."""
 
     name: str
     detail: str = ""
     problems: list[str] = field(default_factory=list)
-    notes: list[str] = field(default_factory=list)  # worth knowing, nothing wrong
+    notes: list[str] = field(default_factory=list)  # informational, not problems
     more: int = 0  # problems beyond MOST_PROBLEMS
 
     def problem(self, text: str) -> None:
-        """Note something that does not hold."""
+        """Record a problem."""
         if len(self.problems) < MOST_PROBLEMS:
             self.problems.append(text)
         else:
@@ -35,10 +35,7 @@ class Part:
 
 @dataclass(slots=True)
 class Report:
-    """The findings of the check of one directory.
-
-    ``kind``: pyetcd, or official etcd.
-    """
+    """The results of checking one directory. ``kind`` is "pyetcd" or "official etcd"."""
 
     directory: str
     kind: str
@@ -55,5 +52,5 @@ class Report:
 
 
 def shown_key(key: bytes) -> str:
-    """Return a key for people: text where it is text."""
+    """Format a key for display: quoted if it is printable ASCII, and in hexadecimal otherwise."""
     return repr(key.decode()) if key.isascii() and key.decode().isprintable() else key.hex()

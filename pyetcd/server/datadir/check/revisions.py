@@ -1,4 +1,4 @@
-"""The ``key`` bucket row by row: every record is that of its revision, and follows from the one before it."""
+"""Checks that each row of the ``key`` bucket matches its revision and follows from the key's previous row."""
 
 from __future__ import annotations
 
@@ -11,9 +11,9 @@ from pyetcd.state.mvcc.revision import TOMBSTONE, from_key, main_of, text
 
 
 class RowHistory:
-    """The history that the rows tell together.
+    """A summary of the rows that have been checked so far.
 
-    newest  (create revision, version, lease) of every live key
+    ``newest`` maps every live key to its (create revision, version, lease).
     """
 
     def __init__(self) -> None:
@@ -23,7 +23,7 @@ class RowHistory:
 
 
 def check_rows(skip: int, batches: Iterable[Rows], part: Part, progress: Progress) -> RowHistory:
-    """Look at every row; ``skip`` bytes in front of each key are not its own."""
+    """Check every row. The first ``skip`` bytes of each row key are a prefix that is ignored."""
     history = RowHistory()
     for raws, bodies in batches:
         for raw, body in zip(raws, bodies, strict=True):
@@ -43,7 +43,7 @@ def _check_row(raw: bytes, body: bytes, history: RowHistory, part: Part) -> None
     try:
         if packed & TOMBSTONE:
             _check_tombstone(packed, body, history, part)
-        elif body:  # restoring to a higher revision leaves one without a key
+        elif body:  # a restore with a revision bump writes an empty row
             _check_record(packed, body, history, part)
     except (ValueError, IndexError):
         part.problem(f"revision {text(packed)}: its record cannot be read")

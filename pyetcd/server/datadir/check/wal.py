@@ -1,4 +1,4 @@
-"""The log and the snapshot files: chain, checksums, and how far they reach."""
+"""Checks the continuity, checksums and index range of the WAL and the snapshot files."""
 
 from __future__ import annotations
 
@@ -12,10 +12,10 @@ from pyetcd.storage.wal_reader import CorruptWal, TornTail, WalContents, list_se
 
 
 def check_wal(wal: str, part: Part, applied: int = 0, *, ours: bool = False) -> WalContents | None:
-    """Check every record of every segment; return None when the log cannot be followed to its end.
+    """Check every record of every segment. Return None if the WAL cannot be read to its end.
 
-    applied  index of the state, which decides whether a received snapshot has replaced the log
-    ours     also report what pyetcd refuses at startup
+    ``applied`` is the database's applied index, which determines whether a received snapshot has replaced the log. If
+    ``ours`` is true, also report the problems that prevent pyetcd from starting.
     """
     segments = list_segments(wal)
     if not segments:
@@ -49,7 +49,7 @@ def _read(wal: str, after: int, applied: int, part: Part) -> tuple[WalContents, 
 
 
 def check_position(contents: WalContents, applied: int, term: int, part: Part) -> None:
-    """Check that the log goes on from the state's entry."""
+    """Check that the WAL continues from the database's applied index."""
     first = contents.entries[0].index if contents.entries else contents.last_index + 1
     if applied > contents.last_index:
         part.problem(f"the state is at entry {applied}, but the log ends at {contents.last_index}")
