@@ -1,1 +1,1 @@
-"""The interfaces that clients see: gRPC services, JSON and HTTP."""
+"""The client-facing APIs: the gRPC services, the JSON gateway and the HTTP endpoints."""

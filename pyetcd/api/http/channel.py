@@ -1,4 +1,4 @@
-"""An HTTP/1.1 connection: framing by Twisted, refusals in Go's words."""
+"""An HTTP/1.1 connection that uses Twisted's parser and rejects invalid requests with Go's responses."""
 
 from __future__ import annotations
 
@@ -17,27 +17,27 @@ from pyetcd.api.http.write_buffer import WriteBuffer
 _HEADER_LIMIT = (1 << 20) + 4096
 _MOST_FOLDED = 1000
 _LINGER = 0.5
-"""Seconds between the end of our side and the end of the connection, as in Go."""
+"""Seconds between closing the write side and closing the connection, as in Go."""
 _CONTROL = re.compile(rb"[\x00-\x08\x0a-\x1f\x7f]")
 
 
 def refusal(code: int, why: str = "") -> bytes:
-    """Return Go's answer to a request that never gets to a handler; the connection closes after it."""
+    """Return Go's response to a request that is rejected before it reaches a handler. The connection then closes."""
     text = f"{code} {REASONS[code]}" + (f": {why}" if why else "")
     body = "Unsupported transfer encoding" if code == 501 else text
     return f"HTTP/1.1 {text}\r\nContent-Type: text/plain; charset=utf-8\r\nConnection: close\r\n\r\n{body}".encode()
 
 
 class GatewayChannel(http.HTTPChannel):
-    """Twisted's HTTP/1.1 connection with Go's limits and Go's words for what is no request."""
+    """Twisted's HTTP/1.1 connection, with Go's limits and Go's responses to malformed requests."""
 
     MAX_LENGTH = _HEADER_LIMIT
     totalHeadersSize = _HEADER_LIMIT
     maxHeaders = 1 << 16
-    delimiter = b"\n"  # Go takes it with and without \r before it
+    delimiter = b"\n"  # Go accepts line endings with and without \r
     persistent: bool
     peer_name = ""
-    """The client as gRPC prints it, said by the port; a SecurePeer behind TLS."""
+    """The client's address in gRPC's format, which the port sets. It is a SecurePeer on a TLS connection."""
 
     def __init__(self, router: HTTPRouter) -> None:
         super().__init__()  # type: ignore[no-untyped-call]
@@ -49,12 +49,15 @@ class GatewayChannel(http.HTTPChannel):
         self._gathered: list[bytes] | None = None
 
     def resetTimeout(self) -> None:
-        """Limit the time for a request's whole head, however it comes (Go's ReadHeaderTimeout)."""
+        """Apply one timeout to all headers of a request, however they arrive (Go's ReadHeaderTimeout)."""
         if not (self.line_mode and (self._receivedHeaderSize or self._buffer)):
             super().resetTimeout()  # type: ignore[no-untyped-call]
 
     def lineReceived(self, line: bytes) -> None:
-        """Read a line, unless the request is refused already; a folded header is copied with each of its lines."""
+        """Parse a line unless the request was rejected.
+
+        Folded headers are limited, because each continuation line copies the entire header.
+        """
         self._folded = self._folded + 1 if line[:1] in (b" ", b"\t") else 0
         if self._folded > _MOST_FOLDED:
             self.refuse(431)
@@ -68,7 +71,7 @@ class GatewayChannel(http.HTTPChannel):
             super().dataReceived(data)  # type: ignore[no-untyped-call]
 
     def headerReceived(self, line: bytes) -> bool:
-        """Refuse headers in Go's words, where Go is more strict or less than Twisted."""
+        """Validate a header as Go does, in the cases where Go is more or less strict than Twisted."""
         name, _, value = line.partition(b":")
         known, value = name.lower(), value.strip(b" \t")
         if b" " in name:
@@ -78,25 +81,25 @@ class GatewayChannel(http.HTTPChannel):
         elif _CONTROL.search(value):
             self.refuse(400)
         elif known == b"content-length" and value in self.requests[-1].requestHeaders.getRawHeaders(known, ()):
-            return True  # said twice
+            return True  # a duplicate with the same value
         try:
             return not self.refused and bool(super().headerReceived(line))  # type: ignore[no-untyped-call]
-        except ValueError:  # a Content-Length of more digits than Python takes for a number
+        except ValueError:  # a Content-Length with more digits than int() accepts
             self.refuse(400)
             return False
 
     def rawDataReceived(self, data: bytes) -> None:
-        if self._upgraded is None:  # else it was sent before the upgrade
+        if self._upgraded is None:  # otherwise the data was sent before the upgrade
             super().rawDataReceived(data)
 
     def allContentReceived(self) -> None:
-        if self.requests:  # else the answer came before the body
+        if self.requests:  # otherwise the response was sent before the body arrived
             super().allContentReceived()  # type: ignore[no-untyped-call]
 
     def client_ended(self) -> bool:
-        """Note that the client has ended its side or gone away, which look the same.
+        """Record that the client has half-closed or disconnected. The two cases are indistinguishable.
 
-        Return whether a request is still to be answered.
+        Return whether a request is still waiting for its response.
         """
         self._ended = True
         if self._upgraded is not None or not self._handlingRequest:
@@ -106,19 +109,19 @@ class GatewayChannel(http.HTTPChannel):
         return bool(self._handlingRequest)
 
     def requestDone(self, request: http.Request) -> None:
-        """Go on with the next request, or close the connection when the client has ended its side."""
+        """Continue with the next request, or close the connection if the client has half-closed it."""
         super().requestDone(request)  # type: ignore[no-untyped-call]
         if self._ended and not self._handlingRequest:
             self.loseConnection()
 
     def request_line(self) -> tuple[str, str]:
-        """Return method and target of the request whose headers have just been read."""
+        """Return the method and the target of the request whose headers have just been read."""
         command: bytes = self._command
         path: bytes = self._path  # type: ignore[assignment]
         return command.decode("latin-1"), path.decode("latin-1")
 
     def answer_early(self) -> None:
-        """Hand on a request whose body is larger than any handler takes; the rest of it is lost with the connection."""
+        """Dispatch a request without waiting for a body that no handler accepts. The connection closes afterward."""
         self.persistent = False
         request = self.requests[-1]
         self.setTimeout(None)  # type: ignore[no-untyped-call]
@@ -127,7 +130,7 @@ class GatewayChannel(http.HTTPChannel):
         request.hand_on(self._command, self._path, self._version)
 
     def loseConnection(self) -> None:
-        """Close the connection a little later while the client may still be sending: it would lose the answer."""
+        """Close the connection. If the client may still be sending, delay the close so that it gets the response."""
         transport: Any = self.transport
         if not self._lingers or not hasattr(transport, "loseWriteConnection"):
             super().loseConnection()  # type: ignore[no-untyped-call]
@@ -143,14 +146,14 @@ class GatewayChannel(http.HTTPChannel):
 
     @property
     def full(self) -> bool:
-        """The transport takes no more for now."""
+        """True while the transport's write buffer is full."""
         return bool(self._waitingForTransport)
 
     def abort(self) -> None:
         self.transport.abortConnection()  # type: ignore[union-attr]
 
     def upgrade(self, head: bytes, receiver: UpgradeReceiver) -> Upgraded:
-        """Go hangs up on a client that goes on before it knows of the upgrade."""
+        """Switch protocols. Like Go, abort the connection if the client sent more data before the upgrade."""
         self._upgraded = Upgraded(self, receiver)
         if self._buffer:
             self.abort()
@@ -164,7 +167,7 @@ class GatewayChannel(http.HTTPChannel):
         return b"keep-alive" in wanted if version == b"HTTP/1.0" else b"close" not in wanted
 
     def writeHeaders(self, version: bytes, code: bytes, reason: bytes, headers: Headers) -> None:
-        """Go writes WWW-Authenticate like any other name."""
+        """Write the headers in title case. Unlike Twisted, Go has no special case for WWW-Authenticate."""
         lines = [b"%s %s %s\r\n" % (version, code, reason)]
         for name, values in headers.getAllRawHeaders():
             lines += [b"%s: %s\r\n" % (name.title(), value) for value in values]
@@ -182,10 +185,10 @@ class GatewayChannel(http.HTTPChannel):
 
     @contextmanager
     def in_one_piece(self) -> Iterator[None]:
-        """Send in one write what is written meanwhile.
+        """Combine everything that is written inside the ``with`` block into one write.
 
-        Some clients stop listening once they have the head.  They have a short answer of Go's, which comes from a
-        buffer, but half of ours.
+        Some clients stop reading after the headers. Go buffers its output, so such clients get all of a short response.
+        With separate writes, they would get only part of it.
         """
         self._gathered = []
         try:
@@ -195,7 +198,7 @@ class GatewayChannel(http.HTTPChannel):
             self.writeSequence(gathered)
 
     def refuse(self, code: int, why: str = "") -> None:
-        """Answer what is no request, and close; what still arrives is not looked at."""
+        """Reject a malformed request and close the connection. Further input is ignored."""
         if self.refused:
             return
         self.refused = self._lingers = True
@@ -210,7 +213,7 @@ class GatewayChannel(http.HTTPChannel):
 
 
 class Upgraded:
-    """The way to a client that no longer speaks HTTP.  While it does not read, nothing is read from it."""
+    """The connection to a client after a protocol upgrade. Reading pauses while the client does not read."""
 
     def __init__(self, channel: GatewayChannel, receiver: UpgradeReceiver) -> None:
         self.receiver = receiver

@@ -10,7 +10,7 @@ from pyetcd.api.http.response_writer import TEXT, Done, Handler, Request, Respon
 from pyetcd.line_log import LineLog
 
 Check = Callable[[StatusSource, Callable[[str | None], object]], object]
-"""Runs one check; the callback gets None or why it failed."""
+"""Runs one check. The callback receives None on success, or the reason for the failure."""
 
 
 def _data_corruption(status: StatusSource, done: Callable[[str | None], object]) -> object:
@@ -31,7 +31,7 @@ ENDPOINTS = {"livez": ("serializable_read",), "readyz": tuple(CHECKS)}
 
 
 def health_handlers(status: StatusSource, counters: HealthCounters, log: LineLog) -> dict[str, Handler]:
-    """Return handlers by path, one for every check besides the three that combine them."""
+    """Return the handlers by path: /health, /livez, /readyz, and one for each individual check."""
     handlers: dict[str, Handler] = {"/health": _Health(status, counters, log)}
     for kind, names in ENDPOINTS.items():
         handlers[f"/{kind}"] = _Checks(status, counters, log, kind, names, whole=True)
@@ -41,7 +41,7 @@ def health_handlers(status: StatusSource, counters: HealthCounters, log: LineLog
 
 
 class _Health:
-    """The old endpoint: one verdict in JSON, with a reason."""
+    """The legacy /health endpoint, which returns one result and a reason as JSON."""
 
     def __init__(self, status: StatusSource, counters: HealthCounters, log: LineLog) -> None:
         self._status = status
@@ -87,7 +87,7 @@ class _Health:
 
 
 class _Checks:
-    """The checks of an endpoint, one or all, run one after the other."""
+    """Runs one or all of the checks of an endpoint, in sequence."""
 
     def __init__(
         self,
@@ -116,7 +116,7 @@ class _Checks:
         self._run(names, [], lambda results: self._answer(results, verbose, done))
 
     def _wanted(self, request: Request) -> tuple[str, ...]:
-        """Return the checks to run; an endpoint may leave some out, and names it does not have are only logged."""
+        """Return the checks to run, without those that the request excludes. Unknown names are only logged."""
         if not self._whole:
             return self._names
         excluded = {name for name in request.values("exclude") if name}

@@ -1,4 +1,4 @@
-"""The member as the HTTP endpoints see it, and the counters of what they have noticed."""
+"""The member interface that the HTTP endpoints use, and the counters for the health checks."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from typing import Any, Protocol
 
 
 class StatusSource(Protocol):
-    """The member as its health checks see it."""
+    """The member status that the health checks need."""
 
     @property
     def has_leader(self) -> bool: ...
@@ -17,27 +17,31 @@ class StatusSource(Protocol):
 
     @property
     def cluster_version(self) -> str | None:
-        """``"3.7.0"``; None while the cluster has not decided."""
+        """The cluster version, such as ``"3.7.0"``, or None if it has not been decided yet."""
 
     @property
     def storage_version(self) -> str | None:
-        """``"3.7.0"``; None while it is unknown, empty when the release shown has no such version."""
+        """The storage version, such as ``"3.7.0"``.
+
+        It is None if unknown, and empty if the emulated release has no storage version.
+        """
 
     def alarms(self) -> Iterable[str]:
-        """Return the names of the raised alarms, ``NOSPACE`` or ``CORRUPT``; a name may come more than once."""
+        """Return the names of the active alarms, ``NOSPACE`` or ``CORRUPT``. A name can appear more than once."""
 
     def raft_status(self) -> Mapping[str, Any]:
-        """Return raft's state for ``/debug/vars``; see debug.vars."""
+        """Return the Raft status for ``/debug/vars``. See debug.vars."""
 
     def check_read(self, linearizable: bool, done: Callable[[str | None], object]) -> None:
-        """Read one key; ``done`` gets None, or the error's text as a client would see it.
+        """Read one key, and call ``done`` with None or with the error message that a client would see.
 
-        ``done`` is called exactly once, at once or later; the source keeps etcd's time limit (Config.request_timeout).
+        ``done`` is called exactly once, either immediately or later. The implementation enforces etcd's timeout
+        (Config.request_timeout).
         """
 
 
 class HealthCounters:
-    """Plain numbers the health checks leave behind for the metrics."""
+    """The results of the health checks, counted for the metrics."""
 
     __slots__ = ("checks", "failures", "last", "successes")
 
@@ -45,9 +49,9 @@ class HealthCounters:
         self.successes = 0
         self.failures = 0
         self.last: dict[tuple[str, str], bool] = {}
-        """The last result of each check: (``livez`` or ``readyz``, name of the check) to whether it passed."""
+        """Whether each check last passed, by endpoint (``livez`` or ``readyz``) and check name."""
         self.checks: dict[tuple[str, str, str], int] = {}
-        """The number of results, by kind of endpoint, name of the check, ``success`` or ``error``."""
+        """The number of results, by endpoint, check name and outcome (``success`` or ``error``)."""
 
     def record(self, kind: str, name: str, passed: bool) -> None:
         self.last[kind, name] = passed

@@ -1,7 +1,7 @@
-"""The answers of the peer port (docs/protocol/peers.md#the-peer-port).
+"""The HTTP handlers of the peer port (docs/protocol/peers.md#the-peer-port).
 
-A member that is alone accepts no Raft messages.  It rejects a member of another cluster with ``cluster ID mismatch``,
-and every other sender with ``incompatible version``, which is etcd's response to a request without version headers.
+A single node accepts no Raft messages. It rejects a member of another cluster with ``cluster ID mismatch``, and every
+other sender with ``incompatible version``, which is etcd's response to a request without version headers.
 """
 
 from __future__ import annotations
@@ -66,7 +66,7 @@ _NOT_PRIMARY = "not a primary lessor"
 _APPLY_TIMEOUT = "waiting for node to catch up its applied index has timed out"
 _BAD_REQUEST = "error unmarshalling request"
 _LARGEST_BODY = 64 * 1024
-_LONGEST_ID = 4000  # digits; Python takes a few more for a number
+_LONGEST_ID = 4000  # digits, slightly below the limit of int()
 
 
 def peer_site(
@@ -79,7 +79,7 @@ def peer_site(
     strict: bool = True,
     reactor: Reactor = None,
 ) -> GatewayFactory:
-    """Return the HTTP side of the peer port; ``transport`` is that of a member with peers."""
+    """Return the HTTP site of the peer port. ``transport`` is None for a single node."""
     peer = PeerHandlers(member, version, strict=strict, log=log)
     handlers: dict[str, Handler] = {
         "/version": version_handler(source, version),
@@ -103,7 +103,7 @@ def peer_site(
 
 
 class WithBody:
-    """A handler that reads the request's body.  Without ``rejects_large``, a body that is too large is None."""
+    """A handler that needs the request body. If ``rejects_large`` is false, an oversized body is passed as None."""
 
     body_limit = _LARGEST_BODY
 
@@ -139,7 +139,7 @@ def _only(method: str, done: Done, request: Request) -> bool:
 
 
 def _posted(kind: type[M], request: Request, done: Done) -> M | None:
-    """Return the message that was posted; None when it is none, and then the request is refused."""
+    """Return the posted message. If the request is invalid, reject it and return None."""
     if request.method != "POST":
         done(http_error(405, "Method Not Allowed"))
         return None
@@ -161,7 +161,7 @@ def _lease_error(code: int, error: EtcdError) -> Response:
 
 
 def asked_revision(body: bytes) -> int:
-    """Return the revision in a hash request, which is JSON; ValueError (or RecursionError) for what is none."""
+    """Return the revision in a JSON hash request. Raises ValueError or RecursionError if the body is invalid."""
     asked = json.loads(body)
     revision = asked.get("revision") if isinstance(asked, dict) else asked
     if revision is None:
@@ -172,10 +172,10 @@ def asked_revision(body: bytes) -> int:
 
 
 class PeerHandlers:
-    """The paths of the peer port, one method each."""
+    """The handlers of the peer port, with one method for each path."""
 
     def __init__(self, member: Member, version: str, *, strict: bool, log: LineLog = NO_LOG) -> None:
-        """Answer for ``member``; ``strict`` is --strict-reconfig-check."""
+        """Serve requests for ``member``. ``strict`` is --strict-reconfig-check."""
         self._member = member
         self._strict = strict
         self._version = version
@@ -193,7 +193,7 @@ class PeerHandlers:
         return Response(200, body, {"Content-Type": _JSON, **self._cluster})
 
     def promote(self, request: Request, done: Done) -> None:
-        """Promote a learner for another member, whose client has asked for it."""
+        """Promote a learner on behalf of a client of another member."""
         if not _only("POST", done, request):
             return
         text = request.path.removeprefix("/members/promote/")
@@ -212,7 +212,7 @@ class PeerHandlers:
             promote(self._member, id, answer, WaitingRequest(done), strict=self._strict, authorization=token or "")
 
     def _check_root(self, token: str | None) -> None:
-        """Raise an EtcdError unless the client of the other member is root, by the token that came along."""
+        """Raise an EtcdError unless the forwarded token belongs to a user with the ``root`` role."""
         auth = self._member.auth
         if auth.enabled:
             auth.check_root(None if token is None else caller_with(token.encode("latin-1"), auth))
@@ -230,14 +230,14 @@ class PeerHandlers:
             self._member.linearizable(partial(self._tell_downgrade, done), WaitingRequest(done))
 
     def _tell_downgrade(self, done: Done, error: EtcdError | None) -> None:
-        """Answer with the state as of now in the whole cluster: a member that joins goes by it."""
+        """Respond with the downgrade status after a linearizable read, because joining members rely on it."""
         if error is not None:
             done(http_error(500, "failed linearized read: context deadline exceeded"))
             return
         body = b"true" if self._member.membership.downgrade.enabled else b"false"
         done(Response(200, body, {"Content-Type": "text/plain", **self._cluster}))
 
-    # -- contents --------------------------------------------------------------------------------------------------
+    # -- hashes ----------------------------------------------------------------------------------------------------
 
     def hash_kv(self, request: Request, done: Done) -> None:
         if not _only("GET", done, request):
@@ -252,7 +252,7 @@ class PeerHandlers:
         run_in_slices(store.hash_kv_steps(revision), self._member.soon, answer, WaitingRequest(done))
 
     def _answer_hash(self, current: int, done: Done, result: HashResult | EtcdError) -> None:
-        """Answer with a hash; ``current`` was the store's revision when the request came."""
+        """Respond with a hash. ``current`` is the store's revision when the request arrived."""
         if isinstance(result, EtcdError):
             done(http_error(400, status(result)[1].removeprefix("etcdserver: ")))
             return
@@ -348,7 +348,7 @@ class PeerHandlers:
         return INCOMPATIBLE
 
     def probing(self, _request: Request, done: Done) -> None:
-        """Answer with the time: another member finds out how far our clock is from its own."""
+        """Respond with the current time, which the peer uses to measure clock drift."""
         now = datetime.now(UTC).isoformat().replace("+00:00", "Z")
         done(Response(200, go_json({"OK": True, "Now": now}) + b"\n", found_type=TEXT))
 

@@ -35,7 +35,7 @@ def _cluster(own: MemberIdentity) -> dict[str, str]:
 
 
 class RaftMessages:
-    """``/raft``: a handler of single messages."""
+    """The handler for ``/raft``, which receives single Raft messages."""
 
     body_limit = 64 << 20
 
@@ -58,13 +58,13 @@ class RaftMessages:
 
 
 class RaftSnapshots:
-    """``/raft/snapshot``: a handler that passes the body on as it comes."""
+    """The handler for ``/raft/snapshot``, which streams the body to the transport."""
 
     def __init__(self, transport: Transport) -> None:
         self._transport = transport
 
     def __call__(self, request: Request, done: Done) -> None:
-        """Refuse a request that was no upload."""
+        """Reject a request that was not accepted as an upload."""
         self._transport.refused_snapshots += 1
         done(HANG_UP if request.method == "POST" else method_not_allowed("POST"))
 
@@ -77,7 +77,7 @@ class RaftSnapshots:
 
 
 class _SnapshotUpload:
-    """An Upload."""
+    """Implements Upload for an incoming snapshot."""
 
     def __init__(self, incoming: IncomingSnapshot, own: MemberIdentity) -> None:
         self.feed = incoming.feed
@@ -90,7 +90,7 @@ class _SnapshotUpload:
 
 
 class RaftStreams:
-    """``/raft/stream/``: a tree whose answers do not end."""
+    """The handler for paths under ``/raft/stream/``, whose responses stream indefinitely."""
 
     def __init__(self, transport: Transport) -> None:
         self._transport = transport
@@ -123,7 +123,7 @@ def _stream_head(own: MemberIdentity) -> bytes:
 
 
 class _Silence:
-    """A peer that reads a stream has nothing more to say on its connection."""
+    """An UpgradeReceiver that ignores its input, because the peer that reads a stream sends nothing more."""
 
     def received(self, data: bytes) -> None: ...
 

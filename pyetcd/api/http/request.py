@@ -1,4 +1,4 @@
-"""An HTTP request on twisted.web and the way back to its client; the bytes of answers as Go writes them."""
+"""An HTTP/1.1 request on twisted.web, whose responses have the same bytes as Go's."""
 
 from __future__ import annotations
 
@@ -17,16 +17,16 @@ from pyetcd.api.http.write_buffer import WriteBuffer
 from pyetcd.golang.url_paths import BadTarget
 
 _BUFFERED = 2048
-"""Bytes of an answer whose length Go knows; a longer one is chunked."""
+"""Go sends a Content-Length for responses up to this size, and uses chunked encoding for longer ones."""
 _JOINED = 1 << 16
-"""Bodies up to this size are copied, so that they leave together with their head."""
+"""Bodies up to this size are copied, so that they are sent in the same write as the headers."""
 _BODY_LIMIT = 256 << 10
-"""Bytes of an unwanted body; more end the connection."""
+"""The number of bytes of an unwanted body that are discarded. A larger body closes the connection."""
 _HOST = re.compile(r"[A-Za-z0-9!$%&'()*+,\-._~:;=\[\]@]*")
 
 
 class GatewayRequest(http.Request):
-    """A request and the way back to its client: a ResponseWriter.  An unwanted body is thrown away."""
+    """A request that is also its own ResponseWriter. An unwanted body is discarded."""
 
     channel: GatewayChannel
     lost = False
@@ -41,7 +41,7 @@ class GatewayRequest(http.Request):
     def gotLength(self, length: int | None) -> None:
         self.on_lost = self.on_drain = self.on_end = None
         self._size = 0
-        self._body = bytearray()  # it may come in pieces of a byte
+        self._body = bytearray()  # the body can arrive one byte at a time
         self._extra: dict[str, str] = {}
         self._write_buffer: WriteBuffer | None = None
         command, target = self.channel.request_line()
@@ -69,13 +69,13 @@ class GatewayRequest(http.Request):
             self.channel.transport.resumeProducing()  # type: ignore[union-attr]
 
     def _too_large(self) -> None:
-        """Answer at once; what the client still sends is thrown away."""
+        """Respond immediately, and discard the rest of the body."""
         self._body.clear()
         self._early = True
         self.channel.answer_early()
 
     def answer_without_body(self) -> bool:
-        """Answer a client that asks before it sends a body nobody wants, instead of giving it leave."""
+        """Respond immediately instead of sending 100 Continue if no handler wants the body. Return whether it did."""
         self._early = not self._wanted and self._upload is None
         if self._early:
             self.channel.answer_early()
@@ -89,7 +89,7 @@ class GatewayRequest(http.Request):
             on_lost()
 
     def client_ended(self) -> None:
-        """Tell the handler that the client sends nothing more, and may be gone."""
+        """Notify the handler that the client has half-closed or disconnected."""
         if self.on_end is not None:
             self.on_end()
 
@@ -98,7 +98,7 @@ class GatewayRequest(http.Request):
             self.hand_on(command, path, version)
 
     def hand_on(self, command: bytes, path: bytes, version: bytes) -> None:
-        """Pass the request on to the router."""
+        """Pass the request to the router."""
         self.method, self.uri, self.clientproto = command, path, version
         self.responseHeaders = Headers()
         headers = self._headers()
@@ -210,7 +210,7 @@ class GatewayRequest(http.Request):
         self.finish()  # type: ignore[no-untyped-call]
 
     def _head(self, answer: Response, length: int | None, known: bool) -> None:
-        """Send the handler's headers sorted, then date, length, found type and connection: Go's order."""
+        """Set the headers in Go's order: the handler's headers sorted, then date, length, type and connection."""
         lines = sorted({**answer.headers, **self._extra}.items())
         lines.append(("Date", http.datetimeToString().decode()))
         if length is not None:
@@ -230,7 +230,7 @@ class GatewayRequest(http.Request):
         return self.method != b"HEAD" or bool(answer.body)
 
     def _connection(self, answer: Response, known: bool) -> str:
-        """Decide whether the channel stays open, and return the header that says so, if one does."""
+        """Decide whether the connection stays open, and return the Connection header's value or an empty string."""
         if answer.close:
             self.channel.persistent = False
             return ""

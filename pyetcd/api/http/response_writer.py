@@ -1,4 +1,4 @@
-"""A request and an answer as plain values, and the answers Go's standard handlers give."""
+"""The request and response types, the handler interfaces, and the standard responses of Go's HTTP server."""
 
 from __future__ import annotations
 
@@ -36,9 +36,10 @@ REASONS = {
 
 @dataclass(frozen=True, slots=True)
 class Request:
-    """method and path as Go sees them: the path unescaped, the query raw.  Header names in lower case.
+    """A request as Go parses it, with an unescaped path, a raw query and lowercase header names.
 
-    ``body`` is kept for trees only; None: it is larger than the tree takes."""
+    ``body`` is kept only for handlers that have a body limit. It is None if it exceeds the limit.
+    """
 
     method: str
     path: str
@@ -53,9 +54,10 @@ class Request:
 
 @dataclass(frozen=True, slots=True)
 class Response:
-    """A whole answer.
+    """A complete response.
 
-    ``headers`` are what the handler sets, sent sorted; a type that Go finds out by itself comes after them.
+    ``headers`` are set by the handler, and are sent in sorted order. ``found_type`` is the content type that Go would
+    detect by itself, and is sent after them.
     """
 
     code: int
@@ -66,16 +68,19 @@ class Response:
 
 
 HANG_UP = Response(0)
-"""The connection is closed instead: what Go does when a handler fails."""
+"""Closes the connection instead of responding, as Go does when a handler panics."""
 
 Done = Callable[[Response], object]
 Handler = Callable[[Request, Done], object]
-"""Answers one request, at once or later; ``done`` is called exactly once.  One with an attribute ``body_limit`` is
-given the request's body up to so many bytes; one with ``upload`` may take it itself (BeginUpload)."""
+"""Responds to one request, immediately or later, by calling ``done`` exactly once.
+
+A handler with a ``body_limit`` attribute receives a request body of up to that many bytes. A handler with an ``upload``
+attribute can read the body as a stream (BeginUpload).
+"""
 
 
 class WaitingRequest:
-    """The client behind ``done`` as a WaitingCall: its connection ends when the work for its answer fails."""
+    """Adapts ``done`` to a WaitingCall. The connection is closed if the work for the response fails."""
 
     open = True
 
@@ -87,28 +92,29 @@ class WaitingRequest:
 
 
 class ResponseWriter(Protocol):
-    """A request's way back: one Response, or a head and a body that comes piece by piece.
+    """Writes the response to a request, either as one Response or as headers followed by a streamed body.
 
-    Calls after ``lost`` are ignored silently (the client is gone)."""
+    Once ``lost`` is true, the client has disconnected and all calls are ignored.
+    """
 
     lost: bool
     on_lost: Callable[[], object] | None
-    """Called once when the client goes away before the answer has ended."""
+    """Called once if the client disconnects before the response is complete."""
     on_end: Callable[[], object] | None
-    """Called when the client has ended its side of the connection; it may still read, and it may be gone."""
+    """Called when the client has closed its side of the connection. It may or may not still be reading."""
     on_drain: Callable[[], object] | None
-    """Called when the client has taken what waited for it."""
+    """Called when the client has read all pending data."""
 
     @property
     def peer(self) -> str:
-        """``127.0.0.1:4711``"""
+        """The client's address, such as ``127.0.0.1:4711``."""
 
     @property
     def pending(self) -> int:
-        """Bytes that wait because the client does not read; a long answer pauses while there are any."""
+        """The number of bytes that wait for the client to read. A long response pauses while this is not zero."""
 
     def add_headers(self, headers: dict[str, str]) -> None:
-        """Add headers that every answer to this request has."""
+        """Add headers to whichever response this request gets."""
 
     def answer(self, answer: Response) -> object: ...
 
@@ -120,28 +126,28 @@ class ResponseWriter(Protocol):
     def end(self, trailers: dict[str, str] | None = None) -> None: ...
 
     def abort(self) -> None:
-        """Break off what was begun and cannot be ended, so that the client sees it."""
+        """Abort a response that cannot be completed, so that the client notices the failure."""
 
     def close_after(self) -> None:
-        """Make the answer the last one on its connection.  To be called before it begins."""
+        """Close the connection after the response. Call this before the response begins."""
 
     def upgrade(self, head: bytes, receiver: UpgradeReceiver) -> UpgradeChannel:
-        """End HTTP here: ``head`` is sent, and bytes go both ways from now on."""
+        """Send ``head``, and then switch from HTTP to a bidirectional byte stream."""
 
 
 class UpgradeReceiver(Protocol):
-    """Takes what a client sends after an upgrade."""
+    """Receives the data that a client sends after an upgrade."""
 
     def received(self, data: bytes) -> None: ...
 
     def drained(self) -> None:
-        """Go on: nothing is pending any more."""
+        """Called when all pending output has been sent."""
 
     def gone(self) -> None: ...
 
 
 class UpgradeChannel(Protocol):
-    """The way to a client after an upgrade."""
+    """Sends data to a client after an upgrade."""
 
     @property
     def pending(self) -> int: ...
@@ -155,33 +161,33 @@ class UpgradeChannel(Protocol):
 
 
 class Upload(Protocol):
-    """Takes a request's body as it comes: one that is too large to be kept."""
+    """Receives, as a stream, a request body that is too large to buffer."""
 
     def feed(self, data: bytes, go_on: Callable[[], object]) -> bool:
-        """Take a piece; False when nothing more may come until ``go_on`` is called."""
+        """Receive a chunk. Return False to pause the input until ``go_on`` is called."""
 
     def end(self, done: Done) -> object:
-        """Answer: the body was whole."""
+        """Respond to the request, whose body is now complete."""
 
     def lost(self) -> object:
-        """Give up: the client went away in the middle."""
+        """Abort the upload, because the client has disconnected."""
 
 
 BeginUpload = Callable[[str, Mapping[str, str]], Upload | None]
-"""Given method and headers, return the upload; None when the handler is to be called as usual, without the body."""
+"""Takes the method and the headers, and returns an Upload. None means that the handler is called without the body."""
 
 
 class PrefixHandler(Protocol):
-    """Answers every request below a path."""
+    """Handles every request under a path prefix."""
 
     def body_limit(self, method: str, path: str) -> int:
-        """Return how many bytes of a request's body are kept for it."""
+        """Return the maximum number of body bytes to keep for a request."""
 
     def __call__(self, request: Request, writer: ResponseWriter) -> None: ...
 
 
 def http_error(code: int, text: str, **headers: str) -> Response:
-    """Return the answer of Go's http.Error: the text and a newline, never sniffed by browsers."""
+    """Return the response of Go's http.Error: the text and a newline, with content sniffing disabled."""
     return Response(
         code,
         text.encode() + b"\n",

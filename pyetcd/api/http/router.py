@@ -1,4 +1,4 @@
-"""The way from a request to its handler: host check, CORS, path cleaning, the table of paths.  No I/O."""
+"""Routes HTTP requests to handlers, with host checks, CORS and path cleaning. This module does no I/O."""
 
 from __future__ import annotations
 
@@ -59,7 +59,7 @@ def version_handler(status: StatusSource, server_version: str) -> Handler:
 
 
 def redirect(request: Request, location: str) -> Response:
-    """Return the answer of Go's http.Redirect: a page only for GET, a type also for HEAD."""
+    """Return the response of Go's http.Redirect, which has a body for GET and a content type for GET and HEAD."""
     headers = {"Location": location}
     if request.method in ("GET", "HEAD"):
         headers["Content-Type"] = "text/html; charset=utf-8"
@@ -74,13 +74,12 @@ _NAME_IGNORED = "CommonName of client sending a request against gateway will be 
 
 
 class HTTPRouter:
-    """Finds the handler of a request.
+    """Finds the handler for a request.
 
-    ``prefixes`` are trees such as ``/v3/``: whatever lies under them goes to one handler.
-
-    ``certificate_names_used``: whether callers are known by their certificates; a client with a name there is then kept
-    from the gateway, which would not use it.  ``controlled`` False: hosts, origins and OPTIONS mean nothing, as on the
-    ports of metrics and members.
+    - ``prefixes`` maps a path prefix such as ``/v3/`` to the handler for everything under it.
+    - ``certificate_names_used`` returns whether callers are authenticated by their certificates. If so, the gateway
+      rejects a client whose certificate has a common name, because it would ignore the name.
+    - If ``controlled`` is false, hosts, origins and OPTIONS get no special handling, as on the metrics and peer ports.
     """
 
     def __init__(
@@ -103,7 +102,7 @@ class HTTPRouter:
         self._log = log
 
     def body_limit(self, method: str, target: str) -> int:
-        """Return how many bytes of this request's body are wanted."""
+        """Return the maximum number of body bytes that the handler of this request accepts."""
         try:
             written, _ = _current(target)
         except url_paths.BadTarget:
@@ -116,14 +115,14 @@ class HTTPRouter:
         return 0 if tree is None else tree.body_limit(method, url_paths.unescape(written))
 
     def upload(self, target: str) -> BeginUpload | None:
-        """Return the handler that may take this request's body itself, if there is one."""
+        """Return the function with which the handler can stream this request's body, or None."""
         begin: BeginUpload | None = getattr(self._exact.get(url_paths.segments(target)), "upload", None)
         return begin
 
     def handle(
         self, method: str, target: str, headers: dict[str, str], writer: ResponseWriter, body: bytes | None = b""
     ) -> None:
-        """Answer one request; ``target`` has one character per byte.  Raises BadTarget for what is no target."""
+        """Handle one request. ``target`` has one character per byte. Raises BadTarget if it is invalid."""
         if self._controlled:
             refusal = self._refusal(target, headers, writer.peer)
             if refusal is not None:
@@ -133,7 +132,7 @@ class HTTPRouter:
         self._dispatch(method, target, headers, writer, body)
 
     def _refusal(self, target: str, headers: dict[str, str], peer: str) -> Response | None:
-        """Refuse unknown hosts without TLS, and with it names in certificates that the gateway would not use."""
+        """Reject an unknown host without TLS. With TLS, reject a certificate name that the gateway would ignore."""
         if isinstance(peer, SecurePeer):
             named = peer.common_name and self._certificate_names_used()
             ignored = named and url_paths.unescape(_current(target)[0]).startswith(_NEW_PREFIX)
@@ -157,7 +156,7 @@ class HTTPRouter:
         if method == "OPTIONS" and self._controlled:
             writer.answer(Response(200))
             return
-        # The way to another server is asked for with CONNECT: its path is left alone.
+        # CONNECT requests a tunnel to another server, so its path is not cleaned.
         cleaned = written if method == "CONNECT" else url_paths.clean(written)
         parts = url_paths.segments(cleaned)
         if parts in self._prefixes:
@@ -193,7 +192,7 @@ class HTTPRouter:
 
 
 def _current(target: str) -> tuple[str, str]:
-    """Return escaped path and query of a target; a path of former releases is read as the present one."""
+    """Return the escaped path and the query of a target. The legacy prefix /v3beta/ is replaced with /v3/."""
     written, query = url_paths.split_target(target)
     path = url_paths.unescape(written)
     if path.startswith(_OLD_PREFIX):

@@ -1,4 +1,4 @@
-"""The router behind twisted.web."""
+"""Connects the router to twisted.web."""
 
 from __future__ import annotations
 
@@ -18,12 +18,12 @@ _HEADER_TIMEOUT = 300
 
 
 class GatewayFactory(Factory):
-    """Builds a connection for everything that does not speak HTTP/2."""
+    """Builds the protocol for each connection that does not use HTTP/2."""
 
     noisy = False
 
     def __init__(self, router: HTTPRouter, timeout: int | None = _HEADER_TIMEOUT, reactor: Reactor = None) -> None:
-        """``reactor`` keeps the time of the connections; None: the global one."""
+        """``reactor`` runs the connection timeouts. If it is None, the global reactor is used."""
         self.router = router
         self.reactor = reactor
         self.timeout = timeout

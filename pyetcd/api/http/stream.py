@@ -1,4 +1,4 @@
-"""An HTTP request on a stream of HTTP/2, behind TLS: the same answers as over HTTP/1.1, as Go's http2 sends them."""
+"""An HTTP request on an HTTP/2 stream over TLS. The responses are those of HTTP/1.1, sent as Go's http2 sends them."""
 
 from __future__ import annotations
 
@@ -12,26 +12,29 @@ from pyetcd.golang.url_paths import BadTarget
 from pyetcd.transport.http2.plain_http import PlainStream
 
 _BUFFERED = 4096
-"""Bytes of an answer whose length Go knows."""
+"""Go sends a Content-Length for responses up to this size."""
 _UNREAD = 256 << 10
-"""Bytes of an unwanted body that are waited for; when more come, the answer does not wait for their end."""
+"""The number of bytes of an unwanted body to wait for.
+
+With a larger body, the response is sent before the body ends.
+"""
 _OF_CONNECTION = frozenset(("connection", "keep-alive", "proxy-connection", "transfer-encoding", "upgrade"))
-"""Headers HTTP/2 has no use for (RFC 9113 §8.2.2)."""
+"""Connection-specific headers, which HTTP/2 does not allow (RFC 9113 §8.2.2)."""
 
 
 class StreamResponseWriter:
-    """Implements ResponseWriter and http2.plain_http.Receiver.  An unwanted body is thrown away."""
+    """Implements ResponseWriter and http2.plain_http.Receiver. An unwanted body is discarded."""
 
     def __init__(self, router: HTTPRouter, plain: PlainStream) -> None:
         self.lost = False
         self.on_lost: Callable[[], object] | None = None
-        self.on_end: Callable[[], object] | None = None  # the end of a stream's request is no end of its connection
+        self.on_end: Callable[[], object] | None = None  # the end of a request does not half-close an HTTP/2 connection
         self._router = router
         self._plain = plain
         self._extra: dict[str, str] = {}
         self._finished = self._handed_on = False
         self._read_head()
-        self._body = bytearray()  # it may come in pieces of a byte
+        self._body = bytearray()  # the body can arrive one byte at a time
         self._size = 0
         self._wanted = router.body_limit(self._method, self._target)
         plain.call.on_cancel = self._gone
@@ -98,7 +101,7 @@ class StreamResponseWriter:
         self._extra.update(headers)
 
     def close_after(self) -> None:
-        """Do nothing: the connection serves others, too."""
+        """Do nothing, because other streams share the connection."""
 
     def answer(self, answer: Response) -> None:
         if self._finished:
@@ -131,7 +134,7 @@ class StreamResponseWriter:
         raise NotImplementedError("HTTP/2 has no upgrades: no request that asks for one gets here")
 
     def _head(self, answer: Response, length: int | None, *, last: bool) -> None:
-        """Send the handler's headers sorted, then found type, length and date: Go's order."""
+        """Send the headers in Go's order: the handler's headers sorted, then type, length and date."""
         lines: list[tuple[str, str]] = sorted({**answer.headers, **self._extra}.items())
         if answer.found_type:
             lines.append(("content-type", answer.found_type))

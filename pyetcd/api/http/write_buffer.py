@@ -1,4 +1,4 @@
-"""Bytes that wait for a client that reads slowly: Twisted says when the transport is full, the rest is kept here."""
+"""Buffers the output for a slow client while Twisted reports that the transport is full."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from zope.interface import implementer
 
 @implementer(IPushProducer)
 class WriteBuffer:
-    """Pieces leave in order, at once or as the transport takes more."""
+    """Writes chunks in order, either immediately or when the transport accepts more data."""
 
     def __init__(
         self,
@@ -36,7 +36,7 @@ class WriteBuffer:
             self._write(piece)
 
     def end(self, then: Callable[[], object]) -> None:
-        """Call ``then`` when the last piece has left."""
+        """Call ``then`` when the last chunk has been written."""
         if self._waiting:
             self._at_end = then
         else:

@@ -1,1 +1,1 @@
-"""The gRPC services, one a file: each decodes, checks the arguments, asks the member and assembles the answer."""
+"""The gRPC services, one per module. Each decodes and validates a request, calls the member and builds the response."""

@@ -46,7 +46,7 @@ def check_delete(r: rpc.DeleteRangeRequest) -> None:
 
 
 def check_txn(r: Txn, max_ops: int) -> None:
-    """Check a TxnRequest with everything nested in it: shape first, then the duplicate-key rule of both branches."""
+    """Check a TxnRequest and its nested requests: first the structure, then duplicate keys in both branches."""
     check_shape(r, max_ops)
     if len(r.success) > 1 or has_nested(r.success):
         changed_keys(r.success)
@@ -59,7 +59,7 @@ def has_nested(ops: Sequence[rpc.RequestOp]) -> bool:
 
 
 def check_shape(r: Txn, max_ops: int) -> None:
-    """Check the number of operations and each one's arguments; a nested transaction has what its parent left."""
+    """Check the number of operations and their arguments. A nested transaction gets the rest of its parent's limit."""
     used = max(len(r.compare), len(r.success), len(r.failure))
     if used > max_ops:
         raise TooManyOps
@@ -86,15 +86,15 @@ def check_op(op: rpc.RequestOp, max_ops: int) -> None:
         raise KeyNotFound
 
 
-Interval = tuple[bytes, bytes | None]  # [start, end); end None: exactly the key start
+Interval = tuple[bytes, bytes | None]  # [start, end), or only the key start if end is None
 
 
 def changed_keys(ops: Sequence[rpc.RequestOp]) -> tuple[set[bytes], list[Interval]]:
-    """Return the keys put and the intervals deleted by ``ops`` and everything below them; raises DuplicateKey.
+    """Return the keys that ``ops`` and their nested transactions put, and the intervals they delete.
 
-    Quirks kept from etcd: the nested transactions are visited in order, so a delete of one conflicts
-    with puts of later siblings only; and a from-key delete counts as the literal interval [key, "\\0"), which
-    overlaps nothing.
+    Raises DuplicateKey. Two quirks match etcd. Nested transactions are visited in order, so a delete in one conflicts
+    only with the puts of later siblings. A from-key delete counts as the literal interval [key, "\\0"), which overlaps
+    nothing.
     """
     puts: set[bytes] = set()
     deletes = [interval(op.request_delete_range) for op in ops if op.WhichOneof("request") == "request_delete_range"]
@@ -108,7 +108,7 @@ def changed_keys(ops: Sequence[rpc.RequestOp]) -> tuple[set[bytes], list[Interva
 
 
 def merge_nested(r: Txn, puts: set[bytes], deletes: list[Interval]) -> None:
-    """Add a nested transaction's changes; its two branches exclude each other and may share keys."""
+    """Add the changes of a nested transaction. Only one of its branches runs, so both may write the same key."""
     then_puts, then_deletes = changed_keys(r.success)
     else_puts, else_deletes = changed_keys(r.failure)
     for key in then_puts:

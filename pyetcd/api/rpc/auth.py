@@ -1,7 +1,7 @@
-"""etcdserverpb.Auth: switching authentication, logging in, users and roles (docs/protocol/auth.md).
+"""etcdserverpb.Auth: enabling authentication, issuing tokens, and managing users and roles (docs/protocol/auth.md).
 
-Every call is a log entry, the ones that only read as well.  Passwords never are: they are compared or hashed here,
-before anything is proposed.
+Every request becomes a log entry, including read-only requests. Passwords never enter the log, because they are
+compared or hashed before the request is proposed.
 """
 
 from __future__ import annotations
@@ -46,11 +46,11 @@ PLAIN: Final[dict[bytes, tuple[str, type[Message]]]] = {
     b"RoleGrantPermission": ("auth_role_grant_permission", rpc.AuthRoleGrantPermissionRequest),
     b"RoleRevokePermission": ("auth_role_revoke_permission", rpc.AuthRoleRevokePermissionRequest),
 }
-"""RPCs whose request becomes the entry as it came: the entry's field and the request's class."""
+"""The RPCs whose request is proposed unchanged, each with its log entry field and its request class."""
 
 
 class AuthService:
-    """Proposes what the client sent; adds the password work around the three RPCs that carry one."""
+    """Proposes auth requests, and first hashes or compares the password for the three RPCs that contain one."""
 
     def __init__(self, guard: Guard, passwords: PasswordWorker, release: Release = CURRENT) -> None:
         self.guard = guard
@@ -77,14 +77,14 @@ class AuthService:
             self.guard.propose(call, field, body, r, partial(done, call))
 
     def _answer_root(self, call: Call, result: Result) -> None:
-        """Answer root alone, judged behind the log like every request for root: a refused one has made its entry."""
+        """Respond only to root. As with other root-only requests, the check comes after the entry has been applied."""
         if self.guard.admits_root(call):
             self._answer(call, result)
 
     # -- new passwords ----------------------------------------------------------------------------------------------
 
     def user_add(self, call: Call, body: bytes) -> None:
-        """Hash the password, the empty one too, and propose the user; a hash that the client sent is overwritten."""
+        """Hash the password, even if it is empty, and propose the user. A hash sent by the client is overwritten."""
         r = decode(call, rpc.AuthUserAddRequest, body)
         if r is None:
             return
@@ -95,7 +95,7 @@ class AuthService:
             self._hash_then_propose(call, "auth_user_add", r)
 
     def user_change_password(self, call: Call, body: bytes) -> None:
-        """Hash the new password and propose it; an empty one is not hashed, and lets no user in."""
+        """Hash the new password and propose it. An empty password is not hashed, and the user cannot authenticate."""
         r = decode(call, rpc.AuthUserChangePasswordRequest, body)
         if r is None:
             return
@@ -118,7 +118,7 @@ class AuthService:
     def _propose(self, call: Call, field: str, r: Message) -> None:
         self.guard.propose(call, field, r.SerializeToString(), r, partial(self._answer, call))
 
-    # -- logging in -------------------------------------------------------------------------------------------------
+    # -- authentication ---------------------------------------------------------------------------------------------
 
     def authenticate(self, call: Call, body: bytes) -> None:
         r = decode(call, rpc.AuthenticateRequest, body)
@@ -133,7 +133,7 @@ class AuthService:
 
 
 class Login:
-    """An Authenticate call.  Its password is compared again when users or roles have changed meanwhile."""
+    """An Authenticate request. The password is compared again if users or roles change during the request."""
 
     __slots__ = ("_name", "_password", "_revision", "_service", "call")
 
@@ -145,7 +145,7 @@ class Login:
         self._revision = 0
 
     def check_password(self) -> None:
-        """Compare with the record as it is now; the auth revision says later whether that was the last word."""
+        """Compare the password with the stored hash, and record the auth revision to detect later changes."""
         service, call = self._service, self.call
         try:
             stored = service.auth.stored_password(self._name)
@@ -164,7 +164,7 @@ class Login:
         service.member.propose("authenticate", request.SerializeToString(), request, self._applied, None, self.call)
 
     def _applied(self, result: Result) -> None:
-        """Answer with the token, or begin again when users or roles have changed since the comparison."""
+        """Respond with the token, or start over if users or roles have changed since the comparison."""
         if isinstance(result, ApplyResult) and self._revision != self._service.auth.revision:
             self.check_password()
         else:

@@ -1,6 +1,7 @@
-"""Callers and their rights, as each service asks for them before it does anything (docs/protocol/auth.md).
+"""Identifies callers and checks their permissions before a service handles a request (docs/protocol/auth.md).
 
-Everything here costs one attribute test while authentication is off."""
+While authentication is disabled, each check costs only one attribute test.
+"""
 
 from __future__ import annotations
 
@@ -20,7 +21,7 @@ if TYPE_CHECKING:
     from pyetcd.transport.http2.call import Call
 
 TOKEN_HEADERS: Final = (b"token", b"authorization")
-"""The first one that is there counts, even when it is empty."""
+"""The first header that is present is used, even if it is empty."""
 FROM_GATEWAY: Final = b"grpcgateway-accept"
 BEARER: Final = b"Bearer "
 _LONGEST_INDEX: Final = 20  # digits
@@ -29,7 +30,7 @@ CommonName = Callable[["Call"], "str | None"]
 
 
 def caller_with(token: bytes, auth: AuthStore) -> Caller:
-    """Return the caller who has been given ``token``.  Raises InvalidAuthToken."""
+    """Return the caller to whom ``token`` was issued. Raises InvalidAuthToken."""
     found = auth.tokens.find(token.removeprefix(BEARER), auth.revision)
     if found is None:
         raise InvalidAuthToken
@@ -37,10 +38,10 @@ def caller_with(token: bytes, auth: AuthStore) -> Caller:
 
 
 class Guard:
-    """Turns a call's headers into a Caller, and a Caller's wish into yes or an error.
+    """Identifies the Caller from a request's headers, and checks the caller's permissions.
 
-    common_name  the name in the client's verified certificate, None when there is none; given only with
-                 --client-cert-auth
+    ``common_name`` returns the name in the client's verified certificate, or None if there is no certificate. It is
+    passed only with --client-cert-auth.
     """
 
     def __init__(self, member: Member, common_name: CommonName | None = None) -> None:
@@ -49,10 +50,10 @@ class Guard:
         self.permits = member.machine.permits
         self._common_name = common_name
 
-    # -- who --------------------------------------------------------------------------------------------------------
+    # -- identity ---------------------------------------------------------------------------------------------------
 
     def caller(self, call: Call) -> Caller | None:
-        """Return who calls; None when authentication is off or the caller does not say.  Raises InvalidAuthToken."""
+        """Return the caller, or None if authentication is off or there are no credentials. Raises InvalidAuthToken."""
         auth = self.auth
         if not auth.enabled:
             return None
@@ -64,14 +65,14 @@ class Guard:
         return self._from_certificate(call)
 
     def token_is_early(self, call: Call) -> bool:
-        """Return whether the token may be right, but the entry that makes it is not applied here yet."""
+        """Return whether the token may come from a log entry that this member has not applied yet."""
         metadata = call.metadata
         token = metadata.get(TOKEN_HEADERS[0]) or metadata.get(TOKEN_HEADERS[1]) or b""
         index = token.rpartition(b".")[2]
         return index.isdigit() and len(index) < _LONGEST_INDEX and int(index) >= self.member.applied_index
 
     def _from_certificate(self, call: Call) -> Caller | None:
-        """Return the caller named in the certificate; a gateway's says nothing about who stands behind it."""
+        """Return the caller named in the client certificate. A gateway's certificate does not identify its clients."""
         if self._common_name is None:
             return None
         name = self._common_name(call)
@@ -85,30 +86,30 @@ class Guard:
             raise UserEmpty
 
     def check_root(self, call: Call) -> None:
-        """Raise an EtcdError unless the caller has the role root, or authentication is off."""
+        """Raise an EtcdError unless the caller has the ``root`` role, or authentication is off."""
         if self.auth.enabled:
             self.auth.check_root(self.caller(call))
 
     def admits_known(self, call: Call) -> bool:
-        """Return whether ``check_known`` lets the caller in; if not, the call has ended."""
+        """Return whether ``check_known`` passes. If it does not, fail the request."""
         return passes(call, self.check_known, call)
 
     def admits_root(self, call: Call) -> bool:
-        """Return whether ``check_root`` lets the caller in; if not, the call has ended."""
+        """Return whether ``check_root`` passes. If it does not, fail the request."""
         return passes(call, self.check_root, call)
 
     # -- reading ----------------------------------------------------------------------------------------------------
 
     def reader(self, call: Call, check: Callable[[Caller, Any], None], r: Any) -> Caller:
-        """Return who reads, after ``check`` has let them in; give it to ``check_still`` once the read is done."""
+        """Authorize a read with ``check`` and return the caller. Pass the caller to ``check_still`` after the read."""
         caller = self.caller(call) or ANONYMOUS
         check(caller, r)
         return caller
 
     def check_still(self, caller: Caller) -> None:
-        """Raise AuthOldRevision when users or roles have changed since the caller was let in.
+        """Raise AuthOldRevision if users or roles have changed since the caller was authorized.
 
-        A token from another time than the present revision does not pass either, not even a later one.
+        A token from any other auth revision fails this check, even one from a later revision.
         """
         if caller.revision != 0 and caller.revision != self.auth.revision:
             raise AuthOldRevision
@@ -119,7 +120,7 @@ class Guard:
             self.auth.check_read(self.caller(call) or ANONYMOUS, key, range_end)
 
     def watch_refusal(self, call: Call, key: bytes, range_end: bytes) -> str | None:
-        """Return why the caller may not watch this range, in the words of a watch response; None when they may."""
+        """Return the cancel reason for a watch response if the caller may not watch this range, and None otherwise."""
         try:
             self.check_read(call, key, range_end)
         except EtcdError as error:
@@ -150,7 +151,7 @@ class Guard:
     # -- writing ----------------------------------------------------------------------------------------------------
 
     def propose(self, call: Call, field: str, request: bytes, message: Any, done: Done) -> None:
-        """Call Member.propose for the caller of ``call``, whose rights are judged when the entry is applied."""
+        """Call Member.propose as the caller of ``call``. Permissions are checked when the entry is applied."""
         caller = None
         if self.auth.enabled:
             try:
@@ -161,6 +162,6 @@ class Guard:
         self.member.propose(field, request, message, done, caller, call)
 
     def propose_as_root(self, field: str, request: bytes, message: Any, done: Done) -> None:
-        """Call Member.propose for the member itself, which ends leases, for example."""
+        """Call Member.propose as root, for the member's own requests, such as revoking expired leases."""
         caller = Caller(ROOT, self.auth.revision) if self.auth.enabled else None
         self.member.propose(field, request, message, done, caller)

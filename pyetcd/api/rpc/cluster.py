@@ -1,7 +1,7 @@
-"""etcdserverpb.Cluster: who the members are, and changing it (docs/protocol/membership.md).
+"""etcdserverpb.Cluster: lists and changes the members (docs/protocol/membership.md).
 
-A member whose raft engine was not built stays the only voter: a second one is refused, because from its entry on
-nothing could be committed without it.
+Without the Raft extension, a member must remain the only voter. A request to add a second voter is rejected, because
+nothing could be committed after that entry.
 """
 
 from __future__ import annotations
@@ -40,11 +40,11 @@ MEMBERS: Final = b"\x12"
 MEMBERS_OF_ADD: Final = b"\x1a"
 
 NewMember = Callable[[Iterable[str], bool], MemberInfo]
-"""A member with an id of its own from peer URLs and whether it is a learner; raises BadMemberURLs."""
+"""Creates a member with a new ID from its peer URLs and its learner flag. Raises BadMemberURLs."""
 
 
 class ClusterService:
-    """Headers of this service carry no revision.  ``strict`` is --strict-reconfig-check."""
+    """The Cluster service. Its response headers have no revision. ``strict`` is --strict-reconfig-check."""
 
     def __init__(self, member: Member, new_member: NewMember, *, strict: bool, guard: Guard | None = None) -> None:
         self.member = member
@@ -98,7 +98,10 @@ class ClusterService:
         self.member.peers.welcome(for_call(call, partial(self._propose_addition, call, new)))
 
     def _propose_addition(self, call: Call, new: MemberInfo) -> None:
-        """Propose a member, as etcd does also one that will be refused, but no voter that cannot be served."""
+        """Propose the addition of a member, unless the quorum would be at risk or a second voter is not supported.
+
+        As in etcd, other invalid additions are proposed and then rejected when they are applied.
+        """
         change = changes.addition(new)
         try:
             if self.strict:
@@ -142,7 +145,8 @@ class ClusterService:
     def member_update(self, call: Call, body: bytes) -> None:
         """Propose new peer URLs.
 
-        They are checked unless they are the serving member's own: with wrong ones of another, official peers end.
+        The URLs are validated unless they are for the local member, because invalid URLs for another member would crash
+        etcd peers.
         """
         r = decode(call, rpc.MemberUpdateRequest, body)
         if r is None or not self.guard.admits_root(call):

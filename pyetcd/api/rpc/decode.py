@@ -1,4 +1,4 @@
-"""Turning request bytes into messages, with gRPC's answer to bytes that are none."""
+"""Decodes request bytes into messages, and fails invalid requests with the same errors as grpc-go."""
 
 from __future__ import annotations
 
@@ -15,13 +15,13 @@ if TYPE_CHECKING:
 M = TypeVar("M", bound=Message)
 UNARY: Final = "grpc: error unmarshalling request: "
 STREAM: Final = "grpc: failed to unmarshal the received message: "
-# protobuf-go words its errors with a plain or a no-break blank after the colon, chosen by the build.
+# protobuf-go puts a normal or a nonbreaking space after the colon, depending on the build.
 WIRE_FORMAT: Final = "proto:\u00a0cannot parse invalid wire-format data"
 BAD_STRING: Final = "string field contains invalid UTF-8"
 
 
 def decode(call: Call, kind: type[M], body: bytes, prefix: str = UNARY) -> M | None:
-    """Return ``body`` as a message of class ``kind``; None when it is none, and then the call has ended."""
+    """Decode ``body`` as a message of class ``kind``. If it is invalid, fail the call and return None."""
     try:
         message = kind.FromString(body)
     except DecodeError as error:

@@ -1,7 +1,7 @@
-"""Maintenance.Downgrade: may the cluster go one minor release down, do it, stop doing it.
+"""Maintenance.Downgrade: validates, enables or cancels a downgrade of the cluster by one minor release.
 
-The rules are in docs/protocol/maintenance.md#downgrade.  Enabling only records the job; the cluster version follows in
-member/version_monitor.py.
+The rules are in docs/protocol/maintenance.md#downgrade. Enabling a downgrade only records the job.
+member/version_monitor.py then lowers the cluster version.
 """
 
 from __future__ import annotations
@@ -35,7 +35,7 @@ CANCEL: Final = 2
 
 
 class DowngradeService:
-    """The RPC Downgrade with its three actions; each answer names the present cluster version."""
+    """The Downgrade RPC with its three actions. Each response contains the current cluster version."""
 
     def __init__(self, member: Member, guard: Guard | None = None) -> None:
         self.member = member
@@ -88,7 +88,7 @@ class DowngradeService:
             fail(call, result)
 
     def _cancel(self, call: Call, error: EtcdError | None) -> None:
-        """End the job, and answer alike whatever happens: etcd swallows all errors, a missing job included."""
+        """Cancel the job, and always respond with success. etcd ignores all errors, including a missing job."""
         if error is None and self.membership.downgrade.enabled:
             self._set(call, membership.DowngradeInfoSetRequest(), partial(self._answer, call))
         else:

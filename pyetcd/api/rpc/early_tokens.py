@@ -1,7 +1,7 @@
-"""Calls with a token that another member has just given out (docs/protocol/auth.md#simple-tokens).
+"""Handles requests with a token that another member has just issued (docs/protocol/auth.md#simple-tokens).
 
-The token is made where its log entry is applied.  A member that is a moment behind waits for that, instead of refusing
-a client that goes from one member to the next.
+Each member creates the token when it applies the token's log entry. A member that lags slightly waits for the entry, so
+that a client can switch between members without being rejected.
 """
 
 from __future__ import annotations
@@ -17,11 +17,11 @@ from pyetcd.transport.http2.call import Call
 from pyetcd.transport.http2.method import Inbound, Kind, Method, Start
 
 MOST_BYTES: Final = 1024 * 1024
-"""Bytes of a stream's requests that are kept until its token is known; a client that sends more is judged at once."""
+"""The number of request bytes that a stream buffers while it waits. Beyond this, its token is checked immediately."""
 
 
 def wait_for_token(guard: Guard, method: Method, start: Start) -> Start:
-    """Intercept the calls of a member among others: one whose token is not known here yet waits for it."""
+    """Return an interceptor for multi-node clusters that delays a request until its token can be known."""
     return partial(_open if method.kind is Kind.BIDI else _start, guard, start)
 
 
@@ -33,7 +33,7 @@ def _start(guard: Guard, start: Callable[..., Any], call: Call, message: bytes) 
 
 
 def _go_on(start: Callable[..., Any], call: Call, message: bytes, error: EtcdError | None) -> None:
-    """Start the call: its token is known by now, if it is one.  ``error``: the cluster does not answer."""
+    """Start the request, because a valid token is known by now. ``error`` is set if the cluster did not respond."""
     if error is not None:
         fail(call, error)
     elif call.open:
@@ -49,7 +49,7 @@ def _open(guard: Guard, start: Callable[[Call], Inbound | None], call: Call) -> 
 
 
 class WaitingStream:
-    """A bidirectional call whose handler hears of it, and of what was sent meanwhile, once the token is known."""
+    """A bidirectional stream that buffers its messages, and starts its handler once the token is known."""
 
     __slots__ = ("_inbound", "_size", "_start", "_untold", "call")
 
@@ -61,7 +61,7 @@ class WaitingStream:
         self._size = 0
 
     def open(self, error: EtcdError | None = None) -> None:
-        """Start the stream and tell its handler what has come meanwhile.  ``error``: the cluster does not answer."""
+        """Start the handler and pass it the buffered messages. ``error`` is set if the cluster did not respond."""
         if self._inbound is not None or not self.call.open:
             return
         if error is not None:
@@ -69,7 +69,7 @@ class WaitingStream:
             return
         inbound = self._inbound = self._start(self.call)
         untold, self._untold = self._untold, []
-        if inbound is not None:  # the call is not refused
+        if inbound is not None:  # the stream was not rejected
             for tell in untold:
                 tell(inbound)
 

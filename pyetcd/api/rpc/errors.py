@@ -1,7 +1,8 @@
-"""The table from errors of the core to what a client sees: code and exact text (docs/protocol/errors.md).
+"""Maps core errors to the gRPC codes and exact messages that clients receive (docs/protocol/errors.md).
 
-Official clients map errors by text, so the text matters more than the code.  Entries that differ on the wire from
-what etcd declares are marked; they are copied as they arrive."""
+The official clients identify errors by message, so the message matters more than the code. In a few cases, which are
+marked, etcd sends a different code than it declares. The table has the code that etcd sends.
+"""
 
 from __future__ import annotations
 
@@ -39,7 +40,7 @@ TABLE: Final[dict[type[e.EtcdError], tuple[Code, str]]] = {
     e.LearnerNotReady: (Code.FAILED_PRECONDITION, "can only promote a learner member which is in sync with leader"),
     e.LearnerRefuses: (Code.FAILED_PRECONDITION, "rpc not supported for learner"),
     e.BadMemberURLs: (Code.INVALID_ARGUMENT, "given member URLs are invalid"),
-    # declared FailedPrecondition; goes out as Unknown
+    # etcd declares FailedPrecondition but sends Unknown
     e.NotEnoughStarted: (Code.UNKNOWN, "re-configuration failed due to not enough started members"),
     e.UnhealthyCluster: (Code.UNAVAILABLE, "unhealthy cluster"),
     e.WrongDowngradeVersionFormat: (Code.INVALID_ARGUMENT, "wrong downgrade target version format"),
@@ -48,7 +49,7 @@ TABLE: Final[dict[type[e.EtcdError], tuple[Code, str]]] = {
     e.DowngradeInProcess: (Code.FAILED_PRECONDITION, "cluster has a downgrade job in progress"),
     e.NoSpace: (Code.RESOURCE_EXHAUSTED, "mvcc: database space exceeded"),
     e.Corrupt: (Code.DATA_LOSS, "corrupt cluster"),
-    e.TooManyRequests: (Code.UNKNOWN, "too many requests"),  # declared ResourceExhausted; goes out as Unknown
+    e.TooManyRequests: (Code.UNKNOWN, "too many requests"),  # etcd declares ResourceExhausted but sends Unknown
     e.NotLeader: (Code.FAILED_PRECONDITION, "not leader"),
     e.BadLeaderTransferee: (Code.FAILED_PRECONDITION, "bad leader transferee"),
     e.UserEmpty: (Code.INVALID_ARGUMENT, "user name is empty"),
@@ -75,17 +76,17 @@ TABLE: Final[dict[type[e.EtcdError], tuple[Code, str]]] = {
     e.LeaderFailed: (Code.UNAVAILABLE, "request timed out, possibly due to previous leader failure"),
     e.ApplyWaitTimeout: (Code.UNAVAILABLE, "request timed out, waiting for the applied index took too long"),
     e.ConnectionLost: (Code.UNAVAILABLE, "request timed out, possibly due to connection lost"),
-    # Our own: official etcd ends the process instead.  Unavailable lets clients go to another member.
+    # Only in pyetcd, because etcd exits instead. Unavailable makes clients fail over to another member.
     e.DiskFailure: (Code.UNAVAILABLE, "disk failure, the request was not stored"),
-    # Our own: official etcd ends the process, or answers without what it could not read.  A retry would not help.
+    # Only in pyetcd, because etcd exits or omits the unreadable data. A retry would not help.
     e.DamagedState: (Code.DATA_LOSS, "the state on disk is damaged, restore this member from a snapshot"),
-    # Our own: official etcd accepts the second voter and stops committing until it is started.
-    # Our own, while another cluster is mirrored.  FailedPrecondition: no client library repeats the write elsewhere.
+    # Only in pyetcd, during a migration. With FailedPrecondition, no client library retries the write elsewhere.
     e.Fenced: (Code.FAILED_PRECONDITION, "fenced: this member mirrors another cluster, which takes the writes"),
     e.Migrating: (
         Code.FAILED_PRECONDITION,
         "this member is part of a migration: end it with pyetcd migrate stop --complete, then add members",
     ),
+    # Only in pyetcd. etcd accepts the second voter, and stops committing until that voter is started.
     e.SingleVoterOnly: (Code.UNAVAILABLE, "this server cannot replicate to a second voting member; add a learner"),
 }
 
@@ -94,11 +95,11 @@ PLAIN: Final[dict[type[e.EtcdError], tuple[Code, str]]] = {
     e.ProposalDropped: (Code.UNKNOWN, "raft proposal dropped"),
     e.DeadlineExceeded: (Code.DEADLINE_EXCEEDED, "context deadline exceeded"),
 }
-"""Errors of the libraries below etcd, whose texts lack its prefix."""
+"""Errors from the libraries that etcd uses. Their messages do not have etcd's prefix."""
 
 
 def status(error: BaseException) -> tuple[Code, str]:
-    """Return the gRPC status of a core error; one in none of the tables is Unknown with its plain text, as in etcd."""
+    """Return the gRPC status of a core error. As in etcd, an unlisted error is Unknown with its plain message."""
     plain = PLAIN.get(type(error))  # type: ignore[arg-type]
     if plain is not None:
         return plain
@@ -115,7 +116,7 @@ def fail(call: Call, error: BaseException) -> None:
 
 
 def passes(call: Call, check: Callable[..., object], *arguments: Any) -> bool:
-    """Return whether ``check(*arguments)`` raises no EtcdError; if it does, the call has ended with that."""
+    """Return whether ``check(*arguments)`` passes. If it raises an EtcdError, fail the call with that error."""
     try:
         check(*arguments)
     except e.EtcdError as error:

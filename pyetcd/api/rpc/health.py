@@ -1,4 +1,4 @@
-"""grpc.health.v1.Health: the server as a whole, under the empty service name."""
+"""grpc.health.v1.Health: reports the health of the entire server under the empty service name."""
 
 from __future__ import annotations
 
@@ -15,14 +15,14 @@ SERVICE_UNKNOWN: Final = health.HealthCheckResponse.SERVICE_UNKNOWN
 
 
 class HealthService:
-    """SERVING while the port is open, but for pauses that are asked for (docs/protocol/services.md#health-service)."""
+    """Reports SERVING while the port is open, except during a pause (docs/protocol/services.md#health-service)."""
 
     def __init__(self) -> None:
         self._status = SERVING
         self._watching: dict[Call, None] = {}
 
     def pause(self, paused: bool) -> None:
-        """Tell clients that choose by health to go elsewhere, or to come back."""
+        """Report NOT_SERVING while ``paused``, so that health-checking clients use other members."""
         status = NOT_SERVING if paused else SERVING
         if status != self._status:
             self._status = status
@@ -55,7 +55,7 @@ class HealthService:
         call.reply(all_services.SerializeToString())
 
     def watch(self, call: Call, body: bytes) -> None:
-        """Send the state now and each change of it."""
+        """Send the current status, and then every change."""
         r = decode(call, health.HealthCheckRequest, body, STREAM)
         if r is None:
             return

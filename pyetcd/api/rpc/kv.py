@@ -34,7 +34,7 @@ from pyetcd.transport.http2.call import Call
 from pyetcd.transport.http2.method import Kind, Method
 from pyetcd.transport.http2.observed_call import CallObserver
 
-# Above this a reply is sent piece by piece as the client's windows open, instead of being joined first.
+# A larger response is not joined into one buffer. It is sent in pieces as the client's flow control windows allow.
 ROPE_BYTES: Final = 64 * 1024
 ELECTING: Final = Phase.ELECTING
 _SERIALIZABLE: Final = b"\x38\x01"
@@ -42,9 +42,9 @@ _COUNT_ONE: Final = b"\x20\x01"
 
 
 class KVService:
-    """Answers reads from the member's store, and takes writes through its log.
+    """Serves reads from the member's store, and proposes writes to its log.
 
-    observer  hears of reads, which may have become slow; None when nothing does
+    ``observer`` is notified of reads so that it can report slow ones. It is None if reads are not observed.
     """
 
     def __init__(
@@ -56,7 +56,7 @@ class KVService:
         *,
         times_every_read: bool = False,
     ) -> None:
-        """Serve the keys of ``member``; with ``times_every_read`` all reads are timed, not one in ``SAMPLE``."""
+        """Serve the keys of ``member``. With ``times_every_read``, all reads are timed instead of one in ``SAMPLE``."""
         self.member = member
         self.guard = guard or Guard(member)
         self.auth = member.auth
@@ -68,7 +68,7 @@ class KVService:
         self.operations = member.machine.writes.operations
         self.durations = member.durations
         self.quick_reads = member.durations.quick_reads
-        self._unusual = min(member.durations.warning, TRACED)  # seconds for a read of one key
+        self._unusual = min(member.durations.warning, TRACED)  # a single-key read is slow after this many seconds
 
     def methods(self) -> list[Method]:
         """Return the service's RPCs."""
@@ -85,15 +85,16 @@ class KVService:
     # -- reads --------------------------------------------------------------------------------------------------
 
     def range(self, call: Call, body: bytes) -> None:
-        """Answer a read; one key as it is now, by far the most frequent request, without decoding a message.
+        """Handle a Range request, with a fast path for the current value of one key.
 
-        That takes 3 µs, against 16 for the way of all others (`make micro`).
+        That is by far the most frequent request. The fast path does not decode a message, and takes 3 µs instead of 16
+        µs (`make micro`).
         """
         if len(body) > 2 and body[0] == 0x0A and body[1] < 0x80 and not self.auth.enabled:
             end = body[1] + 2
             rest = body[end:]
             if (rest == _SERIALIZABLE or not rest) and len(body) >= end > 2:
-                if not rest and self.member.reads is not None:  # what this member has may be stale
+                if not rest and self.member.reads is not None:  # the local state may be stale
                     self.member.linearizable(partial(self._awaited_key, call, body, self.member.now()), call)
                 elif rest or self.member.availability.phase is not ELECTING:
                     quick = self.quick_reads
@@ -120,7 +121,7 @@ class KVService:
         self.quick_reads.sample(self.member.now() - began)
 
     def _awaited_key(self, call: Call, body: bytes, began: float, error: EtcdError | None) -> None:
-        """Answer with the key, as the state is new enough by now; whatever has become unusual goes the long way."""
+        """Respond with the key after the linearizable wait. Errors, slow reads and authentication use the full path."""
         seconds = self.member.now() - began
         if error is not None or seconds > self._unusual or self.auth.enabled:
             self._run_range(call, rpc.RangeRequest.FromString(body), began, error)
@@ -132,7 +133,7 @@ class KVService:
             self._one_key(call, body[2:])
 
     def range_in_full(self, call: Call, body: bytes) -> None:
-        """Answer any range, decoded, checked and timed."""
+        """Handle any Range request, with full decoding, validation and timing."""
         r = decode(call, rpc.RangeRequest, body)
         if r is None or not passes(call, check_range, r):
             return
@@ -183,7 +184,7 @@ class KVService:
             call.reply_rope(size, chain((header,), kvs.pieces(), (tail,) if tail else ()))
 
     def _count(self, kind: str, call: Call, r: Any, began: float, outcome: Any) -> None:
-        """Note how long a read has taken that is about to be answered."""
+        """Record the duration of a read that is about to be answered."""
         durations = self.durations
         seconds = self.member.now() - began
         durations.read(kind, r, outcome, seconds)
@@ -194,7 +195,7 @@ class KVService:
     # -- writes -------------------------------------------------------------------------------------------------
 
     def put(self, call: Call, body: bytes) -> None:
-        """Propose a put; one of key and value alone, by far the most frequent, is read without decoding a message."""
+        """Propose a put. The most frequent kind, with only a key and a value, is parsed without decoding a message."""
         r = simple_put.parse(body)
         if r is None or self.quota.near:
             self._put(call, body)
@@ -218,7 +219,7 @@ class KVService:
             self.guard.propose(call, "delete_range", body, r, partial(self._answer, call))
 
     def txn(self, call: Call, body: bytes) -> None:
-        """Propose a transaction; that of Kubernetes has no argument left to check, all others are decoded."""
+        """Propose a transaction. Kubernetes's compare-and-put has a fast path that needs no further validation."""
         put = compare_and_put.parse(body)
         if put is None or not self.max_txn_ops or self.quota.near:
             self._txn(call, body)
@@ -270,7 +271,7 @@ class KVService:
         self.guard.propose(call, "compaction", body, r, answer)
 
     def _answer_when_gone(self, call: Call, result: Result) -> None:
-        """Answer a physical compaction, be it with Compacted, once old revisions are gone from the backend."""
+        """Respond to a physical compaction once the old revisions are removed, even if the result is Compacted."""
         if isinstance(result, EtcdError) and not isinstance(result, Compacted):
             fail(call, result)
         else:

@@ -1,4 +1,4 @@
-"""Questions to the leader about leases, which it alone can answer (docs/protocol/lease.md#leases-on-followers)."""
+"""Forwards lease requests that only the leader can answer (docs/protocol/lease.md#leases-on-followers)."""
 
 from __future__ import annotations
 
@@ -15,13 +15,13 @@ FOUND: Final = 200
 
 
 class LeaderLeases:
-    """The leases of a cluster as its leader knows them."""
+    """A follower's access to the leases on the leader."""
 
     def __init__(self, member: Member) -> None:
         self._member = member
 
     def renew(self, id: int, done: Callable[[int | EtcdError], object]) -> None:
-        """Renew a lease; ``done`` gets its TTL in seconds, 0 when there is none, or an error."""
+        """Renew a lease. ``done`` receives its TTL in seconds, 0 if the lease does not exist, or an error."""
 
         def answered(answer: Reply | EtcdError) -> None:
             if isinstance(answer, EtcdError):
@@ -34,7 +34,7 @@ class LeaderLeases:
     def time_to_live(
         self, request: rpc.LeaseTimeToLiveRequest, done: Callable[[rpc.LeaseTimeToLiveResponse | EtcdError], object]
     ) -> None:
-        """Ask for a lease's times; ``done`` gets the answer without a header, or an error."""
+        """Request the TTL of a lease. ``done`` receives the response without its header, or an error."""
 
         def answered(answer: Reply | EtcdError) -> None:
             if isinstance(answer, EtcdError):

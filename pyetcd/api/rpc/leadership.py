@@ -19,7 +19,7 @@ POLL_SECONDS: Final = 0.05
 
 
 class LeadershipService:
-    """Gives leadership to another voter, as long as the client waits for that."""
+    """Transfers leadership to another voter, and waits for the transfer as long as the client does."""
 
     def __init__(self, member: Member, guard: Guard | None = None) -> None:
         self.member = member
@@ -30,7 +30,7 @@ class LeadershipService:
         return [Method(b"/etcdserverpb.Maintenance/MoveLeader", Kind.UNARY, self.move_leader)]
 
     def move_leader(self, call: Call, body: bytes) -> None:
-        """Give leadership to another voter; the answer is empty, header included."""
+        """Transfer leadership to another voter. The response is empty and has no header."""
         r = decode(call, rpc.MoveLeaderRequest, body)
         if r is None or not self.guard.admits_root(call):
             return
@@ -45,7 +45,7 @@ class LeadershipService:
         self._answer_when_leading(call, target.id)
 
     def _answer_when_leading(self, call: Call, target: int) -> None:
-        """Poll until the other member leads, and then answer; there is no other time-out than the client's."""
+        """Poll until the target is the leader, and then respond. The only timeout is the client's deadline."""
         if self.member.leader == target:
             call.reply(b"")
         elif call.open:

@@ -1,4 +1,4 @@
-"""The calls of a learner: it refuses nearly all until it is a voter (docs/protocol/membership.md#learners)."""
+"""Rejects nearly all requests while the member is a learner (docs/protocol/membership.md#learners)."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ RANGE: Final = b"/etcdserverpb.KV/Range"
 
 
 def refuse_as_learner(member: Member, method: Method, start: Start) -> Start:
-    """Intercept the calls of a member that is a learner; voters never become learners, so they do without."""
+    """Return the interceptor for a learner. A voter never becomes a learner, so voters do not need it."""
     if method.path in ANSWERED:
         return start
     return partial(_range if method.path == RANGE else _refuse, member, start)
@@ -32,7 +32,7 @@ def _refuse(member: Member, start: Start, call: Call, *message: bytes) -> Any:
 
 
 def _range(member: Member, start: Start, call: Call, body: bytes) -> None:
-    """Refuse a linearizable read only: a serializable one asks no other member."""
+    """Reject only linearizable reads. A serializable read does not involve other members."""
     if member.is_learner:
         r = decode(call, rpc.RangeRequest, body)
         if r is None:

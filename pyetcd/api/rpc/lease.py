@@ -26,16 +26,16 @@ from pyetcd.transport.http2.call import Call
 from pyetcd.transport.http2.method import Code, Kind, Method
 
 KNOWN_REQUESTS: Final = 4096
-"""Decoded renewals the service remembers: clients ask for the same leases again and again, in stream after stream."""
+"""The size of the cache of decoded renewals. Clients renew the same leases repeatedly, often on new streams."""
 USUAL_SIZE: Final = 11
-"""Bytes of a request with an id and nothing else, at most; others are not remembered."""
+"""The maximum size in bytes of a request that contains only an ID. Larger requests are not cached."""
 
 _INT63: Final = (1 << 63) - 1
 _parse_keep_alive: Final = rpc.LeaseKeepAliveRequest.FromString
 
 
 class LeaseService:
-    """Grants and revokes go through the log; renewals and questions are answered by the lessor."""
+    """The Lease service. Grants and revocations go through the log, and the lessor handles renewals and queries."""
 
     def __init__(self, member: Member, guard: Guard | None = None) -> None:
         self.member = member
@@ -57,7 +57,7 @@ class LeaseService:
         ]
 
     def end_all(self, code: Code, text: str, *, only_with_leader: bool = False) -> None:
-        """End every keep-alive stream: the server stops, or (``only_with_leader``) there is no leader."""
+        """End all keep-alive streams at shutdown. With ``only_with_leader``, end only those that require a leader."""
         for session in list(self.sessions):
             if not only_with_leader or session.call.metadata.has_leader:
                 session.closed()
@@ -84,10 +84,10 @@ class LeaseService:
         if self.guard.admits_known(call):
             self.guard.propose(call, field, body, r, partial(answer, self.member, call))
 
-    # -- at once ------------------------------------------------------------------------------------------------
+    # -- queries ------------------------------------------------------------------------------------------------
 
     def time_to_live(self, call: Call, body: bytes) -> None:
-        """Answer with a lease's times; one that does not exist has TTL -1 and is no error."""
+        """Respond with the TTL of a lease. A missing lease has TTL -1 and is not an error."""
         r = decode(call, rpc.LeaseTimeToLiveRequest, body)
         if r is None:
             return
@@ -158,7 +158,7 @@ class LeaseService:
         return session
 
     def learn(self, body: bytes) -> tuple[int, bytes]:
-        """Return the id a renewal asks for and the reply's field with it; raises DecodeError."""
+        """Decode and cache a renewal. Return the lease ID and its encoded response field. Raises DecodeError."""
         id = _parse_keep_alive(body).ID
         if overflows(body, rpc.LeaseKeepAliveRequest):
             raise DecodeError("a number of more than 64 bits")
@@ -171,9 +171,10 @@ class LeaseService:
 
 
 class KeepAliveSession:
-    """A keep-alive stream with a reply for each request, in order; half-closed it ends once all are answered.
+    """A keep-alive stream, which responds to each request in order.
 
-    While a renewal waits (see :class:`Renewal`), the requests behind it wait as well.
+    While a renewal waits (see :class:`Renewal`), the requests after it also wait. After a half-close, the stream ends
+    when all requests have been answered.
     """
 
     __slots__ = ("_ended", "_member", "_service", "_waiting", "call")
@@ -182,7 +183,7 @@ class KeepAliveSession:
         self._service = service
         self._member = service.member
         self.call = call
-        self._waiting: deque[tuple[int, bytes]] | None = None  # made when the first has to wait
+        self._waiting: deque[tuple[int, bytes]] | None = None  # created when the first request has to wait
         self._ended = False
         call.on_cancel = self.closed
 
@@ -200,7 +201,7 @@ class KeepAliveSession:
                 return
         id, echo = known
         member = self._member
-        # the header is made before the renewal: its revision may not be later than a revoke that beats the renewal
+        # Build the header before renewing, so that its revision is not later than a revocation that wins the race.
         head = member.header(member.store.revision) + echo
         if self._waiting or not self._renew(id, head):
             if self._waiting is None:
@@ -214,7 +215,7 @@ class KeepAliveSession:
             self.call.finish()
 
     def closed(self) -> None:
-        """Forget the stream, which has ended, whichever side ended it."""
+        """Clean up after either side has ended the stream."""
         self._service.sessions.pop(self, None)
         self._waiting = None
         self.call.on_cancel = None
@@ -267,7 +268,7 @@ class KeepAliveSession:
         self._resume()
 
     def _resume(self) -> None:
-        """Go on with the queue: what its first request waited for has happened."""
+        """Process the queued requests, now that the first one no longer has to wait."""
         while self._waiting:
             id, head = self._waiting[0]
             if not self._renew(id, head):

@@ -29,23 +29,23 @@ GET: Final = 0
 
 
 class Space(Protocol):
-    """The disk, as Status, Snapshot and Defragment need it."""
+    """The storage operations that Status, Snapshot and Defragment need."""
 
     def size(self) -> int:
-        """Return the bytes that the database file takes."""
+        """Return the size of the database file in bytes."""
 
     def size_in_use(self) -> int:
-        """Return the bytes of it that hold data."""
+        """Return the number of bytes in the database file that are in use."""
 
     def rows(self) -> Rows:
-        """Return a reader of every bucket as it is now, however late it is used."""
+        """Return a function that reads a snapshot of the current buckets. Later writes do not affect it."""
 
     def defragment(self, done: Callable[[BaseException | None], object]) -> None:
-        """Give space back; ``done`` runs on the loop."""
+        """Reclaim free space. ``done`` runs on the event loop."""
 
 
 class MaintenanceService:
-    """The member about itself; leadership.py and downgrade.py have the rest of the service."""
+    """The Maintenance service, except for the RPCs in leadership.py and downgrade.py."""
 
     def __init__(
         self,
@@ -57,7 +57,7 @@ class MaintenanceService:
         guard: Guard | None = None,
         pause: Callable[[bool], object] = lambda paused: None,
     ) -> None:
-        """Serve ``member``; ``pause`` is called when a defragmentation begins (True) and ends."""
+        """Serve ``member``. ``pause`` is called with True before a defragmentation and with False after it."""
         self.member = member
         self._pause = pause
         self.release = release
@@ -79,7 +79,7 @@ class MaintenanceService:
         ]
 
     def _admits_root(self, call: Call) -> bool:
-        """Return what ``Guard.admits_root`` does, but refuse in the words of the release."""
+        """Like ``Guard.admits_root``, but with the error messages of the emulated release."""
         if not self.release.bare_maintenance_errors:
             return self.guard.admits_root(call)
         try:
@@ -114,11 +114,14 @@ class MaintenanceService:
         call.reply(member.header(member.store.revision) + answer.SerializeToString())
 
     def _storage_version(self) -> str:
-        """Return the storage's version; a new member among others shows the oldest one for some seconds."""
+        """Return the storage version.
+
+        A new member of a multi-node cluster reports the oldest version for a few seconds.
+        """
         return (self.member.backend.get(Bucket.META, STORAGE_VERSION) or b"3.5.0").decode()
 
     def _errors(self) -> list[str]:
-        """Return "no leader" if there is none, then one line for each alarm in protobuf's text form."""
+        """Return "no leader" if there is no leader, followed by each alarm in protobuf's text format."""
         errors = [] if self.member.leader else ["etcdserver: no leader"]
         for row in self.member.alarms.get():
             alarm = rpc.AlarmMember.FromString(row)
@@ -131,7 +134,7 @@ class MaintenanceService:
             self._work(call, hash_buckets(self.space.rows), done, self.durations.hashes)
 
     def _answer_hash(self, revision: int, call: Call, value: int) -> None:
-        """Answer with a hash; ``revision`` was the store's when the call came."""
+        """Respond with a hash. ``revision`` is the store's revision when the request arrived."""
         field = b"\x10" + varint(value) if value else b""
         call.reply(self.member.header(revision) + field)
 
@@ -149,7 +152,7 @@ class MaintenanceService:
         call.reply(self.member.header(revision) + response.SerializeToString())
 
     def _work(self, call: Call, steps: Iterator[Any], answer: Callable[[Call, Any], None], timings: Histogram) -> None:
-        """Run bounded steps, one per turn, until one gives the result."""
+        """Run one bounded step per event loop iteration, until a step returns the result."""
         run_in_slices(steps, self.member.soon, partial(self._done, call, answer, timings, self.member.now()), call)
 
     def _done(
@@ -162,7 +165,10 @@ class MaintenanceService:
             answer(call, result)
 
     def alarm(self, call: Call, body: bytes) -> None:
-        """Propose the request; all three actions are entries, GET too (docs/protocol/maintenance.md#alarms)."""
+        """Propose the request.
+
+        All three actions, including GET, are log entries (docs/protocol/maintenance.md#alarms).
+        """
         r = decode(call, rpc.AlarmRequest, body)
         if r is None:
             return
@@ -170,7 +176,7 @@ class MaintenanceService:
             self.guard.propose(call, "alarm", body, r, partial(answer, self.member, call))
 
     def snapshot(self, call: Call, body: bytes) -> None:
-        """Send the whole state as a bbolt file (docs/protocol/maintenance.md#snapshot)."""
+        """Stream the entire state as a bbolt file (docs/protocol/maintenance.md#snapshot)."""
         if decode(call, rpc.SnapshotRequest, body, STREAM) is None or not self._admits_root(call):
             return
         try:
@@ -188,7 +194,7 @@ class MaintenanceService:
         self.durations.snapshots.add(self.member.now() - began)
 
     def defragment(self, call: Call, body: bytes) -> None:
-        """Give space back to the disk; the answer is empty, header included."""
+        """Reclaim free disk space. The response is empty and has no header."""
         if decode(call, rpc.DefragmentRequest, body) is not None and self._admits_root(call):
             self.durations.defragmenting = True
             self._pause(True)
@@ -205,6 +211,6 @@ class MaintenanceService:
 
 
 def alarm_name(alarm: int) -> str:
-    """Return the name of an alarm type; one outside the enumeration shows as its number."""
+    """Return the name of an alarm type, or its number if the type is unknown."""
     known = rpc.AlarmType.DESCRIPTOR.values_by_number.get(alarm)
     return str(alarm) if known is None else str(known.name)

@@ -1,4 +1,4 @@
-"""The answer to a call whose request went through the log."""
+"""Responds to a request that went through the Raft log."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ if TYPE_CHECKING:
 
 
 def answer(member: Member, call: Call, result: Result) -> None:
-    """End ``call`` with what its entry has done, or with the reason why it has done nothing."""
+    """Respond to ``call`` with the result of applying its entry, or with the error."""
     if isinstance(result, ApplyResult):
         call.reply(member.header(result.revision) + result.body)
     else:

@@ -1,6 +1,6 @@
-"""Password work off the loop: one thread hashes and compares, one after another, while other calls go on.
+"""Hashes and compares passwords on one thread, so that the event loop keeps serving other requests.
 
-A storm of logins then takes one core at most and waits in its own queue.  bcrypt lets go of the interpreter's lock.
+A flood of authentication requests uses at most one core, and waits in its own queue. bcrypt releases the GIL.
 """
 
 from __future__ import annotations
@@ -19,17 +19,16 @@ if TYPE_CHECKING:
     from pyetcd.storage.worker import Worker
 
 MOST_WAITING: Final = 4096
-"""Jobs in the queue before further ones are refused: minutes of work, and memory must end somewhere."""
+"""The queue limit, beyond which jobs are rejected. A full queue is minutes of work, and the limit bounds memory use."""
 
 T = TypeVar("T")
 
 
 class PasswordWorker:
-    """Hashes and compares passwords on its thread.
+    """Hashes and compares passwords on a worker thread.
 
-    ``cost`` is --bcrypt-cost; ``random`` gives the salts.
-
-    Jobs for calls that have ended when their turn comes are skipped, and their ``done`` is never called.
+    ``cost`` is --bcrypt-cost, and ``random`` generates the salts. If a request ends while its job is queued, the job is
+    skipped and its ``done`` is never called.
     """
 
     def __init__(self, worker: Worker, cost: int, random: RandomBytes) -> None:
@@ -40,18 +39,18 @@ class PasswordWorker:
         self._stopped = False
 
     def hash(self, password: str, call: WaitingCall, done: Callable[[bytes | EtcdError], object]) -> None:
-        """Hash a password for ``call``; ``done`` gets the record to store, or PasswordTooLong."""
+        """Hash a password for ``call``. ``done`` receives the hash to store, or PasswordTooLong."""
         salt = self._random(SALT_BYTES)
         self._submit(lambda: hash_password(password.encode(), self._cost, salt), call, done)
 
     def compare(
         self, password: str, stored: bytes, call: WaitingCall, done: Callable[[bool | EtcdError], object]
     ) -> None:
-        """Compare a password for ``call``; ``done`` gets whether it is the stored one."""
+        """Compare a password for ``call``. ``done`` receives whether it matches the stored hash."""
         self._submit(lambda: is_password(password.encode(), stored), call, done)
 
     def close(self) -> None:
-        """End the thread; blocks until the job under way is finished, and those behind it are dropped."""
+        """Stop the thread. This blocks until the current job has finished, and drops the queued jobs."""
         self._stopped = True
         self._worker.close()
 

@@ -1,4 +1,4 @@
-"""Makes a learner a voter, wherever that is asked: the leader alone knows whether it keeps up.
+"""Promotes a learner to a voter. Any member accepts the request, but only the leader knows the learner's progress.
 
 See docs/protocol/membership.md#promotion.
 """
@@ -30,7 +30,7 @@ from pyetcd.state.cluster.membership import MemberInfo
 from pyetcd.state.cluster.quorum import check_promotion
 
 READY: Final = 0.9
-"""Share of the leader's log that a learner must have."""
+"""The fraction of the leader's log that a learner must have."""
 
 
 _REASONS: Final[dict[type[EtcdError], str]] = {
@@ -41,23 +41,23 @@ _REASONS: Final[dict[type[EtcdError], str]] = {
     PermissionDenied: "auth: permission denied",
     AuthOldRevision: "auth: revision in header is old",
 }
-"""Reasons that are in other words than those a client hears."""
+"""The reasons whose text differs from the error message that a client receives."""
 
 
 def reason(error: EtcdError) -> str:
-    """Return why a learner was not promoted, in the words of etcd's metrics and of its peer port."""
+    """Return why a learner was not promoted, as etcd words it in its metrics and on its peer port."""
     return _REASONS.get(type(error)) or status(error)[1]
 
 
 def count_refusal(member: Member, error: EtcdError) -> None:
-    """Count a promotion that this member has refused.  One that the leader refuses for it is counted there."""
+    """Count a promotion that this member rejected. The leader counts the forwarded promotions that it rejects."""
     member.refused.promotions[reason(error)] += 1
 
 
 def promote(member: Member, id: int, done: Done, call: WaitingCall, *, strict: bool, authorization: str = "") -> None:
-    """Make a learner a voter for ``call``; ``done`` gets a MembershipResult or an EtcdError.
+    """Promote a learner for ``call``. ``done`` receives a MembershipResult or an EtcdError.
 
-    ``authorization`` is the caller's token, for the leader.
+    ``authorization`` is the caller's token, which is forwarded to the leader.
     """
     if member.leader != member.id:
         headers = {"Authorization": authorization} if authorization else {}
@@ -91,7 +91,7 @@ def _end(member: Member, done: Done, result: Result) -> None:
 
 
 def _check(member: Member, id: int, strict: bool) -> None:
-    """Raise an EtcdError unless the member is in step; one that votes already is told so when the change is applied."""
+    """Raise an EtcdError unless the member has caught up. An existing voter is rejected when the change is applied."""
     if id not in member.membership.members:
         raise MemberNotFound
     matched = member.engine.matched()

@@ -1,4 +1,4 @@
-"""The quota check: writes are weighed before their arguments are read (docs/protocol/kv.md#order-of-checks)."""
+"""The quota check, which runs before the arguments of a write are validated (docs/protocol/kv.md#order-of-checks)."""
 
 from __future__ import annotations
 
@@ -16,15 +16,15 @@ if TYPE_CHECKING:
 
 
 def fits_quota(guard: Guard, call: Call, field: str, r: Any) -> bool:
-    """Return whether the request fits; if not, the NOSPACE alarm is raised and the call ends.
+    """Return whether the request fits in the quota. If it does not, raise the NOSPACE alarm and fail the request.
 
-    Ask only near the quota.
+    Call this only when the database is close to the quota.
     """
     member = guard.member
     if member.machine.quota.fits(cost(field, r)):
         return True
     alarm = activation(member.id, NOSPACE)
-    # Refused whatever becomes of the alarm, but not before that is known.
+    # The request fails whether or not the alarm is raised, but only after the alarm's proposal has finished.
     guard.propose(call, "alarm", alarm.SerializeToString(), alarm, partial(_refuse, call))
     return False
 

@@ -24,13 +24,13 @@ if TYPE_CHECKING:
     from pyetcd.transport.http2.call import Call
 
 FIRST_CHUNK: Final = 10
-# Chunks wait while the client has not taken this much: memory per stream stays bounded.
+# The stream pauses while this many bytes are waiting for the client, which bounds its memory use.
 PENDING_BYTES: Final = 4 * 1024 * 1024
 _UNLIMITED: Final = (1 << 63) - 1
 
 
 def range_stream(guard: Guard, call: Call, body: bytes) -> None:
-    """Start a stream; refuses sort orders and revision filters before reading anything."""
+    """Start a stream. Custom sort orders and revision filters are rejected before anything is read."""
     r = decode(call, rpc.RangeRequest, body, STREAM)
     if r is None or not passes(call, check_range, r):
         return
@@ -45,7 +45,7 @@ def range_stream(guard: Guard, call: Call, body: bytes) -> None:
 
 
 def begin(guard: Guard, call: Call, r: Any, error: EtcdError | None) -> None:
-    """Let the caller in, pin the revision and send the first chunks."""
+    """Authorize the caller, pin the revision and send the first chunk."""
     if error is None:
         try:
             caller = guard.reader(call, guard.permits.range, r)
@@ -60,7 +60,7 @@ def begin(guard: Guard, call: Call, r: Any, error: EtcdError | None) -> None:
 
 
 def send_count(guard: Guard, caller: Caller, call: Call, q: Query) -> None:
-    """Send the number of keys, which is a single message."""
+    """Send the number of keys as a single message."""
     member = guard.member
     result = member.store.range(q)
     send(call, member.header(result.revision) + count_field(result.count))
@@ -69,7 +69,7 @@ def send_count(guard: Guard, caller: Caller, call: Call, q: Query) -> None:
 
 
 def send(call: Call, response: bytes) -> None:
-    """Send one RangeStreamResponse around a RangeResponse."""
+    """Send a RangeResponse wrapped in a RangeStreamResponse."""
     call.send(b"\x0a" + varint(len(response)) + response)
 
 
@@ -89,13 +89,14 @@ class Cursor(Protocol):
         """Return at most ``limit`` framed entries (all when it is not positive), and whether more follow."""
 
     def remaining(self) -> int:
-        """Return how many keys follow."""
+        """Return the number of remaining keys."""
 
 
 class SortedChunks:
-    """A sort target without an order is let through by etcd's check, and then each chunk is sorted by itself.
+    """A cursor for a request that has a sort target but no sort order.
 
-    The next chunk begins behind the last key *as sorted*, so keys may come twice.  A quirk of 3.7, copied.
+    etcd 3.7 accepts such a request and sorts each chunk separately. The next chunk begins after the last key *in sorted
+    order*, so keys can appear twice. pyetcd reproduces this quirk.
     """
 
     def __init__(self, store: Store, q: Query) -> None:
@@ -117,7 +118,7 @@ class SortedChunks:
 
 
 class Chunks:
-    """The stream of one request: how far it has come and how large the next chunk may be."""
+    """The stream for one request, with its position and the size limit for the next chunk."""
 
     def __init__(self, guard: Guard, caller: Caller, call: Call, r: Any) -> None:
         self.guard = guard
@@ -133,14 +134,14 @@ class Chunks:
         call.on_drain = self.resume
 
     def resume(self) -> None:
-        """Send the next chunk: the client has taken the last ones."""
+        """Send the next chunk, now that the client has read the previous chunks."""
         try:
             self.send()
         except EtcdError as error:
             fail(self.call, error)
 
     def send(self) -> None:
-        """Send one chunk now, the next one in a later turn; raises Compacted when compaction overtook the stream."""
+        """Send one chunk and schedule the next. Raises Compacted if the stream's revision has been compacted."""
         if not self.call.open:
             return
         kvs, more = self.cursor.next(self.limit)
@@ -155,7 +156,7 @@ class Chunks:
             self.member.soon(for_call(self.call, self.resume))
 
     def finish(self, chunk: bytes, more: bool) -> None:
-        """Send the last message, which carries header, more and count."""
+        """Send the last message, which has the ``header``, ``more`` and ``count`` fields."""
         count = self.sent + (self.cursor.remaining() if more else 0)
         more_field = b"\x18\x01" if more else b""
         send(self.call, self.member.header(self.revision) + chunk + more_field + count_field(count))
@@ -163,7 +164,7 @@ class Chunks:
         self.call.finish()
 
     def adjust(self, kvs_size: int) -> None:
-        """Double, keep or halve the next chunk's limit by the size of the response just read, as etcd measures it."""
+        """Double, keep or halve the limit for the next chunk, based on the last response's size as etcd measures it."""
         limit = self.limit
         header = 3 + len(varint(self.revision))
         size = header + kvs_size + 2 + 1 + len(varint(limit + 1))

@@ -1,4 +1,4 @@
-"""The table of all services of the client port, and the checks that depend on a call's headers."""
+"""The method table of the client port, and the checks that depend on a request's headers."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ MOST_VERSIONS: Final = 50
 
 
 class ServiceRouter:
-    """The Router of every connection (transport/http2/method.py)."""
+    """Implements Router (transport/http2/method.py) for all connections."""
 
     def __init__(self, methods: Iterable[Method], has_leader: Callable[[], bool]) -> None:
         self.methods = {method.path: method for method in methods}
@@ -23,11 +23,10 @@ class ServiceRouter:
         self._versions: dict[bytes, dict[bytes, Method]] = {}
 
     def intercept(self, place: int, paths: Iterable[bytes], interceptor: Interceptor) -> None:
-        """Show the calls of these methods to ``interceptor`` before their service sees them.
+        """Pass the requests for ``paths`` through ``interceptor`` before they reach their service.
 
-        The interceptor with the lowest ``place`` is the first to see a call, whichever came first; each place has one.
-        It sees the calls of every client from now on, on connections that are open, too.  Paths that no service has
-        are left out.
+        Interceptors run in ascending order of ``place``, regardless of when they were added. Each place has one
+        interceptor. The change applies immediately, including to open connections. Unknown paths are ignored.
         """
         for path in self.methods.keys() & paths:
             self._interceptors[path][place] = interceptor
@@ -37,16 +36,18 @@ class ServiceRouter:
                     methods[path].start = start
 
     def _intercepted(self, method: Method) -> Start:
-        """Return the method's service with all its interceptors around it, as one plain callable."""
+        """Return the method's handler wrapped in all its interceptors, as one callable."""
         start = self._services[method.path]
         for _, interceptor in sorted(self._interceptors[method.path].items(), reverse=True):
             start = interceptor(method, start)
         return start
 
     def variant(self, metadata: Metadata, method: Method) -> Method:
-        """Return the method as clients of one API version call it: they are counted apart, and so at no cost.
+        """Return the copy of ``method`` for the client's API version, so that each version has its own counters.
 
-        Clients choose what they call themselves, so only ``MOST_VERSIONS`` are kept: the rest counts as unknown."""
+        Separate copies add no cost per request. Clients can send any version string, so only ``MOST_VERSIONS`` are
+        tracked, and the rest count as unknown.
+        """
         version = metadata.get(b"client-api-version")
         if version is None or (version not in self._versions and len(self._versions) >= MOST_VERSIONS):
             return method
@@ -56,15 +57,16 @@ class ServiceRouter:
         return known[method.path]
 
     def by_version(self) -> Iterator[tuple[str, Iterable[Method]]]:
-        """Yield all methods with their counters, for every version of the API that clients have named."""
+        """Yield each API version that clients have sent, with its methods and their counters."""
         yield "unknown", self.methods.values()
         for version, methods in list(self._versions.items()):
             yield version.decode("utf-8", "replace"), list(methods.values())
 
     def admit(self, metadata: Metadata, method: Method) -> tuple[int, str] | None:
-        """Refuse an API version that is not UTF-8, then a call that wants a leader while there is none.
+        """Reject an API version that is not valid UTF-8, and then a request that requires a leader if there is none.
 
-        See docs/protocol/grpc.md#metadata."""
+        See docs/protocol/grpc.md#metadata.
+        """
         version = metadata.get(b"client-api-version")
         if version is not None:
             try:

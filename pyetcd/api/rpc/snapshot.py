@@ -1,9 +1,9 @@
-"""Maintenance.Snapshot: the state of one moment as a bbolt file (docs/protocol/maintenance.md#snapshot).
+"""Maintenance.Snapshot: streams a point-in-time copy of the state as a bbolt file.
 
-The image is made while it is sent, in slices of half a millisecond between other work, and no faster than the client
-takes it; what is written meanwhile does not show in it.
+See docs/protocol/maintenance.md#snapshot. The file is generated during the transfer, in slices of half a millisecond
+between other work, and no faster than the client reads it. Writes during the transfer are not included.
 
-Measured, 200,000 revisions of 300 B (92 MB): 0.7 s of CPU and 20 MB of memory; official etcd 0.5 s of CPU.
+A snapshot of 200,000 revisions of 300 B (92 MB) takes 0.7 s of CPU and 20 MB of memory. etcd takes 0.5 s of CPU.
 """
 
 from __future__ import annotations
@@ -24,16 +24,16 @@ if TYPE_CHECKING:
     from pyetcd.transport.http2.call import Call
 
 BLOB_BYTES: Final = 32 * 1024
-# The stream waits while the client has not taken this much: memory per stream stays bounded.
+# The stream pauses while this many bytes are waiting for the client, which bounds its memory use.
 PENDING_BYTES: Final = 1024 * 1024
-SLICE_PAGES: Final = 32  # counted in one turn
-SLICE_BYTES: Final = 64 * 1024  # written in one turn
+SLICE_PAGES: Final = 32  # pages measured per event loop iteration
+SLICE_BYTES: Final = 64 * 1024  # bytes sent per event loop iteration
 
 Rows = Callable[[str], Iterable[Row]]
 
 
 class SnapshotStream:
-    """A client's stream.  ``rows`` reads the moment to be sent; it is let go however the stream ends."""
+    """The snapshot stream of one client. ``rows`` reads the state, and is released when the stream ends in any way."""
 
     def __init__(
         self,
@@ -45,14 +45,14 @@ class SnapshotStream:
     ) -> None:
         self.call = call
         self.soon = soon
-        self._ended = ended  # however it went, once
+        self._ended = ended  # called once, on success or failure
         self._messages: Iterator[bytes | None] | None = messages(Image(Bucket, rows), version)
         self._waiting = False
         call.on_cancel = self._let_go
         call.on_drain = self._drained
 
     def step(self) -> None:
-        """Send one slice now, the next one in a later turn or when the client has taken what was sent."""
+        """Send one slice. The next follows in a later event loop iteration, or when the client has caught up."""
         if self._messages is None:
             return
         try:
@@ -70,7 +70,7 @@ class SnapshotStream:
             self.soon(for_call(self.call, self.step))
 
     def _slice(self, source: Iterator[bytes | None]) -> bool:
-        """Send what one slice makes; True at the end."""
+        """Send the messages of one slice. Return True at the end of the snapshot."""
         sent = 0
         for message in source:
             if message is None:
@@ -93,7 +93,7 @@ class SnapshotStream:
 
 
 def messages(image: Image, version: str) -> Iterator[bytes | None]:
-    """Yield SnapshotResponses: the file in blobs, then its SHA-256; None between slices of work that sends nothing."""
+    """Yield SnapshotResponses with the file's blobs and then its SHA-256. None marks a slice without output."""
     counted = 0
     for pages in image.measure():
         counted += pages
@@ -110,7 +110,7 @@ def messages(image: Image, version: str) -> Iterator[bytes | None]:
 
 
 def blobs(pieces: Iterator[bytes]) -> Iterator[bytes]:
-    """Yield the same bytes in pieces of BLOB_BYTES, the last one shorter."""
+    """Yield the same bytes in blobs of BLOB_BYTES. The last blob can be shorter."""
     buffer = bytearray()
     for piece in pieces:
         buffer += piece

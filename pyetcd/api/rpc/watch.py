@@ -1,4 +1,4 @@
-"""etcdserverpb.Watch: one bidirectional call is one stream of watchers (docs/protocol/watch.md)."""
+"""etcdserverpb.Watch: each bidirectional stream carries any number of watchers (docs/protocol/watch.md)."""
 
 from __future__ import annotations
 
@@ -18,22 +18,25 @@ from pyetcd.transport.http2.call import Call
 from pyetcd.transport.http2.method import Code, Kind, Method
 
 PROGRESS_INTERVAL: Final = 600.0
-"""Seconds between periodic progress replies (--watch-progress-notify-interval)."""
+"""Seconds between periodic progress notifications (--watch-progress-notify-interval)."""
 LEAST_PROGRESS_INTERVAL: Final = 0.1
 RETRY_SECONDS: Final = 1.0
-"""Seconds until the next try when a step of catching up has failed unexpectedly."""
+"""Seconds before a retry if a catch-up step fails unexpectedly."""
 UNREAD_REPLIES: Final = 100_000
-"""Control replies a client may leave unread; etcd stops reading such a client's requests, we end its stream."""
+"""The number of control responses that a client may leave unread.
+
+etcd stops reading the requests of a client that does not read. pyetcd ends the stream instead.
+"""
 
 Permit = Callable[[Call, bytes, bytes], str | None]
 
 
 class WatchService:
-    """Serves Watch calls from the member's hub, and drives the hub's catching up while any watcher is behind.
+    """Serves Watch streams from the member's hub, and runs the hub's catch-up while any watcher is behind.
 
-    progress_interval  seconds; what lies below 0.1 is raised to it
-    jitter             0 to 1, asked once per stream: which part of a tenth of the interval it waits longer
-    permit             None, or the reason why the caller may not watch [key, range_end) as it was sent
+    - ``progress_interval`` is in seconds, and is raised to at least 0.1.
+    - ``jitter`` is called once per stream. Its result, from 0 to 1, lengthens the interval by up to a tenth.
+    - ``permit`` returns None, or the reason why the caller may not watch the requested [key, range_end).
     """
 
     def __init__(
@@ -64,13 +67,13 @@ class WatchService:
         return session
 
     def end_all(self, code: Code, text: str, *, only_with_leader: bool = False) -> None:
-        """End every stream: the server stops, or (``only_with_leader``) the leader is lost for too long."""
+        """End all streams at shutdown. With ``only_with_leader``, end only those that require a leader."""
         for session in list(self.sessions):
             if not only_with_leader or session.call.metadata.has_leader:
                 session.fail(code, text)
 
     def _failed(self, streams: Collection[ResponseStream], error: Exception) -> None:
-        """End streams whose events cannot be made or sent: clients begin anew, rather than miss some."""
+        """End the streams whose events cannot be built or sent, so that clients reconnect instead of missing events."""
         for stream in streams:
             stream.sink.abandon(*INTERNAL_ERROR)
         self.member.loop.failed(error, None)
@@ -78,7 +81,7 @@ class WatchService:
     # -- catching up --------------------------------------------------------------------------------------------
 
     def _wake(self) -> None:
-        """Catch up in the next turn, when all requests of this one are read: a watcher is behind."""
+        """Schedule a catch-up step for the next event loop iteration, after the current requests have been read."""
         if not self._sync_soon:
             self._sync_soon = True
             self.member.soon(self._sync)
@@ -91,7 +94,8 @@ class WatchService:
         try:
             delay = self.hub.sync_step(self.member.now())
         except Exception:
-            self._cancel_sync = self.member.later(RETRY_SECONDS, self._sync_later)  # none may stay behind for good
+            # no watcher may stay behind permanently
+            self._cancel_sync = self.member.later(RETRY_SECONDS, self._sync_later)
             raise
         if delay == 0.0:
             self._wake()
@@ -104,7 +108,7 @@ class WatchService:
 
 
 class WatchSession:
-    """A Watch call with its stream of responses.  Half-closing changes nothing."""
+    """A Watch call and its response stream. A half-close has no effect."""
 
     __slots__ = ("_cancel_tick", "_interval", "_opened", "_service", "call", "stream")
 
@@ -140,10 +144,10 @@ class WatchSession:
             self.fail(Code.RESOURCE_EXHAUSTED, "etcdserver: too many requests")
 
     def half_close(self) -> None:
-        """Go on: the client asks for nothing more, but listens."""
+        """Do nothing. The client sends no more requests, but still receives events."""
 
     def closed(self) -> None:
-        """End the stream's watchers: the call is over, whichever side ended it."""
+        """Cancel the stream's watchers after either side has ended the call."""
         if self._service.sessions.pop(self, self) is None:
             self.call.on_drain = self.call.on_cancel = None
             self.stream.close()
@@ -173,12 +177,12 @@ class WatchSession:
     # -- periodic progress --------------------------------------------------------------------------------------
 
     def _schedule_tick(self) -> None:
-        """Start the timer of the next progress notification, in the rhythm of the stream's opening.
+        """Schedule the next progress notification, at a multiple of the interval since the stream was opened.
 
-        It runs only while a watcher wants them.
+        The timer runs only while a watcher has requested progress notifications.
         """
         passed = (self._service.member.now() - self._opened) / self._interval
-        # a timer may be a hair early, and the tick it stands for must not come twice
+        # A timer can fire slightly early, and the same tick must not be scheduled twice.
         left = floor(passed + 0.01) + 1 - passed
         self._cancel_tick = self._service.member.later(left * self._interval, for_call(self.call, self._tick))
 

@@ -1,8 +1,10 @@
-"""The JSON gateway: what lies under ``/v3/`` as HTTP, translated into calls of the gRPC services.
+"""The JSON gateway, which translates HTTP requests under ``/v3/`` into calls to the gRPC services.
 
-Its rules are in docs/protocol/http.md#json-gateway.
+Its behavior is described in docs/protocol/http.md#json-gateway. The modules, from the outermost inward:
 
-From outside in: gateway.py (a request becomes a call), routes.py, metadata.py, request_body.py, response_body.py,
-call.py (what a handler sees), websocket.py and frames.py; scanner.py, tokens.py, decode.py (JSON to protobuf bytes),
-encode.py (and back), message_schema.py (what both know of the messages), numbers.py, statuses.py.
+- gateway.py turns a request into a call, using routes.py, metadata.py, request_body.py and response_body.py.
+- call.py is the call object that handlers receive.
+- websocket.py and frames.py implement WebSocket streams.
+- scanner.py, tokens.py, numbers.py and decode.py convert JSON to protobuf bytes, and encode.py does the reverse.
+- message_schema.py describes the messages for both directions, and statuses.py maps the status codes.
 """

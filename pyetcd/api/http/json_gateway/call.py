@@ -1,4 +1,4 @@
-"""A call that came as JSON; handlers cannot tell it from one over HTTP/2."""
+"""A call that arrived as JSON. To handlers, it is indistinguishable from a gRPC call over HTTP/2."""
 
 from __future__ import annotations
 
@@ -12,25 +12,25 @@ from pyetcd.transport.http2.send_buffer import Traffic
 
 
 class Answerer(Protocol):
-    """The way of a handler's answers to the client."""
+    """Sends the responses of a handler to the client."""
 
     @property
     def pending(self) -> int: ...
 
     def headers(self) -> None:
-        """Note that the call has headers, though no message yet."""
+        """Record that the handler has sent headers before its first message."""
 
     def message(self, size: int, pieces: Iterable[bytes]) -> None: ...
 
     def end(self) -> None:
-        """End the answer with status OK."""
+        """End the response with status OK."""
 
     def fail(self, code: int, text: str, *, by_service: bool) -> None:
-        """End the answer with an error; ``by_service`` is False when time was up on the way."""
+        """End the response with an error. ``by_service`` is False if the gateway's deadline expired."""
 
 
 class GatewayCall(Call):
-    """A call of a client that speaks JSON; Call says what the members mean."""
+    """A call from a JSON client. Call documents the attributes and methods."""
 
     __slots__ = (
         "_answerer",
@@ -137,7 +137,7 @@ class GatewayCall(Call):
     # -- what the gateway uses --------------------------------------------------------------------------------------
 
     def expires_with(self, deadline: float, cancel_timer: Callable[[], object]) -> None:
-        """Set the call's deadline; its timer is stopped when the call ends earlier."""
+        """Set the call's deadline. ``cancel_timer`` is called if the call ends earlier."""
         self.deadline = deadline
         self._cancel_timer = cancel_timer
 
@@ -157,7 +157,7 @@ class GatewayCall(Call):
         self._guarded(begin)
 
     def take(self, message: bytes) -> None:
-        """Pass on one more message of the client."""
+        """Pass another message from the client to the handler."""
         inbound = self.inbound
         if self.open and inbound is not None:
             self._received(message)
@@ -169,37 +169,37 @@ class GatewayCall(Call):
             self._guarded(inbound.half_close)
 
     def cancel(self) -> None:
-        """End the call without an answer: the client is gone."""
+        """End the call without a response, because the client has disconnected."""
         if self.open:
             self._close(Code.CANCELLED)
             self._tell()
 
     def client_ended(self) -> None:
-        """Let a call that only waits for the log go on, and end one that waits for other clients, or for ever."""
+        """Handle a half-close. Streams and calls that wait for other clients are canceled, and other calls continue."""
         if self.method.kind is not Kind.UNARY or self.method.path in WAITS_FOR_OTHERS:
             self.abandon(Code.CANCELLED, "context canceled")
 
     def expire(self) -> None:
-        """End the call: its deadline has passed."""
+        """End the call because its deadline has passed."""
         if self.open:
             self._close(Code.DEADLINE_EXCEEDED)
             self._answerer.fail(Code.DEADLINE_EXCEEDED, "context deadline exceeded", by_service=False)
             self._tell()
 
     def discard(self) -> bool:
-        """End it before the service has heard of it; whether it was open until now."""
+        """End the call before it reaches the service. Return whether it was still open."""
         was_open, self.open = self.open, False
         self._stop_timer()
         return was_open
 
     def abandon(self, code: int, text: str) -> None:
-        """End it from outside: the client gets a status, the handler is told to stop."""
+        """End the call from outside its handler. The client receives a status, and the handler is canceled."""
         if self.open:
             self.fail(code, text)
             self._tell()
 
     def drained(self) -> None:
-        """Go on: the client has taken what was pending."""
+        """Notify the handler that the client has read all pending data."""
         if self.open and self.on_drain is not None:
             self._guarded(self.on_drain)
 
@@ -217,7 +217,7 @@ class GatewayCall(Call):
                 self._on_error(problem)
 
     def _guarded(self, action: Callable[[], object]) -> None:
-        """Run a handler's code; should it fail, the call ends, so that its client does not wait for ever."""
+        """Run handler code. If it raises an exception, fail the call so that the client does not wait forever."""
         try:
             action()
         except Exception as problem:

@@ -1,6 +1,6 @@
-"""JSON into the bytes of a protobuf message, by protojson's rules: unknown fields are passed over, null is nothing.
+"""Converts JSON to an encoded protobuf message. As in protojson, unknown fields and null values are ignored.
 
-Works on a stack of its own, so that a value as deep as the scanner lets through is no danger.
+The decoder uses an explicit stack instead of recursion, so it can handle the scanner's maximum nesting depth.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ _BOOLS = {b"true": 1, b"false": 0}
 
 
 class _Message:
-    """A message on its way: the pieces of its fields by number."""
+    """A partially decoded message, with its encoded fields and their numbers."""
 
     __slots__ = ("list", "parts", "schema", "seen", "taken")
 
@@ -32,7 +32,7 @@ class _Message:
         """The field whose list of messages is being read."""
 
     def body(self) -> bytes:
-        """Return the message, with its fields ascending as protobuf-go writes them."""
+        """Return the encoded message, with its fields in ascending order, as protobuf-go writes them."""
         self.parts.sort(key=_number)
         return b"".join([part for _, part in self.parts])
 
@@ -45,7 +45,10 @@ def _number(part: tuple[int, bytes]) -> int:
 
 
 def decode(value: bytes, schema: MessageSchema) -> bytes:
-    """Return the message for ``value``, well-formed JSON without blanks around it.  Raises ValueFault."""
+    """Return the encoded message for ``value``, which is well-formed JSON without surrounding whitespace.
+
+    Raises ValueFault.
+    """
     tokens = TokenReader(value)
     _open_object(tokens)
     stack = [_Message(schema)]
@@ -75,7 +78,7 @@ def _open_object(tokens: TokenReader) -> None:
 
 
 def _element(tokens: TokenReader, message: _Message) -> Field | None:
-    """Return the field of the next message in a list, whose object is open now; None at the end of the list."""
+    """Open the next object in a list of messages and return the list's field, or return None at the end of the list."""
     field = message.list
     if tokens.peek() == b"]":
         tokens.read()
@@ -86,7 +89,7 @@ def _element(tokens: TokenReader, message: _Message) -> Field | None:
 
 
 def _field(tokens: TokenReader, name: Token, message: _Message) -> Field | None:
-    """Read one field, or return the one whose message is open now."""
+    """Read one field. If it is a nested message, open its object and return the field."""
     field = message.schema.by_name.get(name.text)
     if field is None:
         if name.text[:1] == "[":
@@ -117,7 +120,7 @@ def _field(tokens: TokenReader, name: Token, message: _Message) -> Field | None:
 
 
 def _check_extension(tokens: TokenReader, name: Token, schema: MessageSchema) -> None:
-    """Refuse extensions that etcd knows where they do not belong; others are unknown fields."""
+    """Reject an extension that etcd knows, because it cannot extend this message. Others are unknown fields."""
     extension = name.text[1:-1]
     if extension in EXTENSIONS and name.text[-1] == "]":
         raise tokens.fault(name.position, f"message {schema.full_name} cannot be extended by {extension}")
@@ -155,7 +158,7 @@ def _list(tokens: TokenReader, field: Field, message: _Message) -> None:
 
 
 def _scalar(tokens: TokenReader, field: Field) -> bytes | None:
-    """Return the value's bytes on the wire, without tag and length; None for the name of an unknown enum value."""
+    """Return the value in wire format, without tag and length. Return None for an unknown enum name."""
     token = tokens.read()
     kind = field.kind
     found: bytes | None = None
@@ -190,7 +193,10 @@ def _varint_or_none(value: int | None) -> bytes | None:
 
 
 def _base64(text: str) -> bytes | None:
-    """Decode standard or URL alphabet, with padding if the length is a multiple of four; newlines are ignored."""
+    """Decode standard or URL-safe base64, ignoring newlines.
+
+    The text is treated as padded if its length is a multiple of four.
+    """
     padded = len(text.encode()) % 4 == 0
     if "-" in text or "_" in text:
         text = text.translate(_TO_STANDARD)

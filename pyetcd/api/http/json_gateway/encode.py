@@ -1,8 +1,8 @@
-"""Protobuf messages as JSON: names as in the .proto files, 64 bit numbers as strings, what is unset left out.
+"""Converts protobuf messages to JSON, with the .proto field names, 64-bit integers as strings, and no unset fields.
 
-Two styles, as the gateway of etcd has two: an answer on its own comes from protojson, with a blank behind commas
-(protojson decides that per build; the official binary has them); a message of a stream is compacted by encoding/json,
-without blanks and with the characters escaped that HTML gives a meaning.
+Like etcd's gateway, the encoder has two styles. A unary response is formatted as by protojson, with a space after each
+comma. (protojson decides this for each build, and the etcd release binary has the spaces.) A stream message is
+compacted as by encoding/json, without spaces and with HTML special characters escaped.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ from pyetcd.api.http.json_gateway.message_schema import Field, MessageSchema
 from pyetcd.pb.varint import read_varint
 
 PIECE_BYTES = 64 * 1024
-"""Bytes of a large answer that are made at once."""
+"""The number of bytes of a large response that are converted at a time."""
 
 _ESCAPED = {"\b": "\\b", "\f": "\\f", "\n": "\\n", "\r": "\\r", "\t": "\\t", '"': '\\"', "\\": "\\\\"}
 _SPECIAL = re.compile('[\x00-\x1f"\\\\]')
@@ -32,7 +32,7 @@ def _escape(found: re.Match[str]) -> str:
 
 
 class Encoder:
-    """Messages of every shape in one style; what it learns of a shape it keeps."""
+    """Encodes messages in one style, and caches a writer function for each message type."""
 
     def __init__(self, comma: bytes, special: re.Pattern[str]) -> None:
         self.comma = comma
@@ -43,7 +43,7 @@ class Encoder:
         return f'"{self._special.sub(_escape, text)}"'.encode()
 
     def encode(self, body: bytes, schema: MessageSchema) -> bytes:
-        """Return the JSON of a message from its bytes; raises DecodeError."""
+        """Return the JSON for an encoded message. Raises DecodeError."""
         out: list[bytes] = []
         self.writer(schema)(schema.kind.FromString(body), out)
         return b"".join(out)
@@ -119,9 +119,9 @@ class Encoder:
     # -- large messages ---------------------------------------------------------------------------------------------
 
     def pieces(self, body: Iterable[bytes], schema: MessageSchema) -> Iterator[bytes]:
-        """Yield the JSON of a message whose bytes come in pieces, of which little more than one field is kept.
+        """Yield the JSON for an encoded message that arrives in chunks, buffering little more than one field.
 
-        Its top-level fields lie together in the order of their declaration, as the server writes them.
+        The top-level fields must be grouped and in declaration order, which is how the server writes them.
         """
         out: list[bytes] = []
         gathered = 0
@@ -157,7 +157,10 @@ class Encoder:
 
 
 def _top_level(body: Iterable[bytes], schema: MessageSchema) -> Iterator[tuple[Field, Any]]:
-    """Yield the fields of a message and their values, messages as bytes; ValueError when it is cut off."""
+    """Yield the top-level fields and their values, with nested messages as bytes.
+
+    Raises ValueError if the message is truncated.
+    """
     buffer = bytearray()
     for piece in body:
         buffer += piece
@@ -174,7 +177,10 @@ def _top_level(body: Iterable[bytes], schema: MessageSchema) -> Iterator[tuple[F
 
 
 def _cut(buffer: bytearray, at: int, schema: MessageSchema) -> tuple[Field, Any, int] | None:
-    """Return one field and where it ends; None when it is not all there.  Numbers in lists do not occur in answers."""
+    """Return a field, its value and its end offset, or None if it is incomplete.
+
+    Packed lists are not supported, because responses do not contain them.
+    """
     try:
         tag, start = read_varint(buffer, at)
         value, end = read_varint(buffer, start)

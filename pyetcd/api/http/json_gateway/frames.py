@@ -1,4 +1,4 @@
-"""WebSocket frames (RFC 6455) as a server reads and writes them; faults in the words of Go's gorilla/websocket."""
+"""Server-side WebSocket framing (RFC 6455), with the error messages of Go's gorilla/websocket."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ _CLOSE_CODES = frozenset((1000, 1001, 1002, 1003, 1007, 1008, 1009, 1010, 1011, 
 
 
 class FrameFault(Exception):
-    """The client breaks the protocol; ``code`` and the text go into the closing frame."""
+    """A protocol violation by the client. ``code`` and ``text`` are sent in the close frame."""
 
     def __init__(self, code: int, text: str = "") -> None:
         super().__init__(text)
@@ -34,7 +34,7 @@ def close_frame(code: int, text: str) -> bytes:
 
 
 def close_answer(body: bytes) -> bytes:
-    """Return the frame that answers a closing frame with this body.  Raises FrameFault for a body that is none."""
+    """Return the response to a close frame with this body. Raises FrameFault if the body is invalid."""
     if len(body) < 2:
         return frame(CLOSE, b"")
     code = int.from_bytes(body[:2], "big")
@@ -54,23 +54,24 @@ def unmasked(body: bytes, key: bytes) -> bytes:
 
 
 class FrameReader:
-    """Reads a client's WebSocket frames.
+    """Parses the WebSocket frames from a client.
 
-    ``feed`` bytes; ``next`` gives (kind, body): whole messages, and control frames between their parts.
+    Pass bytes to ``feed``. ``next`` then returns (kind, body) for each complete message and for each control frame,
+    including those between the fragments of a message.
     """
 
     def __init__(self, limit: int) -> None:
         self._limit = limit
         self._buffer = bytearray()
-        self._message = bytearray()  # its parts may be empty, and many
+        self._message = bytearray()  # a message can have many fragments, even empty ones
         self._kind = 0
-        """The kind of the message whose parts are gathered; 0 between messages."""
+        """The kind of the message whose fragments are being collected, or 0 between messages."""
 
     def feed(self, data: bytes) -> None:
         self._buffer += data
 
     def next(self) -> tuple[int, bytes] | None:
-        """Return kind and body of the next message; None when more bytes are needed.  Raises FrameFault."""
+        """Return the kind and body of the next message, or None if more bytes are needed. Raises FrameFault."""
         while (found := self._frame()) is not None:
             kind, final, body = found
             if kind >= CLOSE:
@@ -108,7 +109,7 @@ class FrameReader:
         return kind, final, body
 
     def _check(self, first: int, second: int) -> None:
-        """Raise FrameFault for whatever is wrong with the first two bytes of a frame."""
+        """Raise FrameFault if the first two bytes of a frame are invalid."""
         kind, final = first & 0x0F, first & 0x80
         wrong = [f"RSV{number} set" for number, bit in ((1, 0x40), (2, 0x20), (3, 0x10)) if first & bit]
         if kind in (CLOSE, PING, PONG):

@@ -1,4 +1,4 @@
-"""The tree ``/v3/``: a request becomes a call of a service's method, in the order grpc-gateway looks at things."""
+"""Turns requests under ``/v3/`` into method calls, and validates them in the same order as grpc-gateway."""
 
 from __future__ import annotations
 
@@ -28,12 +28,12 @@ from pyetcd.transport.http2.send_buffer import Traffic
 _FORM = "application/x-www-form-urlencoded"
 _ESCAPE = re.compile("%[0-9A-Fa-f]{2}")
 _PER_MESSAGE = 16
-"""Bytes of JSON that may stand for one byte of the largest message."""
+"""The maximum size of a JSON body, as a multiple of the message size limit."""
 _SHORTEST_TIMER, _LONGEST_TIMER = 1e-6, 1e9
 
 
 class JSONGateway:
-    """The tree ``/v3/``; ``router`` knows the methods, ``max_receive`` is the largest message in bytes."""
+    """The handler for ``/v3/``. ``router`` has the methods, and ``max_receive`` is the message size limit in bytes."""
 
     def __init__(
         self,
@@ -69,7 +69,7 @@ class JSONGateway:
             BodyFeeder(request_body, request.body or b"", writer, self._loop).run()
 
     def begin_call(self, request: Request, writer: ResponseWriter) -> RequestBody | None:
-        """Begin the call that a request's head asks for; None when the request is refused."""
+        """Start the call for a request whose headers have been read. Return None if the request is rejected."""
         try:
             method, formed = _method(request)
             route = self._route(method, request.path)
@@ -98,7 +98,7 @@ class JSONGateway:
         else:
             answerer = LineAnswer(writer, route.response)
             trailers = False
-        peer = str(writer.peer)  # without the name in a certificate, which gives no rights here
+        peer = str(writer.peer)  # drops the certificate's name, which grants no permissions through the gateway
         call = GatewayCall(method, fields, peer, answerer, self._traffic, self._on_error)
         writer.on_lost = call.cancel
         writer.on_end = call.client_ended
@@ -121,7 +121,7 @@ class JSONGateway:
 
 
 def _method(request: Request) -> tuple[str, bool]:
-    """Return the method a request stands for, and whether its body was spent on a form."""
+    """Return the effective HTTP method, and whether the body was consumed as a form."""
     override = request.headers.get("x-http-method-override", "")
     if not override or request.method != "POST" or request.headers.get("content-type") != _FORM:
         return request.method, False

@@ -1,6 +1,7 @@
-"""The codec's tables of a message: its fields by every name they go by, in the order they are written.
+"""The codec's description of a message type: its fields in output order, by number and by each accepted name.
 
-Made once per message from the descriptors; the messages of etcd use no floats, maps, groups or extensions."""
+Each schema is built once from the descriptor. etcd's messages use no floats, maps, groups or extensions.
+"""
 
 from __future__ import annotations
 
@@ -35,14 +36,15 @@ EXTENSIONS = frozenset(
     }.items()
     for name in names.split()
 )
-"""Extensions of protobuf's own messages that etcd's binary knows."""
+"""The extensions of protobuf's built-in messages that are registered in the etcd binary."""
 LENGTH_DELIMITED = frozenset(("string", "bytes", "message"))
 
 
 class Field:
     """A field of a message.
 
-    ``kind`` is protobuf's name of the type, which error texts show; ``oneof`` the full name, None outside one.
+    ``kind`` is protobuf's name for the type, which appears in error messages. ``oneof`` is the full name of the field's
+    oneof, or None.
     """
 
     __slots__ = ("_message_type", "json_name", "kind", "name", "names", "number", "numbers", "oneof", "repeated", "tag")
@@ -60,7 +62,7 @@ class Field:
         self.names: dict[int, str] = {value.number: value.name for value in reversed(values)}
         packed = self.repeated and self.kind not in LENGTH_DELIMITED
         self.tag = varint(self.number << 3 | (2 if packed or self.kind in LENGTH_DELIMITED else 0))
-        """The bytes before the value on the wire; numbers in a list are packed."""
+        """The encoded tag that precedes the value. Repeated numeric fields are packed."""
 
     @property
     def message(self) -> MessageSchema:
@@ -69,7 +71,7 @@ class Field:
 
 
 class MessageSchema:
-    """A kind of message."""
+    """The description of one message type."""
 
     __slots__ = ("by_name", "by_number", "fields", "full_name", "kind")
 

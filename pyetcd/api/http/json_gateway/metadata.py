@@ -1,4 +1,4 @@
-"""HTTP headers as the gateway hands them to a call: metadata, and the time it may take."""
+"""Converts HTTP headers to the metadata and the timeout of a call."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ _UNITS = {"H": 3600 * 10**9, "M": 60 * 10**9, "S": 10**9, "m": 10**6, "u": 1000,
 
 
 def metadata(path: bytes, headers: dict[str, str], peer_host: str) -> Metadata:
-    """Return a request's headers (names in lower case) as a handler sees them; raises StatusError."""
+    """Convert request headers, whose names are lowercase, to gRPC metadata. Raises StatusError."""
     fields: list[tuple[str, bytes]] = []
     for name, value in headers.items():
         if name in _FORWARDED:
@@ -44,7 +44,7 @@ def metadata(path: bytes, headers: dict[str, str], peer_host: str) -> Metadata:
 
 
 def _add(fields: list[tuple[str, bytes]], key: str, name: str, value: str) -> None:
-    """Add a header, unless gRPC does not carry it; some end the call."""
+    """Add a header to ``fields``, or skip it if gRPC cannot carry it. Some invalid headers raise StatusError."""
     if _NAME.fullmatch(key) is None:
         return
     if key in _FATAL:
@@ -70,7 +70,10 @@ def _forwarded(headers: dict[str, str], peer_host: str) -> list[tuple[str, bytes
 
 
 def timeout(headers: dict[str, str]) -> float | None:
-    """Return the seconds a call may take, negative when it is over; None without a limit.  Raises StatusError."""
+    """Return the timeout in seconds, which is negative if it has expired, or None if there is none.
+
+    Raises StatusError.
+    """
     text = headers.get("grpc-timeout", "")
     if not text:
         return None

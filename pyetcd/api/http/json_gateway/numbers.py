@@ -1,4 +1,4 @@
-"""Integers as protojson reads them: any decimal notation whose value is whole."""
+"""Parses integers as protojson does, which accepts any decimal notation of a whole number."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ BOUNDS = {
 
 
 def integer(raw: bytes, kind: str) -> int | None:
-    """Return a JSON number as an integer of ``kind``; None when it is none or too large."""
+    """Return a JSON number as an integer of type ``kind``, or None if it is not an integer or is out of range."""
     found = _MANTISSA.match(raw)
     if found is None:
         return None
@@ -56,7 +56,10 @@ def _whole_value(whole: bytes, fraction: bytes, exponent: bytes | None) -> int |
 
 
 def integer_text(text: str, kind: str) -> int | None:
-    """Return the number a string holds; what follows it counts only if it could be part of it, as in protojson."""
+    """Return the integer in a JSON string.
+
+    As in protojson, trailing text is ignored unless its first character could be part of the number.
+    """
     if text.strip(_BLANKS) != text:
         return None
     token = _number_token(text.encode())
@@ -64,7 +67,7 @@ def integer_text(text: str, kind: str) -> int | None:
 
 
 def _number_token(raw: bytes) -> bytes | None:
-    """Return the number in front, cut the way protojson's tokenizer does: an exponent may lack its digits."""
+    """Return the leading number, tokenized as protojson does. The exponent may have no digits."""
     raw = raw.lstrip(_JSON_SPACE)
     found = _MANTISSA.match(raw)
     if found is None:

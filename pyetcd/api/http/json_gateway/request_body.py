@@ -1,4 +1,4 @@
-"""JSON that comes for a call, value by value, without holding up other calls."""
+"""Reads the JSON values in a request body one at a time, without blocking other requests."""
 
 from __future__ import annotations
 
@@ -13,18 +13,18 @@ from pyetcd.event_loop import EventLoop, for_call
 from pyetcd.transport.http2.method import Code
 
 UNREAD = 256 << 10
-"""Bytes of an unwanted body that Go still reads; when there are more, the connection ends."""
+"""The number of bytes of an unwanted body that Go reads and discards. A larger body closes the connection."""
 _PIECE = 4096
 _CROWDED = 1 << 20
-"""Bytes of answers a client may leave unread before its next requests are looked at."""
+"""The number of response bytes that a client may leave unread before its further requests are paused."""
 _PATIENCE = 0.05
 
 
 class RequestBody:
-    """A call and the JSON that comes for it."""
+    """The JSON input of a call."""
 
     formed = False
-    """The body was read as a form before, nothing is left of it."""
+    """True if the body has already been consumed as a form."""
 
     def __init__(
         self, values: ValueReader, call: GatewayCall, schema: MessageSchema, writer: ResponseWriter, trailers: bool
@@ -42,17 +42,17 @@ class RequestBody:
 
     @property
     def open(self) -> bool:
-        """The call still takes messages."""
+        """True while the call accepts messages."""
         return self.call.open
 
     @property
     def buffered(self) -> int:
-        """Bytes kept because their value is not complete."""
+        """The number of buffered bytes that belong to an incomplete value."""
         return self._scanner.buffered
 
 
 class SingleBody(RequestBody):
-    """A body with one message: the first value, or nothing at all.  The bytes behind it are not read."""
+    """A body with one message, which is the first JSON value or is empty. Any bytes after the value are ignored."""
 
     _found = _ended = False
     _message: bytes | None = None
@@ -97,14 +97,14 @@ class SingleBody(RequestBody):
             self._message = outcome
 
     def _refuse(self, text: str) -> None:
-        """Answer with an error; the service never hears of the call."""
+        """Respond with an error, without calling the service."""
         if self.call.discard():
             leave_unread(self._writer, self._scanner.buffered)
             refuse(self._writer, Code.INVALID_ARGUMENT, text, trailers=self._trailers)
 
 
 class StreamBody(RequestBody):
-    """A message per value; the first that is none ends the client's side."""
+    """A body with one message for each JSON value. The first invalid value half-closes the call."""
 
     _waits = _ended = _complete = False
 
@@ -155,7 +155,7 @@ class StreamBody(RequestBody):
 
 
 class BodyFeeder:
-    """A body that is here already, given on a piece per turn of the loop."""
+    """Passes a fully received body to a RequestBody, one chunk per event loop iteration."""
 
     def __init__(self, request_body: RequestBody, body: bytes, writer: ResponseWriter, loop: EventLoop) -> None:
         self._request_body = request_body
@@ -178,6 +178,6 @@ class BodyFeeder:
 
 
 def leave_unread(writer: ResponseWriter, size: int) -> None:
-    """Leave ``size`` bytes of a body unread; when they are many, the connection ends after the answer."""
+    """Leave ``size`` bytes of a body unread. If there are too many, close the connection after the response."""
     if size > UNREAD:
         writer.close_after()

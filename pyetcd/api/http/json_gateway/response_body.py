@@ -1,4 +1,4 @@
-"""The answers of a call as HTTP: one JSON object, or a line for each message."""
+"""Writes the responses of a call over HTTP: one JSON object for a unary call, or one line per stream message."""
 
 from __future__ import annotations
 
@@ -16,17 +16,17 @@ JSON = {"Content-Type": "application/json"}
 _CALLED = {"Grpc-Metadata-Content-Type": "application/grpc"}
 _TRAILER = "Grpc-Trailer-Content-Type"
 _LARGE = 64 * 1024
-"""Bytes of a message from which on its JSON is made in pieces."""
+"""Messages larger than this many bytes are converted to JSON incrementally."""
 _BURST = 256 * 1024
-"""Bytes of JSON made in one turn of the loop."""
+"""The number of bytes of JSON that are generated in one event loop iteration."""
 _BUFFER = 2048
-"""Go's buffer in front of a chunk: a newline behind a line that fills it makes a chunk of its own."""
+"""The size of Go's chunk buffer. If a line fills the buffer, its newline is sent as a separate chunk."""
 
 Soon = Callable[[Callable[[], object]], object]
 
 
 def refuse(writer: ResponseWriter, code: int, text: str, *, trailers: bool = False, by_service: bool = False) -> None:
-    """Answer with an error alone.  ``trailers``: the client takes them (TE)."""
+    """Send an error as the entire response. ``trailers`` says whether the client accepts trailers (the TE header)."""
     status = HTTP_CODES.get(code, 500)
     headers = dict(JSON)
     if code == Code.UNAUTHENTICATED:
@@ -43,7 +43,7 @@ def refuse(writer: ResponseWriter, code: int, text: str, *, trailers: bool = Fal
 
 
 class SingleAnswer:
-    """The answer of a unary call."""
+    """Writes the response of a unary call."""
 
     def __init__(self, writer: ResponseWriter, schema: MessageSchema, soon: Soon, trailers: bool) -> None:
         self._writer = writer
@@ -56,7 +56,7 @@ class SingleAnswer:
         return self._writer.pending
 
     def headers(self) -> None:
-        """Send nothing yet: the headers come with the message."""
+        """Do nothing, because the headers are sent with the message."""
 
     def message(self, size: int, pieces: Iterable[bytes]) -> None:
         writer = self._writer
@@ -77,14 +77,14 @@ class SingleAnswer:
             writer.answer(Response(200, body, {**JSON, **_CALLED}))
 
     def end(self) -> None:
-        """Do nothing: the message was all."""
+        """Do nothing, because the message completed the response."""
 
     def fail(self, code: int, text: str, *, by_service: bool) -> None:
         refuse(self._writer, code, text, trailers=self._trailers, by_service=by_service)
 
 
 class Pump:
-    """A large answer, made as fast as the client takes it and with other work in between."""
+    """Generates a large response only as fast as the client reads it, and lets other work run in between."""
 
     def __init__(self, writer: ResponseWriter, pieces: Iterator[bytes], soon: Soon) -> None:
         self._writer = writer
@@ -113,7 +113,7 @@ class Pump:
 
 
 class LineAnswer:
-    """The answers of a streaming call, a line each."""
+    """Writes the responses of a streaming call, one per line."""
 
     def __init__(self, writer: ResponseWriter, schema: MessageSchema) -> None:
         self._writer = writer

@@ -1,6 +1,6 @@
-"""Cuts a stream of bytes into JSON values, with the words of Go's encoding/json for what is none.
+"""Splits a byte stream into JSON values, and reports syntax errors with the messages of Go's encoding/json.
 
-Bytes may come in any pieces; each is looked at once.  What a value means is of no interest here.
+The input can arrive in chunks of any size, and each byte is examined once. The values are not interpreted.
 """
 
 from __future__ import annotations
@@ -24,13 +24,13 @@ _OBJECT_KEY, _OBJECT_VALUE, _ARRAY_VALUE = range(3)
 
 
 class SyntaxFault(ValueError):
-    """The text says what is wrong; nothing behind it can be read."""
+    """A JSON syntax error. The input after the error cannot be read."""
 
 
 class Scanner:
-    """Cuts bytes into JSON values.
+    """Splits bytes into JSON values.
 
-    ``feed`` bytes, then ``next`` gives value by value; ``end`` says that no more will come.
+    Pass bytes to ``feed``, and call ``next`` for each value. Call ``end`` at the end of the input.
     """
 
     __slots__ = ("_buffer", "_ended", "_fault", "_position", "left", "stack", "state", "word")
@@ -42,13 +42,13 @@ class Scanner:
         self._fault: SyntaxFault | None = None
         self.state: State = begin_value
         self.stack = bytearray()
-        """The objects and lists around the present byte, outermost first."""
+        """The objects and arrays that enclose the current byte, outermost first."""
         self.word = b""
         self.left = 0
 
     @property
     def buffered(self) -> int:
-        """Bytes that were not given out yet."""
+        """The number of bytes that have not been returned as a value yet."""
         return len(self._buffer)
 
     def feed(self, data: bytes) -> None:
@@ -58,9 +58,10 @@ class Scanner:
         self._ended = True
 
     def next(self) -> bytes | None:
-        """Return the next value without the blanks around it; None when more bytes are needed, or the input has ended.
+        """Return the next value without surrounding whitespace, or None if more bytes are needed or the input has
+        ended.
 
-        Raises SyntaxFault, from then on always the same.
+        Raises SyntaxFault. After an error, every call raises the same exception.
         """
         if self._fault is not None:
             raise self._fault
@@ -79,12 +80,15 @@ class Scanner:
         return None
 
     def _run(self, pattern: re.Pattern[bytes], start: int) -> int:
-        """Return where a run ends; no match outlives this, as a buffer that a match looks at cannot be cut."""
+        """Return the end offset of a match.
+
+        The match object is not kept, because it could prevent resizing the buffer.
+        """
         found = pattern.match(self._buffer, start)
         return start if found is None else found.end()
 
     def _scan(self) -> bool:
-        """Return whether a whole value lies in front of the position."""
+        """Advance the position, and return whether a complete value precedes it."""
         buffer = self._buffer
         position = self._position
         size = len(buffer)
@@ -104,7 +108,7 @@ class Scanner:
                 self._position = position
                 return True
         self._position = position
-        # A number, word or string that stands alone may end with the input.
+        # A top-level number, literal or string can be terminated by the end of the input.
         return self._ended and bool(buffer) and not stack and self.state in _MAY_END
 
     def _cut(self) -> bytes:
@@ -116,7 +120,7 @@ class Scanner:
 
 
 State = Callable[[Scanner, int], "bool | None"]
-"""Takes one byte; True when a value ended before it.  Raises SyntaxFault."""
+"""Consumes one byte, and returns True if a value ended before that byte. Raises SyntaxFault."""
 
 
 def wrong(byte: int, context: str) -> SyntaxFault:
@@ -256,7 +260,7 @@ def negative(scanner: Scanner, byte: int) -> None:
 
 
 def zero(scanner: Scanner, byte: int) -> bool:
-    """Go on behind a zero in front, which takes no more digits."""
+    """The state after a leading zero, which cannot be followed by more digits."""
     if byte == 0x2E:
         scanner.state = point
     elif byte in b"eE":
@@ -267,7 +271,7 @@ def zero(scanner: Scanner, byte: int) -> bool:
 
 
 def integer(scanner: Scanner, byte: int) -> bool:
-    """Go on behind a run of digits; the same continues a number as behind a zero."""
+    """The state after the digits of an integer. The same characters can follow as after a zero."""
     return zero(scanner, byte)
 
 
@@ -316,5 +320,5 @@ _RUNS: dict[State, re.Pattern[bytes]] = {
     fraction: _NUMERALS,
     exponent: _NUMERALS,
 }
-"""States that pass over many bytes of one kind at once."""
+"""The states that skip a run of similar bytes with one regular expression."""
 _MAY_END = frozenset((end_value, zero, integer, fraction, exponent))

@@ -1,4 +1,4 @@
-"""Statuses on their way to HTTP."""
+"""Maps gRPC statuses to HTTP."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ HTTP_CODES = {
 
 
 class StatusError(Exception):
-    """A request that gets no further than the gateway: gRPC code and text."""
+    """An error with a gRPC code and message, for a request that the gateway itself rejects."""
 
     def __init__(self, code: int, text: str) -> None:
         super().__init__(text)

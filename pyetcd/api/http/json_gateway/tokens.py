@@ -1,4 +1,4 @@
-"""Tokens of a JSON value that is known to be well formed, with protojson's words for strings it does not take."""
+"""Tokenizes a well-formed JSON value, and rejects invalid strings with protojson's messages."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ NAME, STRING, BRACKET, WORD = range(4)
 
 
 class ValueFault(ValueError):
-    """JSON that is no such message; the text is protojson's."""
+    """The JSON value is not valid for the message type. The error message matches protojson's."""
 
 
 class Token(NamedTuple):
@@ -26,11 +26,11 @@ class Token(NamedTuple):
     raw: bytes
     position: int
     text: str
-    """The text that a name or a string stands for."""
+    """The decoded text of a name or a string."""
 
 
 class TokenReader:
-    """Reads a value front to back."""
+    """Reads the tokens of a value in order."""
 
     __slots__ = ("_match", "_next", "value")
 
@@ -48,7 +48,7 @@ class TokenReader:
         return self.value[start : start + 1]
 
     def read(self) -> Token:
-        """Return the next token; raises ValueFault for a string that is no text."""
+        """Return the next token. Raises ValueFault for a string that is not valid Unicode."""
         found = self._match(self.value, self._next)
         assert found is not None
         self._next = found.end()
@@ -61,7 +61,7 @@ class TokenReader:
         return Token(NAME if group == 2 else STRING, raw, position, self._text(raw, position))
 
     def skip(self) -> None:
-        """Pass over one value; its strings are looked at nevertheless."""
+        """Skip one value. Its strings are still validated."""
         depth = 0
         while True:
             token = self.read()
@@ -71,7 +71,7 @@ class TokenReader:
                 return
 
     def fault(self, position: int, text: str, kind: str = "") -> ValueFault:
-        """Return a fault in protojson's words; the blank behind the prefix depends on the build."""
+        """Return an error in protojson's format. The kind of space after the prefix depends on the etcd build."""
         before = self.value[:position]
         line = before.count(b"\n") + 1
         column = len(before[before.rfind(b"\n") + 1 :].decode("utf-8", "surrogateescape")) + 1
@@ -101,7 +101,7 @@ class TokenReader:
             raise self.fault(position, "invalid UTF-8 in string", "syntax error ") from None
 
     def _escape(self, at: int, position: int, raw: bytes) -> tuple[str, int]:
-        """Return the character that an escape at ``at`` stands for, and where it ends; halves need each other."""
+        """Return the character for the escape sequence at ``at``, and its end offset. Surrogates must be paired."""
         simple = _SIMPLE.get(raw[at + 1])
         if simple is not None:
             return simple, at + 2
@@ -109,7 +109,7 @@ class TokenReader:
         at += 6
         if not 0xD800 <= code < 0xE000:
             return chr(code), at
-        rest = self.value[position + at : position + at + 6]  # protojson looks behind the string's end
+        rest = self.value[position + at : position + at + 6]  # protojson reads past the end of the string
         if len(rest) < 6:
             raise ValueFault(_CUT_OFF)
         low = int(rest[2:], 16) if re.fullmatch(rb"\\u[0-9A-Fa-f]{4}", rest) else 0

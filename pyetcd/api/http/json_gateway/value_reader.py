@@ -1,4 +1,4 @@
-"""JSON values as messages; one with very many parts is read on another thread, because it would hold up the loop."""
+"""Converts JSON values to messages. Very complex values are converted on a thread, so they do not block the loop."""
 
 from __future__ import annotations
 
@@ -11,26 +11,27 @@ from pyetcd.api.http.json_gateway.statuses import StatusError
 from pyetcd.transport.http2.method import Code
 
 _LONG, _MANY_PARTS = 32 << 10, 10_000
-"""Bytes and parts of a JSON value from which on it is read on another thread."""
+"""A value with at least this many bytes and this many parts is converted on a thread."""
 _BROKEN = StatusError(Code.INTERNAL, "internal error")
 
 Outcome = bytes | ValueError | StatusError
-"""A value as a message, or what is wrong with it."""
+"""The encoded message, or the error that prevented the conversion."""
 Submit = Callable[[Callable[[], object], Callable[[BaseException | None], object]], object]
 
 
 class ValueReader:
-    """Makes messages of JSON values.
+    """Converts JSON values to encoded messages.
 
-    ``max_receive`` is the largest message in bytes; ``submit(job, done)`` runs ``job`` on another thread and
-    ``done(error)`` on this one."""
+    ``max_receive`` is the message size limit in bytes. ``submit(job, done)`` runs ``job`` on another thread, and then
+    ``done(error)`` on the current thread.
+    """
 
     def __init__(self, max_receive: int, submit: Submit) -> None:
         self._max_receive = max_receive
         self._submit = submit
 
     def read(self, value: bytes, schema: MessageSchema, later: Callable[[Outcome], None]) -> Outcome | None:
-        """Return the message, or what is wrong; None when ``later`` will get it from the other thread."""
+        """Return the message or an error. Return None if the result will be passed to ``later`` instead."""
         if len(value) < _LONG or value.count(b",") + value.count(b":") < _MANY_PARTS:
             return self._read(value, schema)
         found: list[Outcome] = []

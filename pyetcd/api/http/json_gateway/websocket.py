@@ -1,7 +1,8 @@
-"""A WebSocket under ``/v3/``: its messages are the body of a POST, each line of the answer is a message back.
+"""WebSockets under ``/v3/``. Incoming messages form the body of a POST, and each response line is sent as a message.
 
-Only calls that answer while the body is still open have a use for it: watch and keep-alive.  Any other method waits,
-as in etcd, for a body that ends only with the connection."""
+This is useful only for watch and keep-alive, which respond while the body is still open. As in etcd, any other method
+waits for the end of the body, which comes only when the connection closes.
+"""
 
 from __future__ import annotations
 
@@ -33,7 +34,7 @@ from pyetcd.api.http.response_writer import (
 )
 
 BeginCall = Callable[[Request, ResponseWriter], RequestBody | None]
-"""Begins a call; None: the request is already refused."""
+"""Starts a call, or returns None if the request has been rejected."""
 _ACCEPT_KEY = "258EAFA5-E914-47DA-95CA-C5AB0DC85B11"
 _BEARER = "Bearer"
 _COOKIE = re.compile(r"(?:^|;)\s*token=\"?([^;\"]*)")
@@ -49,7 +50,7 @@ def _has_token(headers: dict[str, str], name: str, token: str) -> bool:
 
 
 def upgrade(begin_call: BeginCall, largest_body: int, request: Request, writer: ResponseWriter) -> None:
-    """Shake hands and pass the request on, or refuse."""
+    """Complete the WebSocket handshake and start the call, or reject the request."""
     refusal = _refusal(request)
     if refusal is not None:
         writer.answer(refusal)
@@ -85,7 +86,7 @@ def _is_key(headers: dict[str, str]) -> bool:
 
 
 def _outgoing(request: Request) -> Request:
-    """Return the POST that a handshake stands for; few of its headers count."""
+    """Return the POST request that corresponds to a handshake. Only a few of the headers are kept."""
     headers = {name: value for name, value in request.headers.items() if name in ("origin", "referer")}
     protocols = request.headers.get("sec-websocket-protocol", "")
     if protocols:
@@ -98,7 +99,7 @@ def _outgoing(request: Request) -> Request:
 
 
 class WebSocket:
-    """A ResponseWriter and its UpgradeReceiver: frames in become the body, what the call answers becomes frames."""
+    """A ResponseWriter and UpgradeReceiver that turns incoming frames into the body, and responses into frames."""
 
     def __init__(self, begin_call: BeginCall, largest_body: int, writer: ResponseWriter) -> None:
         self._begin_call = begin_call
@@ -110,7 +111,7 @@ class WebSocket:
         self.peer = ""
         self.lost = False
         self.on_lost: Callable[[], object] | None = None
-        self.on_end: Callable[[], object] | None = None  # a WebSocket ends as a whole
+        self.on_end: Callable[[], object] | None = None  # a WebSocket cannot be half-closed
         self.on_drain: Callable[[], object] | None = None
         writer.on_lost = self.gone
 
@@ -161,10 +162,10 @@ class WebSocket:
         self.end()
 
     def begin(self, code: int, headers: dict[str, str]) -> None:
-        """Do nothing: there is no place for a status or headers."""
+        """Do nothing, because a WebSocket cannot send a status or headers."""
 
     def write(self, piece: bytes) -> None:
-        """Send lines as messages; empty ones are none."""
+        """Send each nonempty line as a message."""
         if self.lost:
             return
         *lines, self._line = (self._line + piece).split(b"\n")
@@ -173,7 +174,7 @@ class WebSocket:
                 self._channel.write(frame(TEXT, line))
 
     def end(self, trailers: dict[str, str] | None = None) -> None:
-        """Close the connection, without a closing frame."""
+        """Close the connection without sending a close frame."""
         if not self.lost:
             self.write(b"\n")
             self._close()
@@ -184,7 +185,7 @@ class WebSocket:
     def add_headers(self, headers: dict[str, str]) -> None: ...
 
     def close_after(self) -> None:
-        """Do nothing: the answer is the last one anyway."""
+        """Do nothing, because the connection always closes after this response."""
 
     def upgrade(self, head: bytes, receiver: UpgradeReceiver) -> UpgradeChannel:
         raise RuntimeError("it is upgraded")

@@ -1,1 +1,1 @@
-"""Lock and Election, which use the other services as any client would."""
+"""The Lock and Election services, which use the other services in the same way as a client."""

@@ -1,4 +1,4 @@
-"""v3electionpb.Election: of the candidates under ``name/`` the oldest leads (docs/protocol/concurrency.md#election)."""
+"""v3electionpb.Election: the oldest candidate under ``name/`` is the leader (docs/protocol/concurrency.md#election)."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ NO_LEADER: Final = "election: no leader"
 
 
 def if_created(key: bytes, revision: int, success: rpc.RequestOp, failure: list[rpc.RequestOp]) -> rpc.TxnRequest:
-    """Return a transaction on the create revision of a key; 0 means that the key does not exist."""
+    """Return a transaction that compares the create revision of a key. Revision 0 means that the key does not exist."""
     compare = rpc.Compare(target=rpc.Compare.CREATE, key=key, create_revision=revision)
     return rpc.TxnRequest(compare=[compare], success=[success], failure=failure)
 
@@ -47,7 +47,10 @@ def resignation(leader: election.LeaderKey) -> rpc.TxnRequest:
 
 
 class ElectionService:
-    """Campaign waits for leadership; Proclaim and Resign act on a leader key; Leader and Observe look."""
+    """The Election service.
+
+    Campaign waits for leadership, and Proclaim and Resign act on a leader key. Leader and Observe report the leader.
+    """
 
     def __init__(self, client: InternalClient) -> None:
         self.client = client
@@ -83,7 +86,7 @@ class ElectionService:
             refuse(call, NOT_LEADER)
 
     def resign(self, call: Call, body: bytes) -> None:
-        """Delete the leader's key; it is no error not to lead."""
+        """Delete the leader's key. This succeeds even if the caller is not the leader."""
         r = decode(call, election.ResignRequest, body)
         if r is not None:
             self._with_leader(call, r, lambda: self.client.txn(
@@ -93,7 +96,7 @@ class ElectionService:
     def _with_leader(
         self, call: Call, r: election.ProclaimRequest | election.ResignRequest, then: Callable[[], object]
     ) -> None:
-        """Run ``then`` with a lease for the leader's key: one of its own if it has none, as in a session."""
+        """Run ``then`` once the leader key has a lease. As in a session, a new lease is granted if it has none."""
         if not r.HasField("leader"):
             refuse(call, MISSING_LEADER)
             return
@@ -122,7 +125,7 @@ class ElectionService:
 
 
 class Campaign:
-    """A Campaign call.  Its header is that of the transaction which got in line, however long the wait."""
+    """A Campaign request. The response has the header of the transaction that joined the queue, even after a wait."""
 
     __slots__ = ("_client", "_header", "_leader", "_prefix", "_value", "call")
 
@@ -135,7 +138,7 @@ class Campaign:
         self._header = b""
 
     def start(self) -> None:
-        """Get in line, or find the candidacy that is there already."""
+        """Join the queue, or find the caller's existing key."""
         key = self._leader.key
         put = rpc.PutRequest(key=key, value=self._value, lease=self._leader.lease)
         get = rpc.RequestOp(request_range=rpc.RangeRequest(key=key))

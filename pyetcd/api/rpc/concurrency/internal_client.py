@@ -1,8 +1,9 @@
-"""The member as a client of itself, for Lock and Election (docs/protocol/concurrency.md).
+"""An in-process client for the Lock and Election services (docs/protocol/concurrency.md).
 
-etcd serves both with its own client library inside the member.  So the log entries, reads and waits are those a client
-would cause, and whatever is refused on the way reaches the caller as Unknown with the bare text.  Every act is done in
-the name of the caller's ``call``."""
+etcd implements both services with its own client library inside the member. The log entries, reads and waits are
+therefore the same as a client's, and errors reach the caller with the code Unknown and the plain message. Every
+operation runs with the identity of the caller of ``call``.
+"""
 
 from __future__ import annotations
 
@@ -27,7 +28,7 @@ from pyetcd.transport.http2.method import Code
 
 SESSION_TTL: Final = 60  # seconds
 WAITS_FOR_OTHERS: Final = (b"/v3lockpb.Lock/Lock", b"/v3electionpb.Election/Campaign")
-"""Unary methods that may be answered only when other clients have done something."""
+"""Unary methods whose response may have to wait for other clients."""
 DELETE: Final = kv.Event.DELETE
 _INT63: Final = (1 << 63) - 1
 
@@ -37,14 +38,14 @@ Then = Callable[[ApplyResult], object]
 
 
 def waiter_key(prefix: bytes, lease: int) -> bytes:
-    """Return the key with which the holder of ``lease`` stands in line."""
+    """Return the queue key for the holder of ``lease``."""
     return prefix + b"%x" % lease
 
 
 def queue_range(prefix: bytes, order: rpc.RangeRequest.SortOrder, newest: int = 0) -> rpc.RangeRequest:
-    """Return the request for the first or last in line, by age.
+    """Return the request for the oldest or the newest key in the queue.
 
-    ``prefix`` ends in a slash; ``newest``: the latest create revision that counts, 0 for all.
+    ``prefix`` ends with a slash. ``newest`` is the highest create revision to consider, or 0 for no limit.
     """
     return rpc.RangeRequest(
         key=prefix,
@@ -57,7 +58,7 @@ def queue_range(prefix: bytes, order: rpc.RangeRequest.SortOrder, newest: int = 
 
 
 def holder_range(prefix: bytes) -> rpc.RangeRequest:
-    """Return the request for the oldest key, whose owner has the lock, or leads."""
+    """Return the request for the oldest key, whose owner holds the lock or is the leader."""
     return queue_range(prefix, rpc.RangeRequest.ASCEND)
 
 
@@ -67,9 +68,10 @@ def key_values(result: RangeResult) -> Any:
 
 
 class InternalClient:
-    """The member as its own client.  ``then`` gets the outcome, ``failed`` an error; by default it ends the call.
+    """An in-process client of the member.
 
-    ``waiting``: how to end each call that waits for others, when the server stops.
+    In each method, ``then`` receives the result and ``failed`` receives an error. By default, an error fails the call.
+    ``waiting`` maps each waiting call to a function that stops it at shutdown.
     """
 
     def __init__(self, member: Member, max_txn_ops: int, guard: Guard | None = None) -> None:
@@ -79,7 +81,7 @@ class InternalClient:
         self.waiting: dict[Call, Callable[[], object]] = {}
 
     def end_all(self, code: Code, text: str) -> None:
-        """End every waiting call; the keys stay in line until their leases end."""
+        """End every waiting call. The keys stay in their queues until their leases expire."""
         for call, stop in list(self.waiting.items()):
             stop()
             call.fail(code, text)
@@ -87,7 +89,7 @@ class InternalClient:
     # -- writing ------------------------------------------------------------------------------------------------
 
     def with_lease(self, call: Call, lease: int, then: Callable[[int], object]) -> None:
-        """Call ``then`` with ``lease``, or with one granted for the occasion when the caller gave none."""
+        """Call ``then`` with ``lease``, or with a newly granted lease if the caller did not pass one."""
         if lease:
             then(lease)
             return
@@ -137,7 +139,7 @@ class InternalClient:
     def read(
         self, call: Call, r: rpc.RangeRequest, then: Callable[[RangeResult], object], failed: Failed | None = None
     ) -> None:
-        """Read a range, linearizable; nothing more happens once the caller is gone."""
+        """Run a linearizable range read. No callback is called if the caller has disconnected."""
 
         def confirmed(error: EtcdError | None) -> None:
             try:
@@ -160,10 +162,10 @@ def refuse(call: Call, error: EtcdError | str) -> None:
 
 
 class QueueWait:
-    """Waits until no key under ``prefix`` is older than ``revision``; as in etcd one predecessor at a time.
+    """Waits until no key under ``prefix`` is older than ``revision``, watching one predecessor at a time as etcd does.
 
-    then     it is the caller's turn
-    leave    the wait was given up, because the caller went away or something failed: take the key out of the line
+    ``then`` is called when the caller is first in the queue. ``leave`` is called if the caller disconnects or an error
+    occurs, and must remove the caller's key from the queue.
     """
 
     __slots__ = ("_client", "_leave", "_predecessor", "_then", "_watch", "call")
@@ -193,7 +195,7 @@ class QueueWait:
         self._find_predecessor()
 
     def stop(self) -> None:
-        """Wait no longer."""
+        """Stop waiting."""
         self._client.waiting.pop(self.call, None)
         self.call.on_cancel = None
         self._close_watch()

@@ -1,4 +1,4 @@
-"""A watcher of the member's own: what a client would see on a Watch stream, inside the process."""
+"""An in-process watcher, which receives the same responses as a client on a Watch stream."""
 
 from __future__ import annotations
 
@@ -12,12 +12,12 @@ from pyetcd.transport.http2.call import Call
 
 
 class InternalWatch:
-    """Responses with events, or the one that says the watcher is canceled (compacted away), given to ``deliver``.
+    """Calls ``deliver`` with each response that has events or that cancels the watcher after a compaction.
 
-    They are handed over in a turn of their own, so that ``deliver`` may read, propose and watch.
+    Responses are delivered in a separate event loop iteration, so ``deliver`` can read, propose and watch.
 
-    call      the watch is for it, and both end together when the watch fails
-    is_paced  the events end up in the call; while that is full the watcher waits like that of a slow client
+    ``call`` is the request that the watch serves, which fails if the watch fails. Set ``is_paced`` if the events are
+    sent to ``call``. The watcher then pauses while the call's buffer is full, as it would for a slow client.
     """
 
     __slots__ = ("_call", "_deliver", "_inbox", "_is_paced", "_member", "_open", "_stream")
@@ -43,13 +43,13 @@ class InternalWatch:
         self._stream.create(key, end, start)
 
     def close(self) -> None:
-        """Hear nothing more."""
+        """Stop delivering responses."""
         if self._open:
             self._open = False
             self._stream.close()
 
     def drained(self) -> None:
-        """Go on: the call takes more again."""
+        """Resume, because the call can accept more data."""
         self._stream.drained()
 
     # -- the sink of a watch stream ------------------------------------------------------------------------------

@@ -1,4 +1,4 @@
-"""v3lockpb.Lock: of the keys under ``name/`` the oldest has the lock (docs/protocol/concurrency.md#lock)."""
+"""v3lockpb.Lock: the oldest key under ``name/`` holds the lock (docs/protocol/concurrency.md#lock)."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ SESSION_EXPIRED: Final = "mutex: session is expired"
 
 
 class LockService:
-    """Lock waits until the caller has the lock; Unlock deletes whatever key it is given."""
+    """Lock waits until the caller holds the lock. Unlock deletes any key that it is given."""
 
     def __init__(self, client: InternalClient) -> None:
         self.client = client
@@ -39,7 +39,7 @@ class LockService:
             self.client.with_lease(call, r.lease, lambda lease: Locking(self.client, call, r.name, lease).start())
 
     def unlock(self, call: Call, body: bytes) -> None:
-        """Delete a key; it is no error when there is none."""
+        """Delete a key. This succeeds even if the key does not exist."""
         r = decode(call, lock.UnlockRequest, body)
         if r is not None:
             self.client.delete(call, r.key, lambda applied: call.reply(self.member.header(applied.revision)))
@@ -58,7 +58,7 @@ class Locking:
         self._lease = lease
 
     def start(self) -> None:
-        """Get in line, or find out where the key stands already, and who is first."""
+        """Join the queue or find the caller's existing key, and read the current lock holder."""
         first = rpc.RequestOp(request_range=holder_range(self._prefix))
         put = rpc.PutRequest(key=self._key, lease=self._lease)
         request = rpc.TxnRequest(
@@ -79,7 +79,7 @@ class Locking:
             QueueWait(self._client, self.call, self._prefix, revision, self._first, self._leave).start()
 
     def _first(self) -> None:
-        """See whether the own key is still there: all older ones are gone, and it may have gone with its lease."""
+        """Check that the caller's key still exists after all older keys are gone. Its lease may have expired."""
         self.call.on_cancel = self._leave
         self._client.read(self.call, rpc.RangeRequest(key=self._key), self._check, self._lost)
 

@@ -1,4 +1,4 @@
-"""Election.Observe: the leader, then what it proclaims, then the next one (docs/protocol/concurrency.md#observe)."""
+"""Election.Observe: streams the leader, its proclamations and its successors (docs/protocol/concurrency.md#observe)."""
 
 from __future__ import annotations
 
@@ -21,9 +21,9 @@ def leader_response(header: bytes, kv: Any) -> bytes:
 
 
 class LeaderObserver:
-    """An Observe call: it looks for the leader and watches its key, or the whole line while there is no leader.
+    """An Observe request, which watches the leader's key, or the entire queue while there is no leader.
 
-    As in etcd the stream ends with OK when the election can no longer be read or watched.
+    As in etcd, the stream ends with status OK if the election can no longer be read or watched.
     """
 
     __slots__ = ("_client", "_header", "_prefix", "_watch", "call")
@@ -42,7 +42,7 @@ class LeaderObserver:
         self._find_leader()
 
     def stop(self) -> None:
-        """Look no further."""
+        """Stop observing."""
         self._client.waiting.pop(self.call, None)
         self.call.on_cancel = self.call.on_drain = None
         self._close_watch()
@@ -59,7 +59,10 @@ class LeaderObserver:
         self._open_watch(leader.key, b"", result.revision, self._changed)
 
     def _candidate(self, response: rpc.WatchResponse) -> None:
-        """Follow the first that puts a key, which leads; of several in one revision the first of the transaction."""
+        """Report and watch the first key that is put, which is the new leader.
+
+        Within a revision, the first put wins.
+        """
         for event in response.events:
             if event.type != DELETE:
                 self.call.send(leader_response(self._header(event.kv.mod_revision), event.kv))
@@ -83,7 +86,7 @@ class LeaderObserver:
         self.call.finish()
 
     def _open_watch(self, key: bytes, end: bytes, after: int, deliver: Callable[[rpc.WatchResponse], object]) -> None:
-        """Watch what happens after revision ``after``."""
+        """Watch for changes after revision ``after``."""
         self._close_watch()
         self._watch = InternalWatch(self._client.member, self.call, key, end, after + 1, deliver, is_paced=True)
 
