@@ -1,1 +1,1 @@
-"""The parts of the server for its operators: flags, logs, metrics, traces, profiles."""
+"""Configuration and observability: flags, logs, metrics, traces and profiles."""

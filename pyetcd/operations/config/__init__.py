@@ -1,1 +1,1 @@
-"""Flags, environment and configuration file: one frozen Config out of them."""
+"""Builds one immutable Config from the flags, the environment and the configuration file."""

@@ -1,8 +1,8 @@
-"""Automatic compaction: when it is due and to which revision.  Pure; time is an argument.
+"""Decides when to run an automatic compaction, and to which revision. The time is passed in as an argument.
 
-*periodic* samples the revision every tenth of min(retention, 1 h) and, once a full retention has passed, compacts to
-the sample that is a retention old; later ones follow every min(retention, 1 h).  *revision* looks every five minutes
-and keeps the last N revisions (docs/protocol/flags.md#automatic-compaction).
+The *periodic* mode samples the revision every tenth of min(retention, 1 h). Once a full retention period has passed, it
+compacts to the sample from the start of that period, and then compacts again every min(retention, 1 h). The *revision*
+mode checks every five minutes and keeps the last N revisions (docs/protocol/flags.md#automatic-compaction).
 """
 
 from __future__ import annotations
@@ -13,7 +13,7 @@ from typing import Protocol
 from pyetcd.golang.flag_values import duration_nanoseconds
 
 Retention = int
-"""Nanoseconds in periodic mode, a number of revisions in revision mode; 0 (or less) switches it off."""
+"""Nanoseconds in periodic mode, or a number of revisions in revision mode. Zero or less disables compaction."""
 
 _HOUR = 3600 * 10**9
 _SAMPLES_PER_PERIOD = 10
@@ -21,9 +21,9 @@ _REVISION_INTERVAL = 300.0
 
 
 def parse_retention(mode: str, text: str) -> Retention:
-    """Return the retention: ``"5"`` is five hours or five revisions, ``"30m"`` a duration; raises ValueSyntax.
+    """Parse a retention: ``"5"`` is five hours or five revisions, and ``"30m"`` is a duration. Raises ValueSyntax.
 
-    A duration in revision mode is its number of nanoseconds, as in etcd.
+    As in etcd, a duration in revision mode is used as its number of nanoseconds.
     """
     try:
         number = int(text) if text.isascii() and "_" not in text and text == text.strip() else -1
@@ -35,19 +35,22 @@ def parse_retention(mode: str, text: str) -> Retention:
 
 
 class AutoCompactor(Protocol):
-    """The owner calls ``tick`` when ``next_tick`` has come, compacts to what it returns and reports success."""
+    """A compaction schedule.
+
+    The owner calls ``tick`` at ``next_tick``, compacts to the result, and then calls ``done``.
+    """
 
     next_tick: float
 
     def tick(self, now: float, revision: int) -> int | None:
-        """Return the revision to compact to now, or None; ``revision`` is the store's current one."""
+        """Return the revision to compact to, or None. ``revision`` is the store's current revision."""
 
     def done(self, now: float, revision: int) -> None:
-        """Note that the compaction went through, or that so much was compacted already."""
+        """Record that the compaction succeeded, or that the revision had already been compacted."""
 
 
 class PeriodicCompactor:
-    """Keeps as much history as a period is long.  A failed compaction is tried again with the next sample."""
+    """Keeps the history of the last ``period``. A failed compaction is retried at the next sample."""
 
     def __init__(self, period: Retention, now: float, revision: int) -> None:
         if period <= 0:
@@ -57,7 +60,7 @@ class PeriodicCompactor:
         self._sampling = sampling / 1e9
         self._samples: deque[int] = deque([revision], maxlen=period // sampling + 1)
         self._interval = interval / 1e9
-        self._wait = period / 1e9  # the first time a whole period, then the interval
+        self._wait = period / 1e9  # a full period at first, and the interval afterward
         self._last_success = now
         self._last_revision = 0
         self.next_tick = now + self._sampling
@@ -99,7 +102,7 @@ class RevisionCompactor:
 
 
 def auto_compactor(mode: str, retention: Retention, now: float, revision: int) -> AutoCompactor | None:
-    """Return the compactor that the flags ask for, or None when automatic compaction is off."""
+    """Return the compactor for the flags, or None if automatic compaction is disabled."""
     if retention <= 0:
         return None
     if mode == "revision":

@@ -1,7 +1,7 @@
-"""The command line, read as Go's flag package reads it (docs/protocol/flags.md#command-line).
+"""Parses the command line in the same way as Go's flag package (docs/protocol/flags.md#command-line).
 
-``-x v``, ``--x v``, ``-x=v``, ``--x=v``; a boolean takes its value only behind ``=``; the first word that is no flag
-ends the flags, and so does ``--``.
+The accepted forms are ``-x v``, ``--x v``, ``-x=v`` and ``--x=v``. A Boolean flag takes a value only after ``=``.
+Parsing stops at ``--`` or at the first argument that is not a flag.
 """
 
 from __future__ import annotations
@@ -14,14 +14,14 @@ from pyetcd.operations.config.settings import Settings
 
 
 class UsageError(Exception):
-    """The command line cannot be read: text and usage go to standard error, exit status 2."""
+    """The command line is invalid. The message and the usage go to standard error, and the exit status is 2."""
 
     unknown = ""
-    """The name that no flag has."""
+    """The name of the unknown flag, if that is the problem."""
 
 
 class HelpWanted(Exception):
-    """``-h`` or ``--help``."""
+    """The command line contains ``-h`` or ``--help``."""
 
 
 def parse_command_line(arguments: Sequence[str]) -> Settings:

@@ -1,6 +1,7 @@
-"""The configuration of a member: one frozen record that the assembly builds everything from.
+"""The immutable configuration from which a member is assembled.
 
-Durations are seconds, sizes bytes.  Where a flag's zero means "etcd's own default", the record holds that default.
+Durations are in seconds, and sizes are in bytes. If a zero flag value selects etcd's default, the field holds that
+default.
 """
 
 from __future__ import annotations
@@ -28,11 +29,11 @@ class Config(NamedTuple):
     # member
     name: str
     data_dir: str
-    wal_dir: str  # "" when the log lives inside the data directory
+    wal_dir: str  # "" if the WAL is inside the data directory
     snapshot_count: int
     snapshot_catchup_entries: int
-    heartbeat_interval: int  # milliseconds, as the flag
-    election_timeout: int  # milliseconds, as the flag
+    heartbeat_interval: int  # milliseconds, like the flag
+    election_timeout: int  # milliseconds, like the flag
     initial_election_tick_advance: bool
     max_snapshots: int
     max_wals: int
@@ -40,8 +41,8 @@ class Config(NamedTuple):
     listen_client_urls: tuple[Url, ...]
     listen_client_http_urls: tuple[Url, ...]
     listen_metrics_urls: tuple[Url, ...]
-    inherited_client_urls: tuple[Url, ...]  # of a member that leaves, served once it has
-    inherited_from: tuple[Url, ...]  # its peer URLs
+    inherited_client_urls: tuple[Url, ...]  # another member's client URLs, served after it is removed
+    inherited_from: tuple[Url, ...]  # the peer URLs of that member
     socket_reuse_port: bool
     advertise_client_urls: tuple[Url, ...]
     initial_advertise_peer_urls: tuple[Url, ...]
@@ -65,11 +66,11 @@ class Config(NamedTuple):
     discovery_srv: str
     discovery_srv_name: str
     strict_reconfig_check: bool
-    compat_release: str  # "3.7": the release of etcd whose behaviour is shown
+    compat_release: str  # the etcd release to emulate, such as "3.7"
     pre_vote: bool
     force_new_cluster: bool
     # limits
-    quota_backend_bytes: int  # as the flag: 0 is 2 GiB, negative switches the quota off
+    quota_backend_bytes: int  # like the flag: 0 means 2 GiB, and a negative value disables the quota
     max_txn_ops: int
     max_request_bytes: int
     max_concurrent_streams: int
@@ -84,7 +85,7 @@ class Config(NamedTuple):
     auto_compaction_retention: Retention
     unsafe_no_fsync: bool
     memory_mlock: bool
-    bootstrap_defrag_threshold_megabytes: int  # 0: never defragment at the start
+    bootstrap_defrag_threshold_megabytes: int  # 0 disables defragmentation at startup
     # TLS
     client_tls: TLSInfo
     peer_tls: TLSInfo
@@ -93,7 +94,7 @@ class Config(NamedTuple):
     self_signed_cert_validity: int  # years
     # auth
     auth_token: str
-    auth_token_ttl: float  # seconds a simple token lives, 0 for etcd's 300
+    auth_token_ttl: float  # the lifetime of a simple token in seconds; 0 means etcd's default of 300
     bcrypt_cost: int
     # HTTP
     cors: tuple[str, ...]
@@ -105,29 +106,29 @@ class Config(NamedTuple):
     distributed_tracing_address: str
     distributed_tracing_service_name: str
     distributed_tracing_instance_id: str
-    distributed_tracing_sampling_rate: int  # of a million
+    distributed_tracing_sampling_rate: int  # samples per million
     metrics: str  # "basic" or "extensive"
     warning_apply_duration: float
     warning_unary_request_duration: float
     watch_progress_notify_interval: float
-    corrupt_check_time: float  # seconds, 0: never
+    corrupt_check_time: float  # seconds; 0 disables the check
     compact_hash_check_time: float
     downgrade_check_time: float
-    feature_gates: Mapping[str, bool]  # only the ones that were set
+    feature_gates: Mapping[str, bool]  # only the gates that were set
 
     @property
     def quota_bytes(self) -> int:
-        """The size that raises NOSPACE; 0 when there is no quota."""
+        """The database size that raises the NOSPACE alarm, or 0 if there is no quota."""
         return DEFAULT_QUOTA if self.quota_backend_bytes == 0 else max(self.quota_backend_bytes, 0)
 
     @property
     def kept_entries(self) -> int:
-        """Entries of the log that stay for slow followers."""
+        """The number of log entries that are kept for slow followers."""
         return self.snapshot_catchup_entries or DEFAULT_CATCHUP_ENTRIES
 
     @property
     def release(self) -> Release:
-        """The differences of the release of etcd that this server stands for."""
+        """The behavior of the etcd release that this server emulates."""
         return RELEASES[self.compat_release]
 
     @property
@@ -136,7 +137,7 @@ class Config(NamedTuple):
 
     @property
     def request_timeout(self) -> float:
-        """Seconds a request may take inside the member: 5 s and two elections."""
+        """The server-side request timeout in seconds: 5 s plus two election timeouts."""
         return 5.0 + 2 * self.election_seconds
 
     @property
@@ -145,7 +146,7 @@ class Config(NamedTuple):
 
     @property
     def election_seconds(self) -> float:
-        """The election timeout as it works: whole heartbeats."""
+        """The effective election timeout, rounded down to a whole number of heartbeats."""
         return self.election_ticks * self.heartbeat_interval / 1000
 
     def gate(self, name: str) -> bool:
@@ -161,9 +162,9 @@ _INSTEAD_OF_ZERO = {
 
 
 def build_config(settings: Settings) -> Config:
-    """Return checked settings as a Config: each field is its flag's value, but for those named here.
+    """Convert validated settings to a Config. Most fields are the unchanged value of their flag.
 
-    Raises ConfigError for a retention that cannot be read.
+    Raises ConfigError if the compaction retention is invalid.
     """
     values: dict[str, Any] = {flag.field: settings.values[name] for name, flag in FLAGS.items()}
     values |= {name: default for name, default in _INSTEAD_OF_ZERO.items() if not values[name]}
@@ -180,7 +181,10 @@ def build_config(settings: Settings) -> Config:
 
 
 def _keepalive(settings: Settings) -> dict[str, float]:
-    """Return the keep-alive times, gRPC's own where one is not above 0; interval and timeout count together."""
+    """Return the keepalive times, with gRPC's defaults for values that are not positive.
+
+    If either the interval or the timeout is not positive, both get their defaults.
+    """
     least, idle, timeout = (settings.seconds(f"grpc-keepalive-{name}") for name in ("min-time", "interval", "timeout"))
     if min(idle, timeout) <= 0:
         idle, timeout = 7200.0, 20.0

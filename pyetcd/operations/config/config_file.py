@@ -1,8 +1,8 @@
-"""``--config-file``: YAML or JSON with the flags' names as keys (docs/protocol/flags.md#configuration-file).
+"""Reads ``--config-file``, which is YAML or JSON with flag names as keys (docs/protocol/flags.md#configuration-file).
 
-As etcd reads it: key names in any case, unknown ones are passed over, ``null`` leaves the default, durations are
-integer nanoseconds, TLS sits in two sections of its own.  A value of the wrong type is refused in the words of Go's
-JSON decoder, the first in the order of the keys.
+As in etcd, keys are case-insensitive, unknown keys are ignored, ``null`` keeps the default, durations are integer
+nanoseconds, and the TLS settings are in two separate sections. The first value of the wrong type, in key order, is
+rejected with the message of Go's JSON decoder.
 """
 
 from __future__ import annotations
@@ -60,7 +60,7 @@ _SECURITY_KEYS = {
 
 
 def read_config_file(path: str) -> Settings:
-    """Return the settings in a file.  Raises ConfigError, or FatalExit where etcd leaves without a log line."""
+    """Return the settings in a file. Raises ConfigError, or FatalExit in the cases where etcd exits without logging."""
     settings = Settings()
     content = _load(path)
     if content is None:
@@ -86,7 +86,7 @@ def _load(path: str) -> Any:
             data = file.read()
     except OSError as error:
         raise ConfigError(f"open {path}: {reason(error)}") from None
-    from pyetcd.golang.yaml import YamlSyntax, parse_yaml  # only this way of starting needs it
+    from pyetcd.golang.yaml import YamlSyntax, parse_yaml  # needed only with --config-file
 
     try:
         return parse_yaml(data)
@@ -95,7 +95,7 @@ def _load(path: str) -> Any:
 
 
 def _has_key(flag: Flag) -> bool:
-    """Return whether a flag has a key of its own; some stand in a section, or nowhere."""
+    """Return whether a flag has a top-level key. Other flags are in a section, or cannot be set in the file."""
     if flag.group in ("Security", ""):
         return flag.name in _TLS_KEYS
     if flag.name.startswith("discovery-"):
@@ -127,7 +127,10 @@ def _read_key(settings: Settings, key: str, value: Any) -> None:
 
 
 def _store(settings: Settings, flag: Flag, value: Any) -> None:
-    """Store a value: numbers and plain strings as they are; what has an inner form is read as the flag is."""
+    """Store a value.
+
+    Numbers and plain strings are stored unchanged, and structured strings are parsed like the flag.
+    """
     if flag.kind is DURATION:
         settings.values[flag.name] = value / 1e9
     elif isinstance(value, list):
@@ -178,7 +181,7 @@ def _security_flag(prefix: str, key: str) -> str:
 
 
 def _read_discovery(settings: Settings, value: Any) -> None:
-    """Read token and endpoints; the rest has its defaults."""
+    """Read the discovery token and endpoints. The other discovery settings keep their defaults."""
     if isinstance(value, dict):
         for key, found in value.items():
             if str(key).lower() in ("discovery-token", "token") and found:
@@ -188,7 +191,7 @@ def _read_discovery(settings: Settings, value: Any) -> None:
 
 
 def _check_type(value: Any, wanted: str, place: str) -> Any:
-    """Return the value as the wanted Go type; raises ConfigError in the JSON decoder's words."""
+    """Return the value as the Go type ``wanted``. Raises ConfigError with the message of Go's JSON decoder."""
     if wanted in ("string", "config.V2DeprecationEnum") and isinstance(value, str):
         return value
     if wanted == "bool" and isinstance(value, bool):

@@ -1,6 +1,6 @@
-"""The machine's own address, advertised when a listener takes every address and nothing else was said.
+"""Finds the address to advertise when a listener binds to 0.0.0.0 and no advertised URL is set.
 
-The address is the one the default route leaves from, IPv4 before IPv6; Linux only, elsewhere there is none.
+This is the source address of the default route, with IPv4 preferred to IPv6. It is available only on Linux.
 """
 
 from __future__ import annotations
@@ -14,13 +14,13 @@ from pyetcd.operations.config.urls import Url
 
 
 def default_host() -> str:
-    """Return the address; raises OSError when there is no default route."""
+    """Return the address. Raises OSError if there is no default route."""
     for family, routes, probe in (
         (socket.AF_INET, _has_default_route4, "192.0.2.1"),
         (socket.AF_INET6, _has_default_route6, "2001:db8::1"),
     ):
         if routes():
-            # Connecting a datagram socket sends nothing; it makes the kernel choose the source address.
+            # Connecting a datagram socket sends nothing, but makes the kernel choose the source address.
             with socket.socket(family, socket.SOCK_DGRAM) as probing:
                 probing.connect((probe, 9))
                 return str(probing.getsockname()[0])
@@ -45,12 +45,10 @@ def _lines(name: str) -> list[str]:
 
 
 def with_default_host(config: Config, host: str) -> tuple[Config, bool]:
-    """Return a configuration with ``host`` in its default advertised URLs, and whether it was used.
+    """Return the configuration with ``host`` in its default advertised URLs, and whether ``host`` was used.
 
-    ``host`` is "" when it is unknown.
-
-    A member with a name of its own and no initial cluster starts alone under that name, with whatever URLs it
-    then advertises to its peers.
+    ``host`` is empty if it is unknown. A member that has a name but no initial cluster starts as a single node, with
+    that name and the resulting advertised peer URLs.
     """
     used = False
     advertised = config.initial_advertise_peer_urls

@@ -1,4 +1,4 @@
-"""ETCD_* variables: used where the flag is absent, refused where it is not."""
+"""Reads the ETCD_* environment variables. It is an error to set both a variable and its flag."""
 
 from __future__ import annotations
 
@@ -18,15 +18,15 @@ SHADOWED = (
 
 
 def apply_environment(settings: Settings, environ: Mapping[str, str], log: Logger) -> None:
-    """Fill in what the command line left open.
+    """Apply the environment variables for the flags that are not on the command line.
 
-    Raises ConfigError for a value that cannot be read (the last one, as etcd does), FatalExit after the fatal line
-    for a variable whose flag was given too.
+    Raises ConfigError for an invalid value (the last one, as etcd does). If a variable and its flag are both set, logs
+    a fatal message and raises FatalExit.
     """
     on_command_line = {FLAGS[name].variable for name in settings.given}
     version = environ.get("ETCD_VERSION", "")
     if version:
-        # A name many container images set for themselves; as a flag it would print the version and exit.
+        # Many container images set this variable. As a flag, it would print the version and exit.
         log.warn("cannot set special environment variable", key="ETCD_VERSION", value=version)
     environ = {key: value for key, value in environ.items() if key != "ETCD_VERSION" or not value}
     used, complaint = _read_variables(settings, environ, on_command_line, log)

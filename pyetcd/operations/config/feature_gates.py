@@ -1,4 +1,4 @@
-"""Feature gates of etcd 3.7.1: names, defaults, and how ``--feature-gates`` reads.
+"""The feature gates of etcd 3.7.1: their names, their defaults and the syntax of ``--feature-gates``.
 
 See docs/protocol/flags.md#feature-gates.
 """
@@ -24,7 +24,7 @@ KNOWN_GATES = ("AllAlpha", "AllBeta", *sorted(DEFAULTS))
 
 
 def parse_gates(text: str, current: dict[str, bool]) -> dict[str, bool]:
-    """Return the gates set by ``"A=true,B=false"`` on top of those set before; raises ValueSyntax with etcd's text."""
+    """Return ``current`` updated from a text such as ``"A=true,B=false"``. Raises ValueSyntax with etcd's message."""
     wanted: dict[str, bool] = {}
     for part in text.split(","):
         if part:
@@ -36,7 +36,7 @@ def parse_gates(text: str, current: dict[str, bool]) -> dict[str, bool]:
             raise ValueSyntax(f"unrecognized feature gate: {name}")
         gates[name] = on
         for member in _STAGES.get(name, ()):
-            # A gate that is named itself wins over its stage, whichever comes first.
+            # A gate that is set by name overrides its stage, regardless of the order.
             gates.setdefault(member, wanted.get(member, on))
     return gates
 
@@ -52,12 +52,12 @@ def _gate_value(name: str, given: str, value: str) -> bool:
 
 
 def enabled(gates: dict[str, bool], name: str) -> bool:
-    """Return whether a gate is on, set or by default."""
+    """Return whether a gate is enabled, explicitly or by default."""
     return gates.get(name, DEFAULTS[name])
 
 
 def stages(gates: dict[str, bool]) -> dict[str, tuple[bool, str]]:
-    """Return every gate as (on, stage), for the metrics; the two stages themselves are gates, too."""
+    """Return (enabled, stage) for every gate, for the metrics. AllAlpha and AllBeta also count as gates."""
     found = {"AllAlpha": (gates.get("AllAlpha", False), "ALPHA"), "AllBeta": (gates.get("AllBeta", False), "BETA")}
     for name in sorted(DEFAULTS):
         found[name] = enabled(gates, name), "ALPHA" if name in ALPHA else "BETA"
@@ -65,5 +65,5 @@ def stages(gates: dict[str, bool]) -> dict[str, tuple[bool, str]]:
 
 
 def format_gates(gates: dict[str, bool]) -> str:
-    """Return the gates that were set, as the start-up line prints them."""
+    """Format the gates that were set, as the startup log message shows them."""
     return ",".join(sorted(f"{name}={'true' if on else 'false'}" for name, on in gates.items()))

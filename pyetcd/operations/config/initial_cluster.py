@@ -1,6 +1,7 @@
-"""The identity of a member: ids from URLs and token, the initial cluster, and whether it fits this member.
+"""Computes member and cluster IDs, parses the initial cluster, and checks that it matches this member.
 
-The recipe of ids: docs/protocol/membership.md#identity."""
+For how the IDs are computed, see docs/protocol/membership.md#identity.
+"""
 
 from __future__ import annotations
 
@@ -18,17 +19,17 @@ ClusterUrls = dict[str, tuple[Url, ...]]
 
 
 def member_id(peer_urls: Iterable[str], token: str) -> int:
-    """Return the id of a bootstrap member: a hash of its sorted peer URLs and the cluster's token, nothing else."""
+    """Return the ID of an initial member, which is a hash of only its sorted peer URLs and the cluster token."""
     return _first_eight("".join(sorted(peer_urls)).encode() + token.encode())
 
 
 def added_member_id(peer_urls: Iterable[str], unix_seconds: int) -> int:
-    """Return the id of a member added at run time: the clock stands in the place of the token."""
+    """Return the ID of a member that is added at run time. The current time is hashed instead of the token."""
     return _first_eight("".join(sorted(peer_urls)).encode() + str(unix_seconds).encode())
 
 
 def added_member(peer_urls: Iterable[str], is_learner: bool, unix_seconds: int) -> MemberInfo:
-    """Return a member to add, its peer URLs sorted and as etcd writes them back; raises BadMemberURLs."""
+    """Return a member to add, with its peer URLs sorted and normalized as in etcd. Raises BadMemberURLs."""
     try:
         urls = tuple(map(str, parse_urls(peer_urls)))
     except ValueSyntax:
@@ -39,22 +40,22 @@ def added_member(peer_urls: Iterable[str], is_learner: bool, unix_seconds: int) 
 
 
 def cluster_id(member_ids: Iterable[int]) -> int:
-    """Return the id of a cluster: a hash of its first members' ids."""
+    """Return the cluster ID, which is a hash of the IDs of the initial members."""
     return _first_eight(b"".join(identity.to_bytes(8, "big") for identity in sorted(member_ids)))
 
 
 def _first_eight(data: bytes) -> int:
-    # Not a matter of security: the recipe is part of the data format.
+    # SHA-1 is not used for security. It is part of the data format.
     return int.from_bytes(hashlib.sha1(data, usedforsecurity=False).digest()[:8], "big")
 
 
 def format_id(identity: int) -> str:
-    """Return an id as in logs and in etcdctl's tables: hexadecimal without leading zeros."""
+    """Format an ID as logs and etcdctl's tables show it: in hexadecimal without leading zeros."""
     return f"{identity:x}"
 
 
 def parse_initial_cluster(text: str) -> ClusterUrls:
-    """Return the URLs by name in ``"a=http://1.1.1.1:2380,a=http://…,b=…"``; raises ConfigError in etcd's words."""
+    """Parse ``"a=http://1.1.1.1:2380,a=http://…,b=…"`` into URLs by name. Raises ConfigError with etcd's message."""
     texts: dict[str, list[str]] = {}
     for part in text.split(","):
         if part:
@@ -71,12 +72,12 @@ def format_initial_cluster(cluster: Mapping[str, Sequence[Url]]) -> str:
 
 
 def initial_cluster_of(name: str, peer_urls: Sequence[Url]) -> str:
-    """Return the initial cluster of a member that starts alone."""
+    """Return the initial cluster of a single node."""
     return ",".join(f"{name or 'default'}={url}" for url in peer_urls)
 
 
 def bootstrap_ids(cluster: Mapping[str, Sequence[Url]], token: str) -> tuple[dict[str, int], int]:
-    """Return member ids by name, and the cluster's; raises ConfigError when two members come out the same."""
+    """Return the member IDs by name, and the cluster ID. Raises ConfigError if two members get the same ID."""
     ids: dict[str, int] = {}
     for name, urls in cluster.items():
         identity = member_id(map(str, urls), token)
@@ -87,7 +88,7 @@ def bootstrap_ids(cluster: Mapping[str, Sequence[Url]], token: str) -> tuple[dic
 
 
 Resolver = Callable[[str], str]
-"""Host name to address; gives the name back when it has none."""
+"""Resolves a host name to an address, or returns the name if it has no address."""
 
 
 def resolve_host(name: str) -> str:
@@ -103,9 +104,9 @@ def verify_bootstrap(
     advertised: Sequence[Url],
     resolve: Resolver = resolve_host,
 ) -> None:
-    """Raise ConfigError unless the initial cluster names a new member, with exactly the URLs it advertises.
+    """Raise ConfigError unless the initial cluster lists this member with exactly the URLs that it advertises.
 
-    A name on one side and its address on the other are the same URL; ``localhost`` is not resolved.
+    A host name and its address count as the same URL. ``localhost`` is not resolved.
     """
     if name not in cluster:
         raise ConfigError(f"couldn't find local name {quote(name)} in the initial cluster configuration")
@@ -136,7 +137,7 @@ def _verify_advertised(listed: Sequence[Url], name: str, advertised: Sequence[Ur
 
 
 def _difference(own: list[str], initial: list[str], what: str = "") -> str:
-    """Return the first difference in words, empty when there is none."""
+    """Describe the first difference, or return an empty string if there is none."""
     if len(own) != len(initial):
         return f"len({_listed(own)}) != len({_listed(initial)})"
     different = ((a, b) for a, b in zip(own, initial, strict=True) if a != b)
@@ -155,7 +156,7 @@ def _with_host(url: Url, resolve: Resolver) -> Url:
 
 
 def same_urls(urls: Sequence[Url], texts: Sequence[str], resolve: Resolver = resolve_host) -> bool:
-    """Return whether both name the same places, by name or by address."""
+    """Return whether both lists have the same URLs, either literally or after resolving the host names."""
     try:
         others = parse_urls(texts)
     except ValueSyntax:

@@ -1,7 +1,8 @@
-"""The way from arguments and environment to a checked configuration, in etcd's order and with its log lines.
+"""Builds a validated configuration from the arguments and the environment, with etcd's steps and log messages.
 
-The order shows in the log: complaints about variables come through the default log before the chosen
-one exists, warnings about the configuration before the line that repeats the arguments."""
+The order of the steps is visible in the log. Messages about environment variables use the default logger, because the
+configured logger does not exist yet. Configuration warnings come before the message that lists the arguments.
+"""
 
 from __future__ import annotations
 
@@ -32,10 +33,10 @@ _SHORTEST_RAFT_TIMEOUT = 5.0
 def load_config(
     command: Sequence[str], settings: Settings, environ: Mapping[str, str], instead: Logger | None = None
 ) -> tuple[Config, Logger]:
-    """Return configuration and log, from a command line that has been read (command_line.py).
+    """Return the configuration and the logger for a parsed command line (command_line.py).
 
-    ``command`` is that line with the program's name, for the log; ``instead`` is a log to use in place of the
-    configured one, which is then not opened.  Raises FatalExit, everything written, when the command has to end.
+    ``command`` is the full command line, which is logged. If ``instead`` is given, it replaces the configured logger,
+    whose outputs are then not opened. If the command must exit, this logs the reason and raises FatalExit.
     """
     log, complaint = instead or Logger(), None
     try:
@@ -62,7 +63,10 @@ def load_config(
 
 
 def _from_file(path: str, instead: Logger | None) -> tuple[Settings, Logger]:
-    """Return settings and log of a file that passes the checks; until then its log serves for their warnings only."""
+    """Validate a configuration file, and return its settings and logger.
+
+    Until the file is found to be valid, its logger receives only the validation warnings.
+    """
     settings = read_config_file(path)
     log = instead or build_logger(settings)
     check_settings(settings, log)

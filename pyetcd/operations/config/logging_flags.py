@@ -1,4 +1,4 @@
-"""The Logger that the logging flags ask for (``--logger``, ``--log-outputs``, ``--log-level``, ``--log-format``)."""
+"""Builds the Logger from ``--logger``, ``--log-outputs``, ``--log-level`` and ``--log-format``."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ _STANDARD = {"default": 2, "stderr": 2, "stdout": 1}
 
 
 def build_logger(settings: Settings) -> Logger:
-    """Return the log the member will use.  Raises ConfigError with etcd's text, FatalExit for an unknown level."""
+    """Return the member's logger. Raises ConfigError with etcd's message, or FatalExit for an unknown level."""
     if settings.text("logger") == "capnslog":
         raise ConfigError("--logger=capnslog is removed in v3.5")
     if settings.text("logger") != "zap":

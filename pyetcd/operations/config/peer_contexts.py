@@ -1,4 +1,4 @@
-"""TLS towards other members, as the ``--peer-*`` flags have it."""
+"""TLS settings for connections to peers, from the ``--peer-*`` flags."""
 
 from __future__ import annotations
 
@@ -7,5 +7,5 @@ from pyetcd.transport.tls.client_contexts import ClientContexts
 
 
 def peer_contexts(config: Config) -> ClientContexts:
-    """Return the TLS contexts of connections that this member begins."""
+    """Return the TLS contexts for this member's outgoing peer connections."""
     return ClientContexts(config.peer_tls, verify=not config.peer_auto_tls)

@@ -1,4 +1,4 @@
-"""The settings before they are checked: a value for each flag, and which flags were set at all."""
+"""The settings before validation: the value of each flag, and which flags were set."""
 
 from __future__ import annotations
 
@@ -10,13 +10,13 @@ from pyetcd.operations.config.urls import Url
 
 
 class UnsetAdvertiseClientUrls(ConfigError):
-    """Clients are listened for on chosen URLs and nothing says what to advertise; etcd adds a line of its own."""
+    """--listen-client-urls is set without --advertise-client-urls. etcd logs an additional message for this error."""
 
 
 class FatalExit(Exception):
-    """The command ends here and now.
+    """The command must exit immediately.
 
-    ``text`` goes to standard error as it is; ``reason`` is a plain sentence for who sits at a terminal.
+    ``text`` is written unchanged to standard error. ``reason`` is a human-readable explanation for a terminal.
     """
 
     def __init__(self, text: str, code: int = 1, *, reason: str = "") -> None:
@@ -28,14 +28,14 @@ class FatalExit(Exception):
 
 @dataclass(slots=True)
 class Settings:
-    """Values of all flags; ``given`` are the names that were set, by whichever means."""
+    """The values of all flags. ``given`` has the names of the flags that were set from any source."""
 
     values: dict[str, Value] = field(default_factory=defaults)
     given: set[str] = field(default_factory=set)
     positional: list[str] = field(default_factory=list)
 
     def read(self, flag: Flag, text: str) -> None:
-        """Set a flag from its text; raises ValueSyntax."""
+        """Set a flag from its text. Raises ValueSyntax."""
         self.values[flag.name] = flag.kind.read(text, self.values[flag.name])
         self.given.add(flag.name)
 
@@ -75,5 +75,5 @@ class Settings:
         return value
 
     def changed(self, name: str) -> bool:
-        """Return whether a flag has another value than its default."""
+        """Return whether a flag differs from its default."""
         return self.values[name] != FLAGS[name].default

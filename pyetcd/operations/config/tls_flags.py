@@ -1,4 +1,4 @@
-"""The TLS flags of one side as a TLSInfo (docs/protocol/flags.md#server-flags)."""
+"""Converts the client or peer TLS flags to a TLSInfo (docs/protocol/flags.md#server-flags)."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ COMMON_FLAGS = frozenset(("cipher-suites", "tls-min-version", "tls-max-version")
 
 
 def client_tls(settings: Settings) -> TLSInfo:
-    """Return the TLS settings for clients; a file may also name their allowed common names, which no flag does."""
+    """Return the client TLS settings. Allowed common names can be set only in a configuration file."""
     return _info(settings, "", "client-crl-file", "client-cert-")
 
 

@@ -1,4 +1,4 @@
-"""The check whether traces can be sent: what tracing.py imports is an extra of the distribution."""
+"""Checks that the optional ``tracing`` dependencies, which tracing.py imports, are installed."""
 
 from __future__ import annotations
 

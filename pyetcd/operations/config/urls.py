@@ -1,4 +1,4 @@
-"""URLs of listeners and members: reading them, and the rules etcd puts on them (docs/protocol/flags.md#values)."""
+"""Parses and validates listen and advertise URLs according to etcd's rules (docs/protocol/flags.md#values)."""
 
 from __future__ import annotations
 
@@ -10,15 +10,15 @@ from pyetcd.golang.flag_values import ValueSyntax, quote
 
 _SCHEME = re.compile(r"([a-zA-Z][a-zA-Z0-9+.-]*):")
 _HOST_CHARACTERS = re.compile(r"[^\x00-\x20#/?@\\^`{|}\x7f]*")
-_HOST_ESCAPE = re.compile(r"%(?:25|[89a-fA-F][0-9a-fA-F])")  # ASCII is never escaped in a host, but for the % itself
+_HOST_ESCAPE = re.compile(r"%(?:25|[89a-fA-F][0-9a-fA-F])")  # in a host, % is the only ASCII character to escape
 
 
 class Url(NamedTuple):
-    """A URL, normalised as Go prints it back."""
+    """A URL, normalized as Go prints it."""
 
     scheme: str
     host: str  # with the port, as written: "127.0.0.1:2379", "[::1]:2379"
-    rest: str  # path, query and fragment; only the socket schemes have a path
+    rest: str  # path, query and fragment; only Unix socket URLs have a path
 
     def __str__(self) -> str:
         return f"{self.scheme}://{self.host}{self.rest}"
@@ -29,12 +29,12 @@ class Url(NamedTuple):
 
     @property
     def port(self) -> int:
-        """The port as a number; 0 when it is empty (``http://127.0.0.1:``)."""
+        """The port number, or 0 if it is empty (``http://127.0.0.1:``)."""
         return int(split_host_port(self.host)[1] or 0)
 
     @property
     def is_socket(self) -> bool:
-        """A Unix socket: ``unix://`` or ``unixs://``."""
+        """True for a Unix socket URL (``unix://`` or ``unixs://``)."""
         return self.scheme in ("unix", "unixs")
 
     @property
@@ -47,7 +47,7 @@ class Url(NamedTuple):
 
 
 def split_host_port(address: str) -> tuple[str, str]:
-    """Return host and port of ``"[::1]:80"``; ValueError when there is no port or the brackets are wrong."""
+    """Split an address such as ``"[::1]:80"``. Raises ValueError if it has no port or has misplaced brackets."""
     bracketed = re.fullmatch(r"\[([^\[\]]*)\]:([^:\[\]]*)", address)
     plain = re.fullmatch(r"([^:\[\]]*):([^:\[\]]*)", address)
     found = bracketed or plain
@@ -57,7 +57,7 @@ def split_host_port(address: str) -> tuple[str, str]:
 
 
 def parse_url(text: str) -> Url:
-    """Read one URL; raises ValueSyntax with the words of Go's url.Parse or of etcd's rules."""
+    """Parse one URL. Raises ValueSyntax with the message of Go's url.Parse or of etcd's validation."""
     text = text.strip()
     scheme, host, rest = _split(text)
     if scheme in ("http", "https"):
@@ -112,13 +112,13 @@ def _check_authority(authority: str, bad: Callable[[str], ValueSyntax]) -> None:
 
 
 def parse_urls(texts: Iterable[str]) -> tuple[Url, ...]:
-    """Return several URLs, sorted by their text as etcd keeps them; duplicates stay."""
+    """Parse URLs and sort them by their text, as etcd does. Duplicates are kept."""
     return tuple(sorted((parse_url(text) for text in texts), key=str))
 
 
 def is_ip(host: str) -> bool:
-    """Return whether Go's net.ParseIP accepts the text: it takes no zones and no short forms."""
-    import ipaddress  # the version can be told without it
+    """Return whether Go's net.ParseIP accepts the text. It rejects zones and abbreviated IPv4 addresses."""
+    import ipaddress  # imported lazily, because --version does not need it
 
     try:
         ipaddress.ip_address(host)
@@ -128,14 +128,14 @@ def is_ip(host: str) -> bool:
 
 
 def check_bind_urls(urls: Iterable[Url]) -> None:
-    """Raise ValueSyntax unless a listener has an address, not a name; ``localhost`` is the one exception."""
+    """Raise ValueSyntax if a listen URL has a host name instead of an IP address, except for ``localhost``."""
     for url in urls:
         if not url.is_socket and url.hostname != "localhost" and not is_ip(url.hostname):
             raise ValueSyntax(f"expected IP in URL for binding ({url})")
 
 
 def check_host_urls(urls: Iterable[Url]) -> None:
-    """Raise ValueSyntax unless what is advertised names a host."""
+    """Raise ValueSyntax if an advertised URL has no host."""
     for url in urls:
         if not url.is_socket and url.hostname == "":
             raise ValueSyntax(f"unexpected empty host ({url})")

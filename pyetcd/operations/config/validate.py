@@ -1,4 +1,4 @@
-"""The checks etcd makes before it starts, in its order and words (docs/protocol/flags.md#refusals)."""
+"""Validates the settings with etcd's checks, order and messages (docs/protocol/flags.md#refusals)."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ _TLS_VERSIONS = {"": 0, "TLS1.2": 2, "TLS1.3": 3}
 
 
 def check_settings(settings: Settings, log: Logger) -> None:
-    """Raise ConfigError for what etcd refuses; what is merely unwise is logged as a warning."""
+    """Raise ConfigError for settings that etcd rejects, and log warnings for settings that it discourages."""
     check_listeners(settings, log)
     check_advertised(settings)
     check_bootstrap(settings)

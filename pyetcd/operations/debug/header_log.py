@@ -1,7 +1,7 @@
-"""``GODEBUG=http2debug=2``: what Go programs print of the headers they receive, to debug clients.
+"""Implements ``GODEBUG=http2debug=2``, which prints received headers as Go programs do, to help debug clients.
 
-Only gRPC requests, and every distinct block of headers once per connection: that is when the router sees them.  Tokens
-are left out.
+Only gRPC requests are printed. Each distinct header block is printed once per connection, because the router sees it
+only once. Tokens are hidden.
 """
 
 from __future__ import annotations
@@ -20,10 +20,7 @@ def wanted(environment: Mapping[str, str]) -> bool:
 
 
 class HeaderLoggingRouter(ServiceRouter):
-    """A router that prints the headers of each call.
-
-    ``write`` gets whole lines.
-    """
+    """A router that prints the headers of each request. ``write`` receives complete lines."""
 
     def __init__(
         self, methods: Iterable[Method], has_leader: Callable[[], bool], write: Callable[[str], object]

@@ -1,7 +1,8 @@
-"""``/debug/pprof/heap``: what holds memory; with ``?seconds=`` what is allocated meanwhile and stays.
+"""Serves ``/debug/pprof/heap``, which shows what uses memory.
 
-Without seconds it counts the objects Python's collector looks at (what was loaded at the start is frozen and not among
-them) and stops everything else for that long.
+With ``?seconds=``, it shows the memory that is allocated during that time and not freed. Otherwise it counts the
+objects that the garbage collector tracks, and blocks all other work while it does so. Objects that were loaded at
+startup are frozen and are not counted.
 """
 
 from __future__ import annotations
@@ -21,7 +22,7 @@ _BUSY = "Could not enable heap profiling: already in use\n"
 
 
 class HeapProfiler:
-    """Handler of ``heap``; one recording at a time.  ``later`` comes back on the loop's thread."""
+    """The handler for ``heap``, which runs one recording at a time. ``later`` calls back on the event loop's thread."""
 
     def __init__(self, later: Callable[[float, Callable[[], object]], object]) -> None:
         self._later = later
@@ -44,7 +45,7 @@ class HeapProfiler:
 
 
 def objects() -> str:
-    """Return the memory of the process, and how many objects there are of each type."""
+    """Describe the memory usage of the process and the number of objects of each type."""
     status = process_status()
     head = [f"{name}: {status.get(name, 0)} KiB" for name in ("VmRSS", "RssAnon", "VmData")]
     head.append(f"blocks of memory handed out: {sys.getallocatedblocks()}")

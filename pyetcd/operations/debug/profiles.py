@@ -1,7 +1,7 @@
-"""``/debug/pprof/``: what a running server is busy with, where --enable-pprof asks for it.
+"""Serves the profiles under ``/debug/pprof/`` if --enable-pprof is set.
 
-The paths are those of Go's net/http/pprof; the profiles are Python's, as text.  Clients that reach them can slow the
-server down, so they are off by default, as in etcd.
+The paths are those of Go's net/http/pprof, but the profiles are Python profiles in text form. A client can use them to
+slow the server down, so they are disabled by default, as in etcd.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ from pyetcd.secret_words import without_secrets
 
 PREFIX = "/debug/pprof/"
 SECONDS = 30.0
-"""Seconds that a profile takes unless ``?seconds=`` says otherwise."""
+"""The duration of a profile in seconds, unless ``?seconds=`` is given."""
 LONGEST = 3600.0
 _SHOWN = 200
 _BUSY = b"Could not enable CPU profiling: cpu profiling already in use\n"
@@ -31,13 +31,13 @@ _DESCRIPTIONS = {
     "profile": "functions of the event loop by their own time; ?seconds=30",
 }
 Later = Callable[[float, Callable[[], object]], object]
-"""Calls back on the event loop's thread after so many seconds."""
+"""Calls a function on the event loop's thread after a number of seconds."""
 
 
 def profile_handlers(later: Later) -> Mapping[str, Handler]:
     """Return the handlers by path.
 
-    ``later`` must come back on the thread that calls the handlers: that one is profiled.
+    ``later`` must call back on the thread that runs the handlers, because that thread is profiled.
     """
     return {
         PREFIX: _index,
@@ -72,7 +72,7 @@ def _threads(request: Request, done: Done) -> None:
 
 
 class Profiler:
-    """Handler of ``profile``; one at a time, as in Go."""
+    """The handler for ``profile``. As in Go, only one profile can run at a time."""
 
     def __init__(self, later: Later) -> None:
         self._later = later
@@ -84,7 +84,7 @@ class Profiler:
             if self._busy:
                 raise ValueError
             profile.enable()
-        except ValueError:  # also when another profiler watches this thread
+        except ValueError:  # also raised if another profiler is active on this thread
             done(Response(500, _BUSY, {"Content-Type": TEXT, "X-Content-Type-Options": "nosniff", "X-Go-Pprof": "1"}))
             return
         self._busy = True
@@ -100,7 +100,7 @@ class Profiler:
 
 
 def seconds_asked(request: Request) -> float:
-    """Return ``?seconds=``; what is no positive number counts as not given, as in Go."""
+    """Return the value of ``?seconds=``. As in Go, the default is used unless the value is a positive number."""
     try:
         seconds = float(request.values("seconds")[0])
     except (IndexError, ValueError):

@@ -1,4 +1,4 @@
-"""``/debug/vars``: the process in a few variables, as Go programs show theirs (expvar)."""
+"""Serves ``/debug/vars``, which shows a few process variables in the format of Go's expvar."""
 
 from __future__ import annotations
 
@@ -14,13 +14,13 @@ from pyetcd.secret_words import without_secrets
 
 class RaftSource(Protocol):
     def raft_status(self) -> Mapping[str, Any]:
-        """Return the consensus state, with the names and spellings of official etcd's ``raft.status``."""
+        """Return the Raft status, with the field names and values of etcd's ``raft.status``."""
 
 
 def variables_handler(raft: RaftSource) -> Handler:
-    """Return a handler that shows one variable a line, by name.
+    """Return a handler that shows one variable per line, sorted by name.
 
-    Go's ``memstats`` has no counterpart here and is left out.
+    Go's ``memstats`` is omitted, because it has no equivalent in pyetcd.
     """
 
     def handle(request: Request, done: Done) -> None:

@@ -1,1 +1,1 @@
-"""etcd's log lines, and where they go."""
+"""Logging in etcd's format, and the log outputs."""

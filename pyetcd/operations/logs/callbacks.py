@@ -1,4 +1,4 @@
-"""Callbacks that only write log lines: an exception of theirs must not end a member or a call."""
+"""Guards callbacks that only write log messages, so that their exceptions cannot stop a member or fail a request."""
 
 from __future__ import annotations
 

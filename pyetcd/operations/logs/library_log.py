@@ -1,4 +1,4 @@
-"""The lines that libraries write through Python's own logging, among the server's."""
+"""Redirects messages from Python's logging module to the server's log."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ _LEVELS = ((logging.ERROR, Level.ERROR), (logging.WARNING, Level.WARN), (logging
 
 
 class LibraryHandler(logging.Handler):
-    """Warnings and errors as they are; what is of no use to operators only while debugging."""
+    """Forwards warnings and errors at their own level. Other messages are logged only at the debug level."""
 
     def __init__(self, log: Logger) -> None:
         super().__init__(logging.INFO if log.debugging else logging.WARNING)
@@ -28,5 +28,5 @@ class LibraryHandler(logging.Handler):
 
 
 def adopt_library_log(log: Logger) -> None:
-    """Let libraries write where the server does from now on."""
+    """Redirect Python's logging module to ``log``."""
     logging.getLogger().addHandler(LibraryHandler(log))

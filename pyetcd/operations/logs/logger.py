@@ -1,8 +1,10 @@
-"""Log lines as etcd writes them: zap's JSON or console lines, on standard error unless told otherwise.
+"""Logging in etcd's format: zap's JSON or console lines, on standard error by default.
 
-One line is ``{"level":…,"ts":…,"caller":…,"msg":…,<fields>}``.  A Logger whose level is off costs
-one comparison; ask ``log.debugging`` before building fields for a debug line.  Repeated lines are thinned as etcd's
-are: of the same level and text 100 a second, then every hundredth (docs/protocol/logs-and-metrics.md#log-format).
+A JSON line is ``{"level":…,"ts":…,"caller":…,"msg":…,<fields>}``. A message at a disabled level costs one comparison.
+Check ``log.debugging`` before you build the fields of a debug message.
+
+Repeated messages are sampled as in etcd. In each second, the first 100 messages with the same level and text are
+written, and then every hundredth (docs/protocol/logs-and-metrics.md#log-format).
 """
 
 from __future__ import annotations
@@ -37,14 +39,17 @@ _SAMPLED_THEREAFTER = 100
 
 
 def parse_level(text: str) -> Level | None:
-    """Return the level of ``--log-level``: any case, ``warning`` too, nothing means info; None when it is no level."""
+    """Parse ``--log-level``, ignoring case, or return None if it is invalid.
+
+    ``warning`` is accepted for ``warn``, and an empty value means ``info``.
+    """
     name = text.lower() or "info"
     name = "warn" if name == "warning" else name
     return Level[name.upper()] if name.upper() in Level.__members__ else None
 
 
 class Seconds(float):
-    """A duration among the fields: written as Go writes one (``1.5s``, ``10ms``)."""
+    """A duration field, which is formatted as in Go (``1.5s``, ``10ms``)."""
 
 
 def timestamp(now: float) -> str:
@@ -92,13 +97,13 @@ def console_line(level: Level, ts: str, name: str, caller: str, text: str, field
 
 
 class Sink(Protocol):
-    """Takes whole lines and never raises."""
+    """Receives complete lines, and never raises an exception."""
 
     def write(self, data: bytes) -> None: ...
 
 
 class LogOutput:
-    """File descriptors and sinks a line goes to, and the shape it has there."""
+    """The file descriptors and sinks that receive log lines, and the format of the lines."""
 
     def __init__(self, descriptors: Sequence[int], console: bool = False, sinks: Sequence[Sink] = ()) -> None:
         self.descriptors = tuple(descriptors)
@@ -114,7 +119,7 @@ class LogOutput:
 
 
 def _write_all(descriptor: int, data: bytes) -> None:
-    """Write all bytes, and drop what fails: a log that cannot be written must not stop the server."""
+    """Write all bytes and ignore errors, because a log that cannot be written must not stop the server."""
     try:
         while data:
             data = data[os.write(descriptor, data) :]
@@ -123,7 +128,7 @@ def _write_all(descriptor: int, data: bytes) -> None:
 
 
 class Sampler:
-    """Counts equal lines within a second."""
+    """Counts identical messages within each second, and decides which of them are written."""
 
     def __init__(self) -> None:
         self._second = 0
@@ -150,7 +155,7 @@ def _caller(depth: int) -> str:
 
 
 class Logger:
-    """Writes lines of at least ``level``.  Fields come as a mapping, as keywords (``_`` becomes ``-``) or both."""
+    """Writes messages at or above ``level``. Pass fields as a mapping, as keywords (``_`` becomes ``-``), or both."""
 
     __slots__ = ("_clock", "_name", "_output", "_sampler", "debugging", "level")
 
@@ -171,7 +176,7 @@ class Logger:
         self.debugging = level <= Level.DEBUG
 
     def named(self, name: str) -> Logger:
-        """Return the same log under a name of its own: lines carry ``"logger":name``."""
+        """Return a logger with the same output, whose lines include ``"logger":name``."""
         return Logger(self._output, self.level, name=name, clock=self._clock, sampler=self._sampler)
 
     def debug(self, text: str, fields: Fields | None = None, /, **more: Any) -> None:
@@ -191,7 +196,7 @@ class Logger:
             self.write(Level.ERROR, text, fields, more, 3)
 
     def fatal(self, text: str, fields: Fields | None = None, /, **more: Any) -> None:
-        """Write the line; unlike zap's this leaves the exit to the caller."""
+        """Write a fatal message. Unlike zap, this does not exit the process."""
         self.write(Level.FATAL, text, fields, more, 3)
 
     def write(
@@ -203,7 +208,7 @@ class Logger:
         depth: int = 2,
         caller: str = "",
     ) -> None:
-        """Write one line; ``caller`` or the frame ``depth`` calls up says where it comes from."""
+        """Write one line. Its source location is ``caller``, or else the frame ``depth`` levels up the stack."""
         now = self._clock()
         if not self._sampler.admits(level, text, now):
             return
@@ -217,7 +222,7 @@ class Logger:
 
 
 def _add_stack(written: dict[str, Any], fields: Fields | None, more: Fields | None) -> None:
-    """Add the stack of an exception that is among the fields, so that errors show where they come from."""
+    """Add the traceback of the first exception among the fields, to show where the error came from."""
     for value in (*(fields or {}).values(), *(more or {}).values()):
         if isinstance(value, BaseException) and value.__traceback__ is not None:
             written["stacktrace"] = "".join(traceback.format_exception(value)).rstrip()

@@ -1,4 +1,4 @@
-"""Uncaught exceptions of the loop's callbacks, of threads and of finalizers, as error lines of the log."""
+"""Logs uncaught exceptions from event loop callbacks, threads and finalizers as errors."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from pyetcd.transport.net.reactor.reactor import LoopReactor
 
 
 def adopt_loop_errors(reactor: LoopReactor, log: Logger) -> None:
-    """Write uncaught exceptions where the server writes from now on, with their traceback."""
+    """Send uncaught exceptions, with their tracebacks, to ``log``."""
     reactor.on_uncaught(lambda text, error: _write(log, text, error))
     threading.excepthook = lambda arguments: _tell_thread(log, arguments)
     sys.unraisablehook = lambda unraisable: _write(

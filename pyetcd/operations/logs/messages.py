@@ -1,6 +1,6 @@
-"""Log lines that test harnesses and scripts wait for.
+"""Log messages that test harnesses and scripts wait for.
 
-Who waits for what: docs/protocol/logs-and-metrics.md#lines-others-wait-for.
+docs/protocol/logs-and-metrics.md#lines-others-wait-for lists which tools wait for each message.
 """
 
 from __future__ import annotations
@@ -21,4 +21,4 @@ REQUEST_STATS = "request stats"
 NO_CORRUPTION = "initial corruption checking passed; no corruption"
 DAMAGED = "the state on disk is damaged; restore this member from a snapshot"
 START_FAILED = "discovery failed"
-"""The line before exit status 1 when the start fails; etcd says so for every reason."""
+"""The last message of a failed start, before exit status 1. etcd uses this text regardless of the cause."""

@@ -1,7 +1,7 @@
-"""A log file that is replaced by the next when it is full (``--enable-log-rotation``).
+"""Rotates a log file when it is full (``--enable-log-rotation``).
 
-As etcd's: ``etcd.log`` becomes ``etcd-2026-01-02T15-04-05.000.log``; of those the newest ``maxbackups`` stay, none
-older than ``maxage`` days, packed by gzip when ``compress`` says so.
+As in etcd, ``etcd.log`` is renamed to ``etcd-2026-01-02T15-04-05.000.log``. The newest ``maxbackups`` rotated files are
+kept, unless they are older than ``maxage`` days. They are compressed with gzip if ``compress`` is set.
 """
 
 from __future__ import annotations
@@ -28,7 +28,11 @@ _DAY = 86400.0
 
 @dataclass(frozen=True, slots=True)
 class Rotation:
-    """``--log-rotation-config-json``: megabytes, days, files; zeros set no limit (but 100 MB for a file)."""
+    """The value of ``--log-rotation-config-json``.
+
+    ``maxsize`` is in megabytes, ``maxage`` is in days, and ``maxbackups`` is a number of files. Zero means no limit,
+    except that a ``maxsize`` of zero means 100 MB.
+    """
 
     maxsize: int = 0
     maxage: int = 0
@@ -42,9 +46,9 @@ class Rotation:
 
 
 def parse_rotation(text: str) -> Rotation:
-    """Return the rotation; raises ConfigError in etcd's words.
+    """Parse the rotation settings. Raises ConfigError with etcd's message.
 
-    Names count in any case, unknown ones are passed over.
+    Keys are case-insensitive, and unknown keys are ignored.
     """
     try:
         found = json.loads(text)
@@ -82,7 +86,7 @@ def _go_kind(value: Any) -> str:
 
 
 def _syntax(error: json.JSONDecodeError) -> str:
-    """Return roughly what Go's decoder says."""
+    """Return an approximation of the error message of Go's decoder."""
     if error.pos >= len(error.doc.rstrip()):
         return "unexpected end of JSON input"
     where = "after top-level value" if error.msg == "Extra data" else "looking for beginning of value"
@@ -90,7 +94,7 @@ def _syntax(error: json.JSONDecodeError) -> str:
 
 
 class RotatingFile:
-    """Takes whole lines.  The directory is made; OSError when the file cannot be opened."""
+    """A sink that writes to a rotating file, whose directory it creates. Raises OSError if it cannot open the file."""
 
     def __init__(self, path: str, rotation: Rotation) -> None:
         self._path = path
@@ -103,10 +107,13 @@ class RotatingFile:
         self._tidy()
 
     def write(self, data: bytes) -> None:
-        """Write a line, into a new file when it does not fit; what fails is dropped: a log must not stop the server."""
+        """Write a line, rotating first if it does not fit.
+
+        Errors are ignored, so that logging cannot stop the server.
+        """
         with self._lock, contextlib.suppress(OSError):
             if self._size and self._size + len(data) > self._rotation.bytes:
-                with contextlib.suppress(OSError):  # where no new file can be made, the old one takes more
+                with contextlib.suppress(OSError):  # if rotation fails, keep appending to the old file
                     self._rotate()
             while data:
                 written = os.write(self._descriptor, data)
@@ -122,13 +129,13 @@ class RotatingFile:
         mode = os.fstat(full).st_mode & 0o777
         stem, extension = os.path.splitext(self._path)
         now = datetime.now() if self._rotation.localtime else datetime.now(UTC)
-        if leads_to(self._path, full):  # else it was moved, and what has its name by now is not ours to move
+        if leads_to(self._path, full):  # otherwise the file was moved, and the path may now be an unrelated file
             os.rename(self._path, f"{stem}-{now.strftime(_LAYOUT)[:-3]}{extension}")
         self._open(mode)
         os.close(full)
         threading.Thread(target=self._tidy, name="log rotation", daemon=True).start()
 
-    # -- what is left of earlier files --------------------------------------------------------------------------------
+    # -- rotated files ------------------------------------------------------------------------------------------------
 
     def _tidy(self) -> None:
         with contextlib.suppress(OSError):
@@ -149,7 +156,7 @@ class RotatingFile:
         return kept
 
     def backups(self) -> list[tuple[float, str]]:
-        """Return (Unix time, path) of full files, newest first."""
+        """Return the Unix time and the path of each rotated file, newest first."""
         directory, name = os.path.split(self._path)
         stem, extension = os.path.splitext(name)
         found = []

@@ -1,4 +1,4 @@
-"""Log lines into systemd's journal (``--log-outputs=systemd/journal``): one datagram each, in its native protocol."""
+"""Logs to systemd's journal (``--log-outputs=systemd/journal``), with one native protocol datagram per line."""
 
 from __future__ import annotations
 
@@ -15,9 +15,9 @@ _INFO = 6
 
 
 class SystemdJournal:
-    """A sink of whole lines; what the journal does not take goes to standard error.
+    """A sink for the journal. Lines that the journal does not accept go to standard error.
 
-    Raises ConfigError, in etcd's words, when there is no journal.
+    Raises ConfigError with etcd's message if there is no journal.
     """
 
     def __init__(self, address: str = SOCKET) -> None:
@@ -41,7 +41,7 @@ class SystemdJournal:
         try:
             line = json.loads(data)
             level, caller = str(line["level"]), str(line["caller"])
-        except (ValueError, KeyError):  # a line for the console
+        except (ValueError, KeyError):  # a line in console format
             level, caller = "", ""
         fields = {
             "PRIORITY": str(_PRIORITIES.get(level, _INFO)),

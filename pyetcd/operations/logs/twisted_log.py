@@ -1,4 +1,4 @@
-"""Twisted's own log lines, among the server's."""
+"""Redirects Twisted's log messages to the server's log."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from pyetcd.operations.logs.logger import Level, Logger
 
 _LEVELS = {
     LogLevel.debug: Level.DEBUG,
-    LogLevel.info: Level.DEBUG,  # "factory started" and the like: of no use to operators
+    LogLevel.info: Level.DEBUG,  # messages such as "factory started" are of no use to operators
     LogLevel.warn: Level.WARN,
     LogLevel.error: Level.ERROR,
     LogLevel.critical: Level.ERROR,
@@ -16,7 +16,7 @@ _LEVELS = {
 
 
 class TwistedObserver:
-    """An observer for globalLogPublisher; failures become error lines with their traceback."""
+    """An observer for globalLogPublisher. Failures are logged as errors with their tracebacks."""
 
     def __init__(self, log: Logger) -> None:
         self._log = log.named("twisted")
@@ -33,5 +33,5 @@ class TwistedObserver:
 
 
 def adopt_twisted_log(log: Logger) -> None:
-    """Let Twisted write where the server does from now on."""
-    globalLogPublisher.addObserver(TwistedObserver(log))  # type: ignore[arg-type]  # any callable will do
+    """Redirect Twisted's log to ``log``."""
+    globalLogPublisher.addObserver(TwistedObserver(log))  # type: ignore[arg-type]  # any callable works

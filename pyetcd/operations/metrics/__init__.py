@@ -1,1 +1,1 @@
-"""Prometheus' families, and where each number comes from."""
+"""The Prometheus metric families and the collectors that produce them."""

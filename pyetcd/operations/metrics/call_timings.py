@@ -1,4 +1,4 @@
-"""The durations of calls by method, in gRPC's buckets: --metrics=extensive."""
+"""Request durations by method, in gRPC's histogram buckets, for --metrics=extensive."""
 
 from __future__ import annotations
 
@@ -9,11 +9,11 @@ from pyetcd.transport.http2.method import Method
 from pyetcd.transport.http2.observed_call import ObservedCall
 
 GRPC_BOUNDS = (0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0)
-"""Seconds; the Prometheus library's own bounds."""
+"""The default bucket bounds of the Prometheus library, in seconds."""
 
 
 class CallTimings:
-    """A CallListener; every method has its histogram from the start, as with gRPC's own interceptor."""
+    """A CallListener that times requests. As with gRPC's interceptor, every method has a histogram from the start."""
 
     def __init__(self, methods: Iterable[Method]) -> None:
         self.by_method = {method: Histogram(GRPC_BOUNDS) for method in methods}

@@ -1,4 +1,4 @@
-"""The collectors, one for each folder: at a scrape it reads the plain numbers that are counted there."""
+"""One collector for each package. At each scrape, a collector reads the plain counters of its package."""
 
 from __future__ import annotations
 
@@ -40,10 +40,10 @@ _TYPES = {Kind.UNARY: "unary", Kind.SERVER_STREAM: "server_stream", Kind.BIDI: "
 
 
 class _Sum:
-    """The numbers of one RPC, summed over all clients' versions.
+    """The counters of one RPC, summed over all client API versions.
 
-    As gRPC's interceptor has it: a unary call that failed counts as an answer sent, the end of a stream as a message
-    received.
+    As in gRPC's interceptor, a failed unary call counts as a sent message, and the end of a stream counts as a received
+    message.
     """
 
     def __init__(self) -> None:
@@ -60,7 +60,7 @@ class _Sum:
 
 
 class WireCollector(Collector):
-    """Calls and messages of every method, and the bytes of all of them."""
+    """Reports the calls and messages of each method, and the total bytes of all methods."""
 
     def __init__(self, router: ServiceRouter, traffic: Traffic) -> None:
         self._router = router
@@ -96,9 +96,9 @@ class WireCollector(Collector):
 
 
 def shown_with_use(labels: Mapping[str, str]) -> bool:
-    """Return whether a method is left out while it was never called.
+    """Return whether a method is omitted until its first call.
 
-    etcd registers some services after it has told Prometheus of its methods: they have no zeros.
+    etcd registers some services after it initializes the Prometheus metrics, so their methods have no zero samples.
     """
     return labels["grpc_service"] in ("v3lockpb.Lock", "v3electionpb.Election")
 
@@ -109,9 +109,9 @@ def method_labels(method: Method) -> dict[str, str]:
 
 
 class StoreCollector(Collector):
-    """The store: its keys, revisions and size.
+    """Reports the keys, revisions and size of the store.
 
-    ``size`` and ``size_in_use`` are bytes of the database.
+    ``size`` and ``size_in_use`` return database sizes in bytes.
     """
 
     def __init__(self, store: Store, size: Callable[[], int], size_in_use: Callable[[], int]) -> None:
@@ -128,9 +128,9 @@ class StoreCollector(Collector):
 
 
 class OperationCollector(Collector):
-    """The number of operations of each kind.
+    """Reports the number of operations of each kind.
 
-    ``quick``: reads of one key that are not among the ranges.
+    ``quick`` returns the number of single-key fast-path reads, which ``operations.ranges`` does not include.
     """
 
     def __init__(self, operations: Operations, quick: Callable[[], int] = lambda: 0) -> None:
@@ -169,7 +169,7 @@ class LeaseCollector(Collector):
 
 
 class _TTLs:
-    """Sizes are powers of two; etcd's bounds end at 2**23 seconds."""
+    """The lease TTL histogram. The bucket bounds are powers of two, and etcd's last bound is 2**23 seconds."""
 
     def __init__(self, leases: Lessor) -> None:
         sizes = leases.granted_sizes
@@ -185,11 +185,11 @@ class LogSource(Protocol):
 
 
 class DiskCollector(Collector):
-    """Seconds, in the buckets of families' table.
+    """Reports the disk metrics. The histograms are in seconds, with the buckets in family_table.py.
 
-    sync      writes of the log: one system call writes and syncs, so two families tell of the same
-    commit    commits of the state
-    encoding  of .snap files; saving: writing and syncing them
+    - ``sync`` times WAL writes. One system call both writes and syncs, so the write and fsync metrics are the same.
+    - ``commit`` times database commits.
+    - ``encoding`` times the encoding of .snap files, and ``saving`` times writing and syncing them.
     """
 
     def __init__(self, log: LogSource, sync: Buckets, commit: Buckets, encoding: Buckets, saving: Buckets):

@@ -1,4 +1,4 @@
-"""Collectors of what took time: the member's durations, compactions, calls."""
+"""Collectors for the durations of member operations, compactions and gRPC calls."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from pyetcd.operations.metrics.families import histogram, histograms, number
 
 
 class DurationCollector(Collector):
-    """The member's durations."""
+    """Reports the durations that the member records."""
 
     def __init__(self, durations: RequestTimings) -> None:
         self._durations = durations
@@ -41,7 +41,7 @@ class DurationCollector(Collector):
         yield number("etcd_mvcc_db_open_read_transactions", d.open_snapshots)
 
     def _reads(self) -> Iterator[Metric]:
-        """Yield the families of reads; quick ones are among the fastest of both."""
+        """Yield the two read duration families. Fast-path reads are added to the lowest bucket of both."""
         d = self._durations
         ranges = {success: timings for (_, success), timings in d.ranges.timings.items()}
         requests = dict(d.requests.timings)
@@ -84,7 +84,7 @@ class CompactionCollector(Collector):
 
 
 class HandlingCollector(Collector):
-    """--metrics=extensive."""
+    """Reports the gRPC handling times, with --metrics=extensive."""
 
     def __init__(self, calls: CallTimings) -> None:
         self._calls = calls

@@ -1,4 +1,4 @@
-"""``/metrics``: all collectors behind one handler."""
+"""The ``/metrics`` endpoint, which combines all collectors."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ from pyetcd.operations.metrics.server_collectors import ConstantCollector
 
 
 class Metrics:
-    """Handler of ``/metrics``; any method is answered."""
+    """The handler for ``/metrics``, which accepts any HTTP method."""
 
     def __init__(self, *collectors: Collector) -> None:
         self._collectors = [*collectors, ConstantCollector(), ProcessCollector()]

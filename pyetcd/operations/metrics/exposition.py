@@ -1,7 +1,7 @@
-"""Prometheus' text format as etcd's handler writes it.
+"""Writes the Prometheus text format as etcd does.
 
-prometheus_client's own writer insists on names that end in ``_total`` and on creation times; etcd has counters
-without that ending and no such samples.
+The writer in prometheus_client adds ``_total`` to counter names and adds creation time samples. etcd has counters
+without that suffix, and has no such samples.
 """
 
 from __future__ import annotations
@@ -13,7 +13,7 @@ from prometheus_client.utils import floatToGoString
 
 
 def render(metrics: Iterable[Metric]) -> bytes:
-    """Return families by name, samples by labels; families without samples are left out."""
+    """Render the families sorted by name, and their samples sorted by labels. Empty families are omitted."""
     lines: list[str] = []
     for metric in sorted(metrics, key=lambda metric: metric.name):
         if metric.samples:
@@ -41,7 +41,7 @@ def _escaped(text: str) -> str:
 
 
 def number_text(value: int | float) -> str:
-    """Return ``12``, ``0.5``, ``2.147483648e+09``: a float as Go prints it."""
+    """Format a number as Go prints a float, such as ``12``, ``0.5`` or ``2.147483648e+09``."""
     if value.__class__ is int and -1_000_000 < value < 1_000_000:
         return str(value)
     return str(floatToGoString(value)).removesuffix(".0")  # type: ignore[no-untyped-call]

@@ -1,7 +1,8 @@
-"""The way from plain numbers to samples of etcd's metric families (docs/protocol/logs-and-metrics.md).
+"""Converts plain counters to samples of etcd's metric families (docs/protocol/logs-and-metrics.md).
 
-Nothing on a hot path knows about prometheus: each folder counts in ints and lists, and only a scrape turns them into
-samples.  family_table.py has the names."""
+Hot paths do not use the Prometheus library. Each package counts in integers and lists, which are converted only during
+a scrape. family_table.py defines the families.
+"""
 
 from __future__ import annotations
 
@@ -17,9 +18,10 @@ FAMILIES: dict[str, Family] = OFFICIAL | GO_RUNTIME
 
 
 class Buckets(Protocol):
-    """A histogram as it was counted.
+    """A histogram in the form in which it is recorded.
 
-    ``counts[i]`` values lie in the i-th bucket alone (not summed up), the last one above every bound.
+    ``counts[i]`` is the number of values in bucket i, and is not cumulative. The last count is for values above all
+    bounds.
     """
 
     @property
@@ -37,7 +39,7 @@ def bounds_of(name: str) -> tuple[float, ...]:
 
 
 def family(name: str) -> Metric:
-    """Return an empty family of the table."""
+    """Return an empty family as defined in the table."""
     kind, text, *_ = FAMILIES[name]
     return Metric(name, str(text), str(kind))
 
@@ -61,7 +63,7 @@ def histogram(name: str, values: Buckets) -> Metric:
 
 
 def histograms(name: str, rows: Iterable[tuple[Mapping[str, str], Buckets]]) -> Metric:
-    """Return a family with a histogram for each set of labels; prometheus wants its buckets summed up."""
+    """Return a family with a histogram for each set of labels, with the cumulative buckets that Prometheus expects."""
     metric, bounds = family(name), [*map(float, bounds_of(name)), float("inf")]
     for labels, values in sorted(rows, key=lambda row: sorted(row[0].items())):
         seen = 0

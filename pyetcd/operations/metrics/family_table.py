@@ -1,7 +1,7 @@
-"""The families official etcd serves: name, kind, help text, and the bounds of histograms.
+"""The metric families that etcd serves, with their names, types, help texts and histogram bounds.
 
-What is asked of them by dashboards and alerts are names, labels and bounds; the help texts are etcd's, too, so that a
-page compares line by line.  tests/testdata/gateway/metric_families.txt has the same list as an official server gave it.
+Dashboards and alerts depend on the names, labels and bounds. The help texts also match etcd's, so that two scrapes can
+be compared line by line. tests/testdata/gateway/metric_families.txt has the list as recorded from etcd.
 """
 
 from __future__ import annotations
@@ -330,4 +330,4 @@ GO_RUNTIME: dict[str, Family] = {
     "go_sched_gomaxprocs_threads": (GAUGE, f"CPUs available {_THIS}."),
     "go_threads": (GAUGE, f"Threads of the operating system {_THIS}."),
 }
-"""Names that official scrapes, dashboards and etcd's own tests expect; what stands behind them is said in the text."""
+"""The Go runtime metrics that scrapers, dashboards and etcd's tests expect. Each help text says what pyetcd reports."""

@@ -1,6 +1,7 @@
-"""The counters of official etcd's old store, into which it writes the members anew every 100 entries, for a snapshot.
+"""Emulates the counters of etcd's v2 store, to which etcd copies the membership for a snapshot every 100 entries.
 
-Nothing of that happens here.  The numbers follow from the entries applied since the last scrape, so writes pay nothing.
+pyetcd makes no such copies. It derives the counts from the entries applied since the last scrape, so writes have no
+overhead.
 """
 
 from __future__ import annotations
@@ -20,7 +21,7 @@ DISK_ENTRIES: Final = 10_000
 class CountedMember(Protocol):
     @property
     def client_urls(self) -> Collection[str]:
-        """The URLs for clients; none until the member has started once."""
+        """The client URLs, which are empty until the member has started for the first time."""
 
 
 class MembershipSource(Protocol):
@@ -32,7 +33,7 @@ class MembershipSource(Protocol):
 
     @property
     def version(self) -> str:
-        """The cluster's; empty until it is decided."""
+        """The cluster version, which is empty until it has been decided."""
 
 
 class AppliedSource(Protocol):
@@ -41,7 +42,7 @@ class AppliedSource(Protocol):
 
 
 class MembershipCopies(Collector):
-    """``snapshot_count``: after so many entries official etcd has a snapshot on disk, from which a start goes on."""
+    """Reports the v2 store counters. etcd saves a snapshot every ``snapshot_count`` entries, and restarts from it."""
 
     def __init__(self, server: AppliedSource, membership: MembershipSource, snapshot_count: int) -> None:
         self._server = server
@@ -49,7 +50,7 @@ class MembershipCopies(Collector):
         self._reads = self._creates = self._sets = 0
         at_start = server.applied_index
         self._last = at_start - at_start % ((snapshot_count or DISK_ENTRIES) + 1)
-        if at_start - self._last > SPARE_ENTRIES:  # what is read from the log is applied at one go
+        if at_start - self._last > SPARE_ENTRIES:  # entries replayed from the WAL are applied in one batch
             self._count(1)
             self._last = at_start
 

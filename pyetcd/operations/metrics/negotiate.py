@@ -1,4 +1,4 @@
-"""Which of Prometheus' formats a scraper gets for its Accept header, chosen as Go's library chooses."""
+"""Chooses the exposition format from the Accept header, in the same way as Go's Prometheus library."""
 
 from __future__ import annotations
 
@@ -10,14 +10,14 @@ _ESCAPINGS = frozenset(("allow-utf-8", "underscores", "dots", "values"))
 
 
 class Range(NamedTuple):
-    """An entry of the header."""
+    """One media range in the Accept header."""
 
     kind: str
     parameters: dict[str, str]
 
     @property
     def rank(self) -> tuple[float, int]:
-        """The better ones first."""
+        """The sort key, which puts preferred ranges first."""
         try:
             quality = float(self.parameters.get("q", "1"))
         except ValueError:
@@ -26,7 +26,7 @@ class Range(NamedTuple):
 
 
 def format_for(accept: str) -> str:
-    """Return the Content-Type of the answer.  The way names are escaped makes no difference to etcd's."""
+    """Return the Content-Type of the response. The escaping scheme has no effect on etcd's metric names."""
     escaping = "underscores"
     for kind, parameters in sorted(map(_range, accept.split(",")), key=lambda each: each.rank):
         if parameters.get("escaping") in _ESCAPINGS:

@@ -1,4 +1,4 @@
-"""The traffic with each other member, from the transport's plain numbers."""
+"""Reports the traffic with each peer, from the transport's counters."""
 
 from __future__ import annotations
 
@@ -12,9 +12,9 @@ from pyetcd.operations.metrics.families import histograms, numbers
 
 
 class PeerCollector(Collector):
-    """The families of peers, each of which is there once there is something to tell, as with official etcd.
+    """Reports the peer metrics. As in etcd, each family appears only when it has something to report.
 
-    ``refused`` counts snapshots that were not taken, by sender.
+    ``refused`` returns the number of rejected snapshots by sender.
     """
 
     def __init__(

@@ -16,7 +16,7 @@ _UNLIMITED = float(2**64 - 1)
 
 
 class ProcessCollector(Collector):
-    """prometheus_client's own collector where it agrees with Go's, and the families it lacks."""
+    """Reports the metrics of prometheus_client's collector that match Go's, and adds the missing families."""
 
     def __init__(self) -> None:
         self._standard = Standard(registry=None)
@@ -37,7 +37,7 @@ class ProcessCollector(Collector):
 
 
 def _network_bytes() -> tuple[int, int]:
-    """Return InOctets and OutOctets of the IP extension counters, where Go's library takes them from."""
+    """Return InOctets and OutOctets from the IpExt counters, which Go's library also uses."""
     try:
         with open("/proc/self/net/netstat") as file:
             rows = [line.split() for line in file if line.startswith("IpExt:")]

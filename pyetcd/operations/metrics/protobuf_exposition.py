@@ -1,6 +1,6 @@
-"""Prometheus' protobuf format: each family a length and an ``io.prometheus.client.MetricFamily``.
+"""Writes the Prometheus protobuf format, in which each family is a length and an ``io.prometheus.client.MetricFamily``.
 
-Scrapers that want native histograms ask for it.  Bytes are made by hand, like those of the text format.
+Scrapers request this format when they want native histograms. As with the text format, no library encodes it.
 """
 
 from __future__ import annotations
@@ -15,12 +15,12 @@ from prometheus_client.samples import Sample
 from pyetcd.pb.varint import varint
 
 _TYPES = {"counter": 0, "gauge": 1, "summary": 2, "unknown": 3, "histogram": 4}
-_VALUE_FIELDS = {"counter": 3, "gauge": 2, "unknown": 5}  # of a Metric; the value is their field 1
+_VALUE_FIELDS = {"counter": 3, "gauge": 2, "unknown": 5}  # field numbers in Metric; each has its value in field 1
 _SUMMARY, _HISTOGRAM = 4, 7
 
 
 def render_protobuf(metrics: Iterable[Metric]) -> bytes:
-    """Return families by name; families without samples are left out."""
+    """Render the families sorted by name. Empty families are omitted."""
     families = [_family(each) for each in sorted(metrics, key=lambda metric: metric.name) if each.samples]
     return b"".join(varint(len(body)) + body for body in families)
 
@@ -41,7 +41,7 @@ def _metrics(metric: Metric) -> Iterator[bytes]:
 
 
 def _part(name: str, sample: Sample, own_label: str) -> bytes:
-    """Return one sample as a piece of its Histogram or Summary; the last bucket is the count and is not repeated."""
+    """Encode one sample as part of its Histogram or Summary. The +Inf bucket equals the count, and is omitted."""
     if sample.name == f"{name}_count":
         return b"\x08" + varint(int(sample.value))
     if sample.name == f"{name}_sum":

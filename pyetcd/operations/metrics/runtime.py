@@ -1,4 +1,4 @@
-"""``go_*``: what a dashboard made for Go programs asks, answered with this process's counterparts, or 0."""
+"""The ``go_*`` metrics that Go dashboards expect, with the closest equivalent in this process, or 0."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ from pyetcd.operations.metrics.families import family, number
 from pyetcd.operations.metrics.family_table import GO_RUNTIME
 
 _KEPT = 256
-"""Pauses the quantiles are of."""
+"""The number of recent pauses from which the quantiles are computed."""
 _NO_LIMIT = float(2**63 - 1)
 
 
@@ -55,7 +55,7 @@ class Pauses:
 
 @cache
 def pauses_of_this_process() -> Pauses:
-    """Return the pauses since the first server asked: one collector of garbage works for all of them."""
+    """Return the pauses since the first call. All servers in a process share one garbage collector."""
     pauses = Pauses()
     gc.callbacks.append(pauses)
     return pauses
@@ -98,7 +98,7 @@ class RuntimeCollector(Collector):
 
 
 def process_status() -> dict[str, int]:
-    """Return the numbers of /proc/self/status; sizes are KiB.  Empty where there is no such file."""
+    """Return the numeric fields of /proc/self/status, with sizes in KiB. The result is empty if the file is missing."""
     try:
         with open("/proc/self/status") as file:
             rows = [line.split() for line in file]

@@ -1,4 +1,4 @@
-"""Collectors of the member at large: its state, its health checks, and what cannot happen in it."""
+"""Collectors for the member's overall status, its health checks, and the metrics that are always zero in pyetcd."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from pyetcd.operations.metrics.families import bounds_of, histogram, number, num
 
 
 class ServerSource(Protocol):
-    """The member at large."""
+    """The overall status of the member."""
 
     @property
     def has_leader(self) -> bool: ...
@@ -36,7 +36,7 @@ class ServerSource(Protocol):
 
     @property
     def failed_reads(self) -> int:
-        """Linearizable ones, because the leader changed."""
+        """The number of linearizable reads that failed because the leader changed."""
 
     @property
     def slow_reads(self) -> int:
@@ -65,14 +65,11 @@ class ServerSource(Protocol):
 
     @property
     def peers(self) -> Mapping[int, bool]:
-        """Each member there ever was, this one included, and whether it still is one."""
+        """Maps every current or removed member, including this one, to whether it is still a member."""
 
 
 class ServerCollector(Collector):
-    """The member's role, versions and feature gates.
-
-    ``gates`` maps a feature gate to (on, stage).
-    """
+    """Reports the member's role, versions and feature gates. ``gates`` maps each gate to (enabled, stage)."""
 
     def __init__(
         self,
@@ -122,7 +119,7 @@ class ServerCollector(Collector):
 
 
 class TroubleSource(Protocol):
-    """Counts by label value, of what may never happen."""
+    """Counts of events that may never occur, by label value."""
 
     @property
     def alarm_balance(self) -> Mapping[tuple[str, str], int]:
@@ -133,7 +130,7 @@ class TroubleSource(Protocol):
 
 
 class TroubleCollector(Collector):
-    """Families that are there from the first time on."""
+    """Reports the families that appear only after their first event."""
 
     def __init__(self, source: TroubleSource) -> None:
         self._source = source
@@ -172,10 +169,10 @@ class HealthCollector(Collector):
 
 
 class ConstantCollector(Collector):
-    """Zeros for what an official server always lists and what cannot happen here.
+    """Reports zeros for the metrics that etcd always lists but that do not apply to pyetcd.
 
-    Events wait in no queue of the server's: a watcher that cannot take them reads history later.  A state that a
-    leader sends is not counted while it is taken over; bbolt's pages are neither spilled nor rebalanced.
+    The server has no event queue, because a slow watcher reads the history later. The installation of a snapshot is not
+    counted. There are no bbolt pages to spill or rebalance.
     """
 
     NAMES = (

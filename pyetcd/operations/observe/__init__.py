@@ -1,1 +1,1 @@
-"""Request lines and traces: what is recorded about single calls."""
+"""Log messages and traces for individual requests."""

@@ -1,4 +1,4 @@
-"""Observers of calls and of what takes long, by configuration: log lines, call histograms, traces."""
+"""Sets up the configured request observers: log messages, duration histograms and traces."""
 
 from __future__ import annotations
 
@@ -18,21 +18,21 @@ from pyetcd.transport.http2.observed_call import CallObserver
 _OBSERVED_WHEN_SLOW: Final = frozenset(
     b"/etcdserverpb.KV/" + name for name in (b"Put", b"Range", b"DeleteRange", b"Txn")
 )
-"""KV's hot methods: the member and the service tell when one of their calls has become slow."""
+"""The hot KV methods, which are observed only when the member or the service reports a slow request."""
 _QUICK_READ: Final = 0.001
-"""Seconds that no read of a single key takes.  With a smaller threshold every call is observed."""
+"""An upper bound in seconds for a single-key read. With a lower slow-request threshold, every request is observed."""
 
 
 def times_every_call(config: Config) -> bool:
-    """Return whether a threshold for slow requests is so low that any call may be above it."""
+    """Return whether a slow-request threshold is so low that any request can exceed it."""
     return min(config.warning_apply_duration, config.warning_unary_request_duration) < _QUICK_READ
 
 
 class RequestObservers:
-    """The observers that the configuration asks for, beyond plain counters.
+    """The observers that the configuration enables in addition to the plain counters.
 
-    calls  intercepts the calls of ``paths``; to be told of slow calls of the other methods
-    paths  of the methods whose every call is observed
+    ``paths`` has the methods for which every request is observed. ``calls`` intercepts those requests, and must be
+    notified of slow requests to the other methods.
     """
 
     def __init__(
@@ -43,7 +43,7 @@ class RequestObservers:
         now: Callable[[], float],
         methods: Collection[Method],
     ) -> None:
-        """Make the observers that the flags ask for; ``methods`` are all that are served."""
+        """Create the observers that the flags enable. ``methods`` are all methods that the server has."""
         self._patience = config.warning_unary_request_duration
         self.calls = CallObserver(now, self._patience)
         if log.level <= Level.WARN:
@@ -68,12 +68,12 @@ class RequestObservers:
             self.calls.adopt(call, seconds, proposal.message)
 
     def close(self) -> None:
-        """Stop observing; spans that are finished are still sent."""
+        """Stop observing. Finished spans are still sent."""
         if self._spans is not None:
             self._spans.close()
 
     def collectors(self) -> Iterable[Any]:
-        """Return the collectors for /metrics.  They are imported here: HTTP may never be spoken."""
+        """Return the collectors for /metrics. They are imported lazily, because HTTP may never be used."""
         if self._timings is None:
             return []
         from pyetcd.operations.metrics.duration_collectors import HandlingCollector

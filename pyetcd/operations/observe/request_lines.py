@@ -1,6 +1,6 @@
-"""Log lines about requests: ``request stats``, ``apply request took too long``, ``trace``.
+"""Log messages about requests: ``request stats``, ``apply request took too long`` and ``trace``.
 
-Slow ones are warnings at any level; while the level is debug every unary call has its line
+Slow requests are logged as warnings. At the debug level, every unary request is logged
 (docs/protocol/logs-and-metrics.md#lines-about-slowness).
 """
 
@@ -31,7 +31,7 @@ _OPERATIONS = {"put": "put", "txn": "transaction", "delete_range": "delete_range
 
 
 class RequestStats:
-    """A CallListener: one line for every slow unary call, or for all while debugging."""
+    """A CallListener that logs each slow unary request, or every unary request at the debug level."""
 
     def __init__(self, log: Logger, patience: float) -> None:
         self._log = log
@@ -63,9 +63,9 @@ def _stats(seen: ObservedCall, seconds: float, size: int, body: bytes | None) ->
 
 
 def _contents(seen: ObservedCall, size: int, body: bytes | None) -> tuple[int, int, int, int, str]:
-    """Return operations asked for, their bytes, keys found, bytes of the answer, and the request as text.
+    """Return the operation count, the request size, the number of keys found, the response size and the request text.
 
-    Of calls outside KV etcd knows nothing: -1.
+    As in etcd, the numbers are -1 for requests outside the KV service.
     """
     kind = seen.method.path.removeprefix(_PREFIX)
     if kind not in (b"Range", b"Put", b"DeleteRange", b"Txn"):
@@ -93,7 +93,7 @@ def _txn_contents(r: Any, size: int, body: bytes | None) -> tuple[int, int, int,
 
 
 def _succeeded(body: bytes) -> bool:
-    """Return whether a TxnResponse says so; it is not decoded, for it may be large and all other calls would wait."""
+    """Return ``succeeded`` from an encoded TxnResponse. Decoding a large response would block other requests."""
     if not body:
         return False
     size, at = read_varint(body, 1)  # the header comes first
@@ -105,7 +105,7 @@ def _decoded(message: Any, kind: Any) -> Any:
 
 
 class ApplyLines:
-    """Lines about entries and reads that were slow or failed, as the member's durations tell of them."""
+    """Logs the slow or failed entries and reads that the member's RequestTimings reports."""
 
     def __init__(self, log: Logger, durations: RequestTimings) -> None:
         self._log = log
@@ -173,7 +173,7 @@ def _txn_response(outcome: Any) -> str:
 
 
 class TraceLines:
-    """``trace``: where a slow request has spent its time, as far as a single member's way has steps."""
+    """Writes ``trace`` messages, which show where a slow request spent its time on this member."""
 
     def __init__(self, log: Logger) -> None:
         self._log = log

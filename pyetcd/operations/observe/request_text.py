@@ -1,7 +1,8 @@
-"""Requests as etcd's log lines show them: protobuf's text on one line, sizes in the place of values and passwords.
+"""Formats requests as etcd logs them: as one line of protobuf text, without values and passwords.
 
-etcd writes two dialects, of two generations of its library: ``key:"a"  range_end:"b"`` with braces around messages,
-and, where values are hidden, ``key:"a" value_size:1 `` with angles (as recorded from official 3.7.1).
+etcd uses two formats, from two generations of its protobuf library, as recorded from etcd 3.7.1. The first is ``key:"a"
+range_end:"b"``, with braces around messages. The second, for requests whose values are replaced with their sizes, is
+``key:"a" value_size:1 ``, with angle brackets.
 """
 
 from __future__ import annotations
@@ -13,7 +14,7 @@ from google.protobuf.descriptor import FieldDescriptor
 _HIDDEN = {
     "lease_grant": lambda r: f"ttl:{r.TTL}-second id:{_hex(r.ID)}",
     "lease_revoke": lambda r: f"id:{_hex(r.ID)}",
-    "authenticate": lambda r: f"name:{r.name}",  # etcd shows the token, which lets in every reader of the log
+    "authenticate": lambda r: f"name:{r.name}",  # etcd logs the token, which any reader of the log could use
     "auth_user_add": lambda r: f"name:{r.name}",
     "auth_user_change_password": lambda r: f"name:{r.name}",
     "put": lambda r: put_text(r),
@@ -22,7 +23,7 @@ _HIDDEN = {
 
 
 def entry_text(field: str, request: Any, request_id: int = 0) -> str:
-    """Return a log entry's request as text; ``request_id`` 0 when it is not known."""
+    """Format the request of a log entry. ``request_id`` is 0 if it is unknown."""
     header = f"ID:{request_id}" if request_id else ""
     hide = _HIDDEN.get(field)
     if hide is not None:
@@ -31,7 +32,7 @@ def entry_text(field: str, request: Any, request_id: int = 0) -> str:
 
 
 def text(message: Any) -> str:
-    """Return protobuf's text of a message, on one line."""
+    """Format a message as one line of protobuf text."""
     parts = []
     for field, value in message.ListFields():
         for each in value if field.is_repeated else (value,):
@@ -53,7 +54,7 @@ def _value(field: FieldDescriptor, value: Any) -> str:
 
 
 def put_text(r: Any) -> str:
-    """Return a PutRequest without its value."""
+    """Format a PutRequest without its value."""
     shown: list[tuple[str, Any]] = [
         ("key", r.key), ("value_size", len(r.value)), ("lease", r.lease), ("prev_kv", r.prev_kv),
         ("ignore_value", r.ignore_value), ("ignore_lease", r.ignore_lease),
@@ -62,7 +63,7 @@ def put_text(r: Any) -> str:
 
 
 def txn_text(r: Any) -> str:
-    """Return a TxnRequest (or what stands for one) without the values in it."""
+    """Format a TxnRequest, or an object with the same fields, without its values."""
     compare = " ".join(_compare(c) for c in r.compare)
     success = " ".join(_operation(op) for op in r.success)
     failure = " ".join(_operation(op) for op in r.failure)
@@ -91,7 +92,7 @@ def _compare(c: Any) -> str:
 
 
 def _enum(field: Any, value: int) -> str:
-    """Return a field's value by name; the first one is left out, as every zero is, an unknown one is its number."""
+    """Return the name of an enum value, or its number if it is unknown. Zero is omitted, like all zero values."""
     known = field.enum_type.values_by_number.get(value)
     return "" if not value else str(value) if known is None else str(known.name)
 
@@ -109,7 +110,7 @@ _SHORT = {0x0A: "\\n", 0x0D: "\\r", 0x09: "\\t", 0x22: '\\"', 0x5C: "\\\\"}
 
 
 def quoted(value: bytes, escape: str) -> str:
-    """Return ``value`` in quotes; bytes that are no printable text as ``escape`` says."""
+    """Return ``value`` in quotes, with unprintable bytes formatted by ``escape``."""
     found = []
     for character in value.decode("utf-8", "surrogateescape"):
         code = ord(character)

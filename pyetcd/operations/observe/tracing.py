@@ -1,8 +1,10 @@
-"""--enable-distributed-tracing: calls as OpenTelemetry spans, sent to a collector over OTLP.
+"""Implements --enable-distributed-tracing, which sends requests as OpenTelemetry spans to an OTLP collector.
 
-Needs the packages of ``pyetcd-server[tracing]``.  A span is made when its call has ended, with the times it had; below
-a unary call of KV or Lease there is the one that etcd names after the operation, with etcd's attributes.  Nothing is
-kept of calls that are not sampled: the caller's ``traceparent`` decides, then --distributed-tracing-sampling-rate.
+This requires ``pyetcd-server[tracing]``. A span is created after its request has finished, with the recorded times. A
+unary KV or Lease request also gets a child span with etcd's operation name and attributes.
+
+Nothing is kept for requests that are not sampled. The caller's ``traceparent`` header decides about sampling. Without
+that header, --distributed-tracing-sampling-rate does.
 """
 
 from __future__ import annotations
@@ -23,13 +25,13 @@ if TYPE_CHECKING:
 _MILLION = 1_000_000
 _SCOPE = "go.etcd.io/etcd"
 _PATIENCE = 2.0
-"""Seconds the end of the server waits for the last spans to be sent."""
+"""Seconds to wait at shutdown for the last spans to be sent."""
 Attributes = Mapping[str, str | int | bool]
 
 
 def open_provider(address: str, service: str, instance: str, rate: int) -> TracerProvider:
-    """Return a provider that sends to the collector; ``rate``: traces kept out of a million that begin here."""
-    os.environ.setdefault("GRPC_VERBOSITY", "NONE")  # or its C core writes to standard error beside our log
+    """Return a provider that exports to the collector. ``rate`` is the number of new traces sampled per million."""
+    os.environ.setdefault("GRPC_VERBOSITY", "NONE")  # otherwise gRPC's C core also writes to standard error
     from opentelemetry.exporter.otlp.proto.grpc.trace_exporter import OTLPSpanExporter
     from opentelemetry.sdk.resources import Resource
     from opentelemetry.sdk.trace import TracerProvider
@@ -44,7 +46,7 @@ def open_provider(address: str, service: str, instance: str, rate: int) -> Trace
 
 
 class Spans:
-    """A CallListener: one span for each, and one for its operation."""
+    """A CallListener that creates a span for each request, and a child span for its operation."""
 
     def __init__(self, provider: TracerProvider) -> None:
         from opentelemetry.trace import SpanKind, Status, StatusCode
@@ -73,7 +75,7 @@ class Spans:
             },
         )  # fmt: skip
         if span.is_recording():
-            if code not in (0, 1, 3, 5, 6, 7, 8, 9, 10, 11, 16):  # what gRPC's conventions call the server's fault
+            if code not in (0, 1, 3, 5, 6, 7, 8, 9, 10, 11, 16):  # a server error by gRPC's conventions
                 span.set_status(self._failed)
             operation = _OPERATIONS.get(seen.method.path)
             if operation is not None:
@@ -86,7 +88,7 @@ class Spans:
         span.end(end)
 
     def close(self) -> None:
-        """Send what waits, but hold the end up for a moment only: the collector may be gone."""
+        """Send the pending spans, but wait only briefly, because the collector may be unavailable."""
         sender = threading.Thread(target=self._provider.shutdown, name="tracing", daemon=True)
         sender.start()
         sender.join(_PATIENCE)
@@ -119,7 +121,7 @@ _KEYED = ("put", "range", "delete_range")
 
 
 def _txn(r: Any) -> Attributes:
-    """Return the attributes of a transaction: the first keys that are not empty, the lease of the first put or -1."""
+    """Return the attributes of a transaction. Empty keys are skipped, and the lease is the first put's, or -1."""
     kinds = [(op.WhichOneof("request") or "").removeprefix("request_") for op in r.success]
     keys = [getattr(op, f"request_{kind}").key for op, kind in zip(r.success, kinds, strict=True) if kind in _KEYED]
     leases = [op.request_put.lease for op, kind in zip(r.success, kinds, strict=True) if kind == "put"]
