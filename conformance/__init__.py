@@ -1,6 +1,6 @@
-"""Judge any etcd-compatible endpoint: compare it with recordings of official etcd 3.7.1, byte by byte.
+"""Conformance testing for any etcd-compatible server, by byte-for-byte comparison with recordings of etcd 3.7.1.
 
-A leaf: it knows the generated messages and nothing else of pyetcd, so it can judge any server.
+This package uses the generated protobuf messages but none of pyetcd's server code, so it can test any server.
 """
 
 import os
@@ -8,4 +8,4 @@ import os
 if __name__ != "pyetcd.conformance":
     raise ImportError("import pyetcd.conformance; the bare folder name would make a second copy of every class")
 
-os.environ.setdefault("GRPC_VERBOSITY", "NONE")  # grpc's own log lines would stand among ours
+os.environ.setdefault("GRPC_VERBOSITY", "NONE")  # keeps gRPC's own log messages out of the output

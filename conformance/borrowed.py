@@ -1,4 +1,4 @@
-"""Use a server that others own for one case after the other, and give it back as it was."""
+"""Run a series of cases on an external server, and restore its original state afterward."""
 
 from __future__ import annotations
 
@@ -22,53 +22,54 @@ from .standing import changes, read_standing, read_store
 from .survey import Survey
 
 RESTART_SECONDS, POLL_SECONDS = 30.0, 0.2
-"""Limits for a server that does not answer: how long it may take to come back, and how often it is asked."""
+"""How long to wait for an unresponsive server to come back, and the polling interval."""
 PASSING = (grpc.StatusCode.UNAVAILABLE, grpc.StatusCode.UNAUTHENTICATED, grpc.StatusCode.DEADLINE_EXCEEDED)
-"""Codes of a server that is being started again, or has forgotten a token over it."""
+"""The status codes of a server that is restarting, or that has lost a token in a restart."""
 SHOWN_KEYS = 3
 
 Result = TypeVar("Result")
 
 
 class Borrowed:
-    """A surveyed server that others own."""
+    """An external server that has been surveyed."""
 
     def __init__(self, survey: Survey) -> None:
         self.survey = survey
         self._standing = replace(survey.standing, keys=0, leases={})
-        self._passwords: list[str] = []  # that cases gave to root
+        self._passwords: list[str] = []  # the passwords that cases have set for root
         self._own = Own()
         self._told: set[str] = set()
-        self._in_use = False  # by the judge: what is there is its own
+        self._in_use = False  # the store may contain data from a case
         self._begun = self._lost = False
 
     def begin(self) -> NumberMapping:
-        """Prepare for a case.  Raises InUse when others have written since the last one, and CannotJudge."""
+        """Prepare for a case. Raises InUse if other clients have written since the last case, or CannotJudge."""
         return self._patiently(self._begin)
 
     def _begin(self, channel: grpc.Channel) -> NumberMapping:
         """Empty the store.
 
-        The first case may find keys that were surveyed, and are to be deleted; all others find an empty store.
+        Before the first case, the store may contain keys that the survey found and that are to be deleted. Before any
+        later case, it must be empty.
         """
         if self._begun or not self.survey.standing.contents:
-            if self._in_use:  # the last case could not be tidied up after
+            if self._in_use:  # the cleanup after the last case failed
                 self._tidy(channel)
             self._see_nobody(channel)
-        self._in_use = True  # first: to empty the store writes, too, and may be interrupted
+        self._in_use = True  # set first, because emptying the store also writes and can be interrupted
         empty_store(channel)
         self._begun = True
         return probe(channel).numbers
 
     def _see_nobody(self, channel: grpc.Channel) -> None:
-        """Check that nobody else has written since.  Raises InUse."""
+        """Raise InUse if another client has written to the store."""
         now = read_store(channel)
         if now.contents:
             self._standing = replace(self._standing, keys=now.keys, leases=now.leases)
             raise InUse(f"others write to {self.survey.address}: {now.contents} left alone")
 
     def sent(self, step: Step) -> str:
-        """Note the step that a case is about to send; return a warning for people, if it needs one."""
+        """Record the step that a case is about to send. Return a warning for the user, or an empty string."""
         self._own.note(step)
         if "authenticate" not in step.method.lower():
             self._passwords += ROOT_PASSWORD.findall(step.request)
@@ -79,7 +80,7 @@ class Borrowed:
         return f"this stops other callers for a moment; should the judge be killed meanwhile: {command}"
 
     def _way_back(self, step: Step) -> str:
-        """Return the command that takes back a change which would go on stopping others."""
+        """Return the command that undoes a step that would otherwise keep blocking other clients."""
         rpc, request = asked(step)
         if rpc is not None and rpc.name == "Auth.AuthEnable" and self._passwords:
             return self._etcdctl(f"--user=root:{self._passwords[-1]}", "auth", "disable")
@@ -92,13 +93,13 @@ class Borrowed:
         return shlex.join(["etcdctl", f"--endpoints={self.survey.url}", *([f"--cacert={ca}"] if ca else []), *words])
 
     def tidy(self) -> None:
-        """Delete everything a case has left.  Raises CannotJudge."""
+        """Delete everything that a case has left behind. Raises CannotJudge."""
         self._patiently(self._tidy)
 
     def _tidy(self, channel: grpc.Channel) -> None:
         if not self._standing.authentication:
             switch_auth_off(channel, self._passwords)
-        if self.survey.unused:  # elsewhere no case has raised one
+        if self.survey.unused:  # cases raise alarms only on an unused server
             disarm(channel)
         delete_users(channel, self._own.users & users_of(channel), self._own.roles & roles_of(channel))
         theirs = empty_store(channel, spared=lambda key: not self._own.has(key))
@@ -108,9 +109,9 @@ class Borrowed:
             raise InUse(f"others write to {self.survey.address}: {_named(theirs)} left alone")
 
     def give_back(self) -> str:
-        """Check that everything is as it was, also when a case could not end, and say so.
+        """Check that the server is in its original state, even after an interrupted case, and return a summary.
 
-        Raises CannotJudge when it is not.
+        Raises CannotJudge if the state differs.
         """
         if not (self._begun or self._in_use):
             return f"{self.survey.address}: nothing was written"
@@ -122,7 +123,7 @@ class Borrowed:
         return f"{self.survey.address}: members, users, roles and alarms are as they were, the store holds {holds}"
 
     def _patiently(self, work: Callable[[grpc.Channel], Result]) -> Result:
-        """Do the work, again when the server is started again meanwhile.  Raises CannotJudge."""
+        """Run ``work``, and retry it if the server is restarting. Raises CannotJudge."""
         end = time.monotonic() + (0 if self._lost else RESTART_SECONDS)
         while True:
             try:

@@ -1,4 +1,4 @@
-"""A case: steps against one server, with the answers of official etcd beside each."""
+"""The data model of a case: a sequence of steps, each with etcd's recorded response."""
 
 from __future__ import annotations
 
@@ -10,32 +10,32 @@ from pathlib import Path
 class Verb(enum.Enum):
     """The kinds of steps."""
 
-    CALL = "call"  # a whole call in the foreground
-    FILL = "fill"  # the same call for a row of numbers; only the last answer is recorded
+    CALL = "call"  # a complete call, which blocks until it ends
+    FILL = "fill"  # repeat a call for a range of numbers; only the last response is recorded
     OPEN = "open"  # start a call and give it a name
     SEND = "send"
-    EXPECT = "expect"  # the next messages of a named call
-    QUIET = "quiet"  # nothing may arrive for so long
-    END = "end"  # the status that ends a named call
+    EXPECT = "expect"  # read the next messages of a named call
+    QUIET = "quiet"  # no message may arrive for the given time
+    END = "end"  # read a named call up to its final status
     HALF_CLOSE = "half-close"
     CANCEL = "cancel"
     SLEEP = "sleep"
     RESTART = "restart"
-    KILL = "kill"  # a member of several, as a crash does
-    START = "start"  # it again
-    LEAD = "lead"  # have a member lead
+    KILL = "kill"  # kill one member of a cluster, as in a crash
+    START = "start"  # restart a killed member
+    LEAD = "lead"  # make a member the leader
     HTTP = "http"
-    SETTLE = "settle"  # everything a watch stream has to say up to now
-    SNAPSHOT = "snapshot"  # a whole snapshot, described by its outward facts
+    SETTLE = "settle"  # read all responses that a watch stream has so far
+    SNAPSHOT = "snapshot"  # read an entire snapshot and summarize its properties
 
 
 RECORDED = frozenset({Verb.CALL, Verb.FILL, Verb.EXPECT, Verb.QUIET, Verb.END, Verb.HTTP, Verb.SETTLE, Verb.SNAPSHOT})
-"""Verbs with an outcome: the steps that judge."""
+"""The kinds of steps that have an outcome to compare."""
 
 
 @dataclass(frozen=True, slots=True)
 class Answer:
-    """One message from the server.  Of a large one only length and SHA-256 are kept, and ``body`` is None."""
+    """One message from the server. For a large message, only the size and SHA-256 are kept, and ``body`` is None."""
 
     body: bytes | None
     size: int
@@ -44,10 +44,7 @@ class Answer:
 
 @dataclass(frozen=True, slots=True)
 class Status:
-    """The status that ended a call.
-
-    ``text`` is None where the client itself ended the call, so nothing came from the server.
-    """
+    """The status that ended a call. ``text`` is None if the client ended the call, so the server sent no status."""
 
     code: str
     text: str | None = None
@@ -55,7 +52,7 @@ class Status:
 
 @dataclass(frozen=True, slots=True)
 class Outcome:
-    """The messages in order, then the status when the call ended in this step."""
+    """The messages of a step in order, and the status if the call ended during the step."""
 
     answers: tuple[Answer, ...] = ()
     status: Status | None = None
@@ -63,9 +60,10 @@ class Outcome:
 
 @dataclass(slots=True)
 class Step:
-    """One line of a case.
+    """One step of a case.
 
-    ``source`` are the lines as written (call, continuation, captures); ``before`` the blank and comment lines above.
+    ``source`` has the step's lines as written (the call, its continuation lines and its captures). ``before`` has the
+    blank lines and comments above the step.
     """
 
     verb: Verb
@@ -73,7 +71,7 @@ class Step:
     source: list[str]
     before: list[str] = field(default_factory=list)
     client: str = "a"
-    name: str = ""  # of the stream
+    name: str = ""  # the name of the stream
     method: str = ""  # KV.Range, /some/path, or GET /health
     options: dict[str, str] = field(default_factory=dict)
     request: str = ""
@@ -81,14 +79,14 @@ class Step:
     any_order: bool = False
     seconds: float = 0.0
     numbers: range = range(0)
-    member: int = 0  # of several: 1 is the one with the least id
-    captures: dict[str, str] = field(default_factory=dict)  # variable → path in the answer
+    member: int = 0  # members are numbered from 1, in order of ID
+    captures: dict[str, str] = field(default_factory=dict)  # variable name → field path in the response
     outcome: Outcome | None = None
-    captured: dict[str, int | str] = field(default_factory=dict)  # as recorded
+    captured: dict[str, int | str] = field(default_factory=dict)  # the recorded values of the captures
 
     @property
     def sorts(self) -> bool:
-        """Whether its messages are sorted by watch id: those of different watchers have no order among each other."""
+        """Whether the messages are sorted by watch ID, because the order between different watchers is undefined."""
         return self.any_order or self.verb is Verb.SETTLE
 
 
@@ -114,7 +112,7 @@ class Case:
 
     @property
     def kubernetes(self) -> str:
-        """What a difference does to Kubernetes; only cases with the calls of its API server say that."""
+        """How a difference affects Kubernetes. This is set only for cases with the requests of its API server."""
         return self.headers.get("kubernetes", "")
 
     @property
@@ -127,9 +125,10 @@ class Case:
 
     @property
     def needs(self) -> set[str]:
-        """The demands on the server.  ``fresh``: just started.
+        """The requirements on the server.
 
-        ``managed``: one this tool may restart or start with flags.
+        ``fresh`` means a newly started server. ``managed`` means a server that this tool can restart or start with
+        flags.
         """
         found = set(self.headers.get("needs", "").split())
         if self.flags or self.members > 1 or any(step.verb is Verb.RESTART for step in self.steps):

@@ -12,9 +12,9 @@ CASES = Path(__file__).with_name("cases")
 
 
 def load_all(root: Path = CASES, only: list[str] | None = None) -> list[Case]:
-    """Return all cases below ``root`` in order of name; ``only`` are globs on the name (``kv/*``) or names of groups.
+    """Return the cases under ``root``, sorted by name. ``only`` selects by name pattern (``kv/*``) or by group.
 
-    Raises CaseError for a file that does not parse and LookupError when a selection matches nothing.
+    Raises CaseError for a file that cannot be parsed, and LookupError if the selection matches nothing.
     """
     found = [load(path, root) for path in sorted(root.rglob("*.txt"))]
     if not only:

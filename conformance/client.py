@@ -1,4 +1,4 @@
-"""Call a server with grpcio and identity serializers, so that every message is seen as the bytes it was."""
+"""A grpcio client without serializers, which exposes the exact bytes of every message."""
 
 from __future__ import annotations
 
@@ -17,25 +17,25 @@ from .login import Login, logged_in
 from .schema import Rpc
 
 OPTIONS = {"grpc.initial_reconnect_backoff_ms": 50, "grpc.max_reconnect_backoff_ms": 200}
-"""Short pauses, so that a member that was started again is reached at once."""
+"""Short reconnect delays, so that a restarted member is reached quickly."""
 LARGE = 4096
 """The size in bytes above which a message is kept as length and SHA-256."""
 
 LOCAL = {"Locally cancelled by application!", "Deadline Exceeded"}
-"""Status texts grpcio invents without hearing from the server."""
+"""Status messages that grpcio generates locally, without a response from the server."""
 CUT = ("Stream removed", "Socket closed", "recvmsg:", "sendmsg:", "failed to connect")
-"""Beginnings of grpcio's texts about a connection that broke."""
+"""The prefixes of grpcio's messages about a broken connection."""
 
 _END = object()
 
 
 @dataclass(frozen=True, slots=True)
 class Credentials:
-    """The way to a server: over TLS, with files that may be missing, and as which user.
+    """How to connect to a server: the optional TLS files and the user.
 
-    plain        without TLS
-    server_name  which name the server's certificate must have, where it is not that of the host
-    login        whose calls these are; without one they are nobody's, or the certificate's
+    - ``plain`` disables TLS.
+    - ``server_name`` is the name to expect in the server's certificate, if it differs from the host name.
+    - ``login`` is the user to authenticate as. Without it, requests are anonymous or use the client certificate.
     """
 
     ca: str | None = None
@@ -54,10 +54,7 @@ PLAIN = Credentials(plain=True)
 
 
 def connect(address: str, credentials: Credentials | None = None) -> grpc.Channel:
-    """Open a channel with a TCP connection of its own.  Raises BadCertificate, OSError.
-
-    ``address``: host:port, or unix:/path.
-    """
+    """Open a channel with its own connection to ``host:port`` or ``unix:/path``. Raises BadCertificate or OSError."""
     who = credentials or PLAIN
     endpoint = Endpoint(address, not who.plain, who.server_name)
     channel: grpc.Channel = open_channel(endpoint, who.channel_credentials(), OPTIONS)
@@ -65,14 +62,14 @@ def connect(address: str, credentials: Credentials | None = None) -> grpc.Channe
 
 
 def abandon(channel: grpc.Channel) -> None:
-    """Close a channel, or give up after two seconds: behind a Ctrl-C at the wrong moment grpcio waits for ever."""
+    """Close a channel, waiting at most two seconds. grpcio can hang forever after a badly timed Ctrl-C."""
     closing = threading.Thread(target=channel.close, daemon=True)
     closing.start()
     closing.join(2)
 
 
 def status_of(error: grpc.RpcError) -> Status:
-    """Return the code in etcd's spelling (``InvalidArgument``) and the server's text."""
+    """Return the status, with the code in etcd's spelling (``InvalidArgument``) and the server's message."""
     code = "".join(word.capitalize() for word in error.code().name.split("_"))
     code = {"Ok": "OK", "Cancelled": "Canceled"}.get(code, code)
     details = error.details() or ""
@@ -80,7 +77,10 @@ def status_of(error: grpc.RpcError) -> Status:
 
 
 class Call:
-    """One call of any shape; a thread pulls the answers, so that quiet and order can be observed."""
+    """A unary or streaming call.
+
+    A thread reads the responses, so that their order and their absence can be observed.
+    """
 
     def __init__(
         self,
@@ -95,7 +95,7 @@ class Call:
         self._requests: queue.SimpleQueue[bytes | None] = queue.SimpleQueue()
         self._stash: object | None = None
         self.status: Status | None = None
-        self.unanswered = 0  # progress requests of settle() whose answers may still come
+        self.unanswered = 0  # progress requests from settle() that may still get a response
         compression = grpc.Compression.Gzip if gzip else None
         first = request if request is not None else b""
         if rpc.client_streams:
@@ -150,7 +150,7 @@ class Call:
         self._requests.put(None)
 
     def next(self, timeout: float) -> bytes | None:
-        """Return the next message; None when the call has ended or nothing came in time."""
+        """Return the next message, or None if the call has ended or the timeout expires."""
         if self._stash is None:
             try:
                 self._stash = self._answers.get(timeout=timeout)
@@ -175,7 +175,7 @@ def call_unary(
     timeout: float | None,
     gzip: bool = False,
 ) -> tuple[list[bytes], Status]:
-    """Make a unary call in the foreground, without a thread."""
+    """Make a blocking unary call, without a thread."""
     compression = grpc.Compression.Gzip if gzip else None
     try:
         body = channel.unary_unary(rpc.path)(request, metadata=metadata, timeout=timeout, compression=compression)
@@ -185,5 +185,5 @@ def call_unary(
 
 
 def outcome_of(bodies: list[bytes], status: Status | None) -> Outcome:
-    """Return an outcome; OK of a unary or finished call is implied by its messages and only written for streams."""
+    """Build an outcome. Status OK is recorded only for streams, because a unary response implies it."""
     return Outcome(tuple(Answer(body, len(body)) for body in bodies), status)

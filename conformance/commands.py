@@ -1,4 +1,4 @@
-"""Carry out the commands ``run`` and ``record``."""
+"""Implement the ``run`` and ``record`` commands."""
 
 from __future__ import annotations
 
@@ -31,13 +31,13 @@ from .target import ManagedTarget, Target, given_back, remote_targets, started, 
 from .terminal import terminal
 
 SILENT_MAX = 3
-"""The number of cases in a row without a single answer after which a run is given up."""
+"""A run is aborted after this many consecutive cases without any response."""
 
 __all__ = ["BadCertificate", "CannotJudge", "CaseError", "duel", "hunt", "record", "run", "stress"]
 
 
 def run(arguments: argparse.Namespace) -> int:
-    """Replay cases and report.  0: all the same, 1: differences, 2: nothing could be judged."""
+    """Replay the cases and report. Exit status 0 means no differences, 1 differences, and 2 that nothing was tested."""
     cases = _cases(arguments)
     must_be_writable(arguments)
     target, version = _target(arguments)
@@ -55,7 +55,7 @@ def run(arguments: argparse.Namespace) -> int:
 
 
 def _play_all(arguments: argparse.Namespace, cases: list[Case], target: Target, console: Console) -> list[CaseResult]:
-    """Play all cases.  Raises CannotJudge when the server has gone."""
+    """Run all cases. Raises CannotJudge if the server stops responding."""
     jobs = arguments.jobs if target.managed else 1
     results: list[CaseResult] = []
     for result in _progress(console, cases, lambda case: play(case, target, kubernetes=arguments.kubernetes), jobs):
@@ -67,7 +67,7 @@ def _play_all(arguments: argparse.Namespace, cases: list[Case], target: Target, 
 
 
 def record(arguments: argparse.Namespace) -> int:
-    """Record cases; return 1 when a case does not repeat (it is not written then)."""
+    """Record cases. Return 1 if a case is not reproducible, in which case its file is not written."""
     cases = _cases(arguments)
     if arguments.missing:
         cases = [case for case in cases if not case.recorded]
@@ -118,7 +118,7 @@ def _notice_kubernetes(arguments: argparse.Namespace, channel: grpc.Channel) -> 
 
 
 def _command(arguments: argparse.Namespace) -> str:
-    """Return the command that judges the same server in the same way; certificates and passwords are left out."""
+    """Return the command line that repeats this run, without certificates and passwords."""
     where = ["--server", arguments.server] if arguments.server else ["--endpoint", arguments.endpoint]
     how = ["--kubernetes"] * arguments.kubernetes + ["--any-release"] * arguments.any_release
     return shlex.join(
@@ -139,7 +139,7 @@ def _progress(
 
 
 def _played(cases: list[Case], work: Callable[[Case], CaseResult], jobs: int) -> Generator[CaseResult]:
-    """Play cases, ``jobs`` at a time; one at a time is played on this thread, so that Ctrl-C ends it at once."""
+    """Run ``jobs`` cases at a time. A single job runs on the current thread, so that Ctrl-C stops it immediately."""
     if jobs == 1:
         yield from map(work, cases)
         return
@@ -153,7 +153,7 @@ def _played(cases: list[Case], work: Callable[[Case], CaseResult], jobs: int) ->
 
 
 def _say(console: Console, result: CaseResult) -> None:
-    """Print one line for each case that is not simply the same, with its first differences."""
+    """Print the error of a case that could not run, and the first differences of each step."""
     if result.broken:
         console.print(f"{result.case.name}: could not be played: {result.broken}")
     for played in result.judged:

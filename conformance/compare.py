@@ -1,4 +1,4 @@
-"""Compare a recorded outcome with an observed one, but for declared fields, and tell where they differ."""
+"""Compare a recorded outcome with an observed outcome, ignoring the declared differences."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from .number_mapping import NumberMapping
 
 @dataclass(slots=True)
 class Difference:
-    """One place where two outcomes differ.  ``where`` is a field path, or ``status``, ``messages``, ``bytes``."""
+    """One difference between two outcomes. ``where`` is a field path, ``status``, ``messages`` or ``bytes``."""
 
     where: str
     recorded: str
@@ -25,8 +25,8 @@ class Difference:
 @dataclass(slots=True)
 class Comparison:
     differences: list[Difference] = field(default_factory=list)
-    declared: list[str] = field(default_factory=list)  # field paths that differed and may
-    normal: Outcome | None = None  # the observed outcome in the recordings' numbers
+    declared: list[str] = field(default_factory=list)  # the paths of fields with a permitted difference
+    normal: Outcome | None = None  # the observed outcome, with its numbers mapped to those of the recording
 
     @property
     def same(self) -> bool:
@@ -43,7 +43,7 @@ def compare(
 ) -> Comparison:
     """Compare two outcomes.
 
-    ``kind`` is the message class, or None for HTTP bodies; ``live``: both outcomes are of this moment.
+    ``kind`` is the message class, or None for HTTP bodies. ``live`` means that both outcomes come from running servers.
     """
     several = bool(numbers.members) or numbers.one_of_several
     where = Circumstances(numbers.shifted, bool(numbers.variables), live, several)
@@ -75,7 +75,7 @@ def normalise(answer: Answer, kind: type[Message] | None, numbers: NumberMapping
 
 
 def is_canonical(answer: Answer, kind: type[Message] | None) -> bool:
-    """Return whether bytes are as every protobuf library writes them: fields in order of number, known ones only."""
+    """Return whether a message has the canonical encoding: only known fields, in order of field number."""
     if kind is None or answer.body is None:
         return True
     try:
@@ -87,7 +87,7 @@ def is_canonical(answer: Answer, kind: type[Message] | None) -> bool:
 
 
 def sort_key(answer: Answer, kind: type[Message] | None) -> int:
-    """Return the order of messages that may come in any: by watch id, and within one as they came."""
+    """Return the sort key for unordered messages, which is the watch ID. Each watcher's messages keep their order."""
     if kind is None or answer.body is None:
         return 0
     return int(getattr(kind.FromString(answer.body), "watch_id", 0))
@@ -113,17 +113,17 @@ def _compare_status(recorded: Outcome, actual: Outcome, numbers: NumberMapping, 
 
 
 def _ended_here(status: Status) -> bool:
-    """Return whether the client gave up; grpcio calls that a deadline or a cancellation by chance."""
+    """Return whether the client ended the call. grpcio reports this unpredictably as a deadline or a cancellation."""
     return status.text is None and status.code in ("DeadlineExceeded", "Canceled")
 
 
 def fold(text: str) -> str:
-    """Replace the blanks that protobuf-go chooses per build (declared.toml: "error texts")."""
+    """Normalize the spaces that protobuf-go varies between builds (declared.toml: "error texts")."""
     return text.replace("\N{NO-BREAK SPACE}", " ")
 
 
 def web_body(body: bytes) -> tuple[str, list[str]]:
-    """Return head and body lines of an HTTP answer, with JSON written without optional blanks."""
+    """Return the head and the body lines of an HTTP response, with the whitespace in JSON normalized."""
     head, _, rest = body.partition(b"\n\n")
     return head.decode(errors="replace"), [_compact(line) for line in rest.decode("utf-8", "replace").split("\n")]
 
@@ -177,7 +177,7 @@ def _compare_answers(
 
 
 def field_differences(old: Message, new: Message, prefix: str = "") -> list[Difference]:
-    """Return the leaves that differ, by path; presence of empty sub-messages counts."""
+    """Return the differing leaf fields, by path. An empty submessage differs from a missing one."""
     found: list[Difference] = []
     for descriptor in old.DESCRIPTOR.fields:
         path = prefix + descriptor.name

@@ -1,4 +1,4 @@
-"""Apply the short list of permitted differences (declared.toml) to two decoded messages before they are compared."""
+"""Remove the permitted differences (declared.toml) from two decoded messages before they are compared."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ SOURCE = Path(__file__).with_name("declared.toml")
 
 @dataclass(frozen=True, slots=True)
 class Entry:
-    """One declared difference; ``path`` is the full name of a field."""
+    """One declared difference. ``path`` is the full name of a field."""
 
     path: str
     how: str
@@ -29,14 +29,17 @@ class Entry:
         return all(given or not wanted for wanted, given in demands)
 
     def permits(self, old: int, new: int, live: bool) -> bool:
-        """Return whether two numbers may differ: ``up to N less``; between two live servers, N either way."""
+        """Return whether a difference is within ``up to N less``.
+
+        Two live servers may differ by N in either direction.
+        """
         slack = int(self.how.split()[2]) if self.how.startswith("up to ") else 0
         return (-slack if live else 0) <= old - new <= slack
 
 
 @dataclass(frozen=True, slots=True)
 class Circumstances:
-    """The circumstances of a comparison: a shifted store, captured values, live servers, several members."""
+    """The conditions of a comparison: shifted counters, captured values, two live servers, or several members."""
 
     rebased: bool = False
     captured: bool = False
@@ -51,7 +54,7 @@ def entries() -> tuple[Entry, ...]:
 
 
 def excuse(recorded: Message, actual: Message, where: Circumstances) -> list[Entry]:
-    """Make declared fields of ``actual`` equal to ``recorded``'s, in place; return the entries that were needed."""
+    """Copy the declared fields that differ from ``recorded`` to ``actual``, and return the entries that were used."""
     known = {entry.path: entry for entry in entries() if entry.applies(where)}
     used: list[Entry] = []
     _excuse(recorded, actual, known, used, where.live)

@@ -1,4 +1,4 @@
-"""Delete everything cases leave on a server: keys, leases, alarms, users and roles; authentication is off again."""
+"""Delete the keys, leases, alarms, users and roles that cases leave on a server, and disable authentication."""
 
 from __future__ import annotations
 
@@ -17,13 +17,13 @@ GONE = (grpc.StatusCode.NOT_FOUND,)
 
 
 def switch_auth_off(channel: grpc.Channel, passwords: list[str]) -> None:
-    """Switch authentication off as root, to whom the cases gave these ``passwords``.  Raises grpc.RpcError."""
+    """Disable authentication as root. ``passwords`` are those that the cases set for root. Raises grpc.RpcError."""
     if token := root_token(channel, passwords):
         ask(channel, "Auth/AuthDisable", rpc.AuthDisableRequest(), rpc.AuthDisableResponse, token=token)
 
 
 def root_token(channel: grpc.Channel, passwords: list[str]) -> str:
-    """Return a token of root, who may have any of these passwords; "" while authentication is off.
+    """Try each of ``passwords`` and return a token for root, or an empty string if authentication is disabled.
 
     Raises grpc.RpcError.
     """
@@ -48,7 +48,7 @@ def disarm(channel: grpc.Channel) -> None:
 
 
 def empty_store(channel: grpc.Channel, spared: Callable[[bytes], bool] = lambda key: False) -> list[bytes]:
-    """Delete all keys and leases, but for ``spared`` keys and theirs; return the spared keys.  Raises grpc.RpcError."""
+    """Delete all keys and leases except ``spared`` keys and their leases. Return those keys. Raises grpc.RpcError."""
     everything = rpc.RangeRequest(key=b"\0", range_end=b"\0", keys_only=True)
     keys = [pair.key for pair in ask(channel, "KV/Range", everything, rpc.RangeResponse).kvs]
     left = [key for key in keys if spared(key)]
@@ -59,14 +59,14 @@ def empty_store(channel: grpc.Channel, spared: Callable[[bytes], bool] = lambda 
         _delete(channel, key)
     if not left:
         _delete(channel, b"\0", b"\0")
-    # the first revision of a case must not touch a key that the case watches
+    # Add two revisions, so that the revision at which a case starts does not affect a key that the case watches.
     ask(channel, "KV/Put", rpc.PutRequest(key=SEPARATOR), rpc.PutResponse)
     _delete(channel, SEPARATOR)
     return left
 
 
 def _revoke(channel: grpc.Channel, lease: int, left: list[bytes]) -> None:
-    """Revoke a lease that has none of these keys."""
+    """Revoke a lease unless one of the keys in ``left`` is attached to it."""
     if left:
         question = rpc.LeaseTimeToLiveRequest(ID=lease, keys=True)
         if set(ask(channel, "Lease/LeaseTimeToLive", question, rpc.LeaseTimeToLiveResponse).keys) & set(left):
@@ -102,7 +102,7 @@ def roles_of(channel: grpc.Channel) -> set[str]:
 
 
 def delete_users(channel: grpc.Channel, users: Iterable[str], roles: Iterable[str]) -> None:
-    """Delete these users and roles; authentication must be off, or the caller root.  Raises grpc.RpcError."""
+    """Delete these users and roles. The caller must be root if authentication is enabled. Raises grpc.RpcError."""
     for user in users:
         ask(channel, "Auth/UserDelete", rpc.AuthUserDeleteRequest(name=user), rpc.AuthUserDeleteResponse)
     for role in roles:

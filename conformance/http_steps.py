@@ -1,4 +1,4 @@
-"""Play the HTTP/1.1 steps of a case, for the JSON gateway and the health endpoints: one request per connection."""
+"""Run the HTTP/1.1 steps of a case (the JSON gateway and the health endpoints), with one request per connection."""
 
 from __future__ import annotations
 
@@ -21,9 +21,9 @@ def fetch(
     credentials: Credentials | None,
     timeout: float,
 ) -> bytes:
-    """Return an answer as one text: status line, headers in alphabetical order, blank line, body.
+    """Return a response as the status line, the sorted headers, a blank line and the body.
 
-    A stream without end is cut after ``timeout`` seconds; the answer is what has arrived by then, and may be empty.
+    An endless stream is cut off after ``timeout`` seconds. The result is what has arrived by then, and may be empty.
     """
     connection = _connection(address, credentials, timeout)
     try:

@@ -1,4 +1,4 @@
-"""Use one cluster for many cases, emptied after each: three members take seconds to start."""
+"""Reuse one cluster for many cases and empty it after each, because three members take seconds to start."""
 
 from __future__ import annotations
 
@@ -15,14 +15,14 @@ from .probe import MISSING, ask, members_of, probe
 from .target import ManagedTarget, Session
 
 OF_ALL_THERE_WAS = ("Maintenance.HashKV", "POST /v3/maintenance/hashkv")
-"""Calls whose answers depend on earlier cases, too."""
+"""Requests whose responses also depend on earlier cases."""
 
 
 @dataclass
 class Beginning:
-    """The state of a cluster of the judge's own before a case, which is restored after it.
+    """The state of a managed cluster before a case, which is restored after the case.
 
-    ``passwords``: those that the case gave to root, who alone can switch authentication off.
+    ``passwords`` are those that the case set for root. Only root can disable authentication.
     """
 
     channel: grpc.Channel
@@ -34,7 +34,10 @@ class Beginning:
         self.peer_urls = {member.ID: list(member.peerURLs) for member in members_of(self.channel)}
 
     def restore(self) -> None:
-        """Switch authentication off, restore the members, end a downgrade, empty the store.  Raises grpc.RpcError."""
+        """Disable authentication, restore the members, cancel any downgrade and empty the store.
+
+        Raises grpc.RpcError.
+        """
         switch_auth_off(self.channel, self.passwords)
         for member in members_of(self.channel):
             self._restore(member)
@@ -55,9 +58,9 @@ class Beginning:
 
 
 class LentCluster(ClusterSession):
-    """A cluster that is fresh for every case as far as clients see.
+    """A reusable cluster that appears new to each case.
 
-    ``back`` gets it when a case has ended and left nothing behind.
+    ``back`` is called with the cluster when a case has ended and the cleanup has succeeded.
     """
 
     def __init__(self, command: str, size: int, back: Callable[[LentCluster], object]) -> None:
@@ -65,7 +68,7 @@ class LentCluster(ClusterSession):
         self._back = back
 
     def begin(self) -> None:
-        """Prepare for a case: the first member leads, and revisions count from here."""
+        """Prepare for a case: make the first member the leader, and use the current revision as the base."""
         self._last = 0
         self._lead(1)
         channel = self._channel(self.address)
@@ -79,7 +82,7 @@ class LentCluster(ClusterSession):
         super().before(step, client)
 
     def close(self) -> None:
-        """Give the cluster back for the next case; end it when it cannot be emptied, or has lost a member."""
+        """Return the cluster for reuse, or stop it if it cannot be emptied or has lost a member."""
         try:
             self._beginning.restore()
             there = len(members_of(self._beginning.channel))
@@ -93,7 +96,7 @@ class LentCluster(ClusterSession):
 
 
 class KeptClusters:
-    """A target whose cases share a cluster, but for those with flags, restarts or numbers of a fresh one."""
+    """A target whose cases share a cluster, except for cases that need flags, restarts or a new cluster."""
 
     managed = True
 

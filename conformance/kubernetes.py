@@ -1,4 +1,4 @@
-"""Judge as Kubernetes' API server would: only the cases with its calls, and only the fields that it reads."""
+"""Limit testing to the requests that the Kubernetes API server sends and to the fields that it reads."""
 
 from __future__ import annotations
 
@@ -16,18 +16,18 @@ UNREAD_BY_COMPACTOR = re.compile(r"(cluster_id|member_id|raft_term|_revision|res
 
 
 def drop_unread(played: StepResult) -> None:
-    """Take back the differences in fields that an API server does not read."""
+    """Remove the differences in fields that the API server does not read."""
     if (found := played.comparison) is not None:
         found.differences = [each for each in found.differences if _is_read(each, played)]
 
 
 def _is_read(difference: Difference, played: StepResult) -> bool:
     where = difference.where
-    if COMPACTOR_KEY in played.step.request:  # the winner does not look at the answer of its put
+    if COMPACTOR_KEY in played.step.request:  # the winning compactor ignores the response to its put
         return not (UNREAD_BY_COMPACTOR.search(where) or (where == "responses" and _succeeded(played)))
-    if where.endswith("create_revision"):  # it tells a create from an update, in the event of a put
+    if where.endswith("create_revision"):  # used in a put event to distinguish a create from an update
         return where.endswith(".kv.create_revision") and difference.recorded != "0"
-    if where == "header.revision":  # not of a lease, nor where etcd gives none
+    if where == "header.revision":  # not read for a lease, or where etcd sends no revision
         return played.method != "Lease.LeaseGrant" and difference.recorded != "0"
     return not UNREAD.search(where)
 

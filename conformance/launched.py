@@ -1,4 +1,4 @@
-"""Start a server that takes etcd's flags, or one whose command says where its ports and data go."""
+"""Start a server with etcd's flags, or with a command that has placeholders for its ports and its data directory."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ PLACEHOLDER = re.compile(r"\{(port|peer|data|host|name|cluster)\}")
 
 
 def has_own_flags(command: str) -> bool:
-    """Return whether the command has placeholders.  Raises CannotJudge when a necessary one is missing."""
+    """Return whether the command has placeholders. Raises CannotJudge if a required placeholder is missing."""
     named = set(PLACEHOLDER.findall(command))
     if named and (missing := {"port", "data"} - named):
         raise CannotJudge(

@@ -1,4 +1,4 @@
-"""Call as a user of the server: each call carries the token for a name and password."""
+"""Authenticate as a user, and add the user's token to each request."""
 
 from __future__ import annotations
 
@@ -11,11 +11,11 @@ import grpc
 from pyetcd.pb import rpc_pb2 as rpc
 
 TOKEN_SECONDS = 60.0
-"""The time after which another token is asked for: those of official etcd end after five minutes."""
+"""A new token is requested after this many seconds. etcd's tokens expire after five minutes."""
 
 
 class Login:
-    """A name, its password, and the token they are given."""
+    """A user name and password, and their current token."""
 
     def __init__(self, name: str, password: str) -> None:
         self.name = name
@@ -25,7 +25,7 @@ class Login:
         self._lock = threading.Lock()
 
     def token(self, channel: grpc.Channel) -> str:
-        """Return a token that is valid for some minutes.  Raises grpc.RpcError."""
+        """Return a token that is valid for a few more minutes. Raises grpc.RpcError."""
         with self._lock:
             if time.monotonic() > self._until:
                 self._token = self._ask(channel)
@@ -33,7 +33,7 @@ class Login:
             return self._token
 
     def forget(self) -> None:
-        """Ask for another token with the next call: a server that was started again may not know this one."""
+        """Request a new token for the next call, because a restarted server may not know the current token."""
         self._until = 0.0
 
     def _ask(self, channel: grpc.Channel) -> str:
@@ -43,7 +43,7 @@ class Login:
 
 
 class _Details(NamedTuple):
-    """The description of a call that grpcio wants."""
+    """The call details that grpcio's interceptor interface requires."""
 
     method: str
     timeout: float | None
@@ -73,5 +73,5 @@ class _Tokens(
 
 
 def logged_in(channel: grpc.Channel, login: Login) -> grpc.Channel:
-    """Return the same channel, whose calls are those of this user."""
+    """Wrap a channel so that its requests are authenticated as this user."""
     return grpc.intercept_channel(channel, _Tokens(channel, login))

@@ -1,4 +1,4 @@
-"""Notice when the machine stood still: results that depend on seconds, as those of leases, mean nothing then."""
+"""Detect when the machine stalls, which invalidates results that depend on timing, such as lease expiry."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ POLL_SECONDS = 0.1
 
 
 class MachinePause:
-    """Watches the clock on a thread inside its ``with``; ``late`` is the most seconds by which it came too late."""
+    """Polls the clock on a thread during a ``with`` block. ``late`` is the longest scheduling delay in seconds."""
 
     def __enter__(self) -> MachinePause:
         self.late = 0.0

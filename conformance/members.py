@@ -1,4 +1,4 @@
-"""Run several members as one target: started for a case, killed, started again and led as its steps say."""
+"""Run a multi-node cluster for a case, whose steps can kill and restart members and choose the leader."""
 
 from __future__ import annotations
 
@@ -21,41 +21,41 @@ from .probe import Answer, ask
 from .text import MEMBER_ID
 
 ELECTION = ("--heartbeat-interval=200", "--election-timeout=2000")
-"""Long timeouts: a busy machine is no reason for an election."""
+"""Long timeouts, so that a busy machine does not cause elections."""
 READY_SECONDS, AGREE_SECONDS, POLL_SECONDS = 120.0, 60.0, 0.05
 CONNECTED_SECONDS = 7.0
-"""The pause after a start before members may come and go: etcd counts them as connected after five seconds."""
+"""The wait between a start and a membership change. etcd considers a member connected only after five seconds."""
 MEMBER_VERBS = (Verb.KILL, Verb.START, Verb.LEAD)
 ASKS_THE_LEADER = {"KV.Range", "KV.RangeStream", "KV.Put", "KV.DeleteRange", "KV.Txn"}
-"""Calls that see everything acknowledged before them, on whichever member, unless they are serializable."""
+"""Requests that see all earlier acknowledged writes on any member, unless they are serializable."""
 
 
 def answers_alone(step: Step) -> bool:
-    """Tell whether a member may answer without the leader.  A transaction without operations is serializable, too."""
+    """Return whether a member can respond without the leader. An empty transaction also counts as serializable."""
     is_empty = step.method == "KV.Txn" and "request_" not in step.request
     may_be_serializable = "serializable" in step.request or step.request.startswith("raw")
     return step.method not in ASKS_THE_LEADER or may_be_serializable or is_empty
 
 
 class ClusterSession:
-    """Fresh members, numbered from 1 in the order of their ids.
+    """A new cluster whose members are numbered from 1 in order of ID.
 
-    Client ``b2`` talks to member 2, ``b`` to the first.  The first leads until a step says otherwise.  A member's own
-    answers depend on how far it is: before such a call it hears of everything acknowledged.
+    Client ``b2`` connects to member 2, and client ``b`` to member 1. Member 1 is the leader until a step changes that.
+    Before a request that a member answers from its local state, the member catches up with all acknowledged writes.
     """
 
     credentials: Credentials | None = None
-    _token = ""  # of root, while authentication is on
+    _token = ""  # root's token, while authentication is enabled
 
     def __init__(self, command: str, flags: list[str], size: int) -> None:
         self._members = [EtcdProcess(command) for _ in range(size)]
-        names = [f"member-{number}" for number in range(size)]  # unlike all users, roles and keys of the cases
+        names = [f"member-{number}" for number in range(size)]  # distinct from all names in the cases
         founders = ",".join(f"{name}={each.advertised.peer}" for name, each in zip(names, self._members, strict=True))
         for name, member in zip(names, self._members, strict=True):
             member.flags = (f"--name={name}", f"--initial-cluster={founders}", *ELECTION, *flags)
         self._channels: dict[str, grpc.Channel] = {}
-        self._passwords: list[str] = []  # that the case gave to root
-        self._in_step = 0  # the member that is known to have everything acknowledged
+        self._passwords: list[str] = []  # the passwords that the case has set for root
+        self._in_step = 0  # the member that is known to have all acknowledged writes
         self._leader = self._term = 0
         try:
             self._start_all()
@@ -72,7 +72,7 @@ class ClusterSession:
         self._started = time.monotonic()
 
     def _numbered(self) -> NumberMapping:
-        """Bring the members into the order of their ids, and map their ids and names."""
+        """Sort the members by ID, and map their IDs and names to those of the recordings."""
         with connect(self._members[0].endpoint) as channel:
             found = ask(channel, "Cluster/MemberList", rpc.MemberListRequest(linearizable=True), rpc.MemberListResponse)
         order = [member.peerURLs[0] for member in found.members]
@@ -84,10 +84,10 @@ class ClusterSession:
             numbers.names.update({member.name: f"m{number}", **dict(urls)})
         return numbers
 
-    # -- what a player asks ------------------------------------------------------------------------------------------
+    # -- the Session interface ---------------------------------------------------------------------------------------
 
     def address_of(self, client: str) -> str:
-        """Return the address of the client's member, or of the first that runs while it does not."""
+        """Return the address of the client's member, or of the first running member if that member is down."""
         wanted = self._members[_number(client) - 1]
         return wanted.endpoint if wanted.process else self._members[self._running()[0] - 1].endpoint
 
@@ -95,7 +95,7 @@ class ClusterSession:
         self._passwords += ROOT_PASSWORD.findall(step.request)
         number = _number(client)
         if number != self._in_step:
-            self._in_step = 0  # a call that asks the leader may be refused before it does
+            self._in_step = 0  # a linearizable request can be rejected before it reaches the leader
             if step.verb not in MEMBER_VERBS and answers_alone(step):
                 self._catch_up(self.address_of(client))
                 self._in_step = number
@@ -103,7 +103,7 @@ class ClusterSession:
             time.sleep(max(0, self._started + CONNECTED_SECONDS - time.monotonic()))
 
     def _catch_up(self, address: str) -> None:
-        """Read from the cluster, so that this member has everything acknowledged; a refusal comes after it, too."""
+        """Send a linearizable read, so that the member catches up. It does so even if it then rejects the read."""
         with suppress(grpc.RpcError):
             ask(self._channel(address), "KV/Range", rpc.RangeRequest(key=b"\0", count_only=True), rpc.RangeResponse)
 
@@ -115,9 +115,9 @@ class ClusterSession:
         self._lead(1)
 
     def change(self, step: Step) -> None:
-        """Kill, start or lead a member.
+        """Kill a member, start it, or make it the leader.
 
-        With one member down no other is killed: two sides without a quorum tell nothing.
+        No member is killed while another is down, because clusters without a quorum cannot be compared.
         """
         self._in_step, member = 0, self._members[step.member - 1]
         if step.verb is Verb.LEAD:
@@ -133,7 +133,7 @@ class ClusterSession:
         return [number for number, member in enumerate(self._members, 1) if member.process is not None]
 
     def _lead(self, number: int) -> None:
-        """Have this member lead; return when all that run say so."""
+        """Make this member the leader, and wait until all running members agree."""
         wanted = [*self.numbers.members][number - 1]
 
         def leads() -> bool:
@@ -155,11 +155,11 @@ class ClusterSession:
             self._ask_as_root(channel, "Maintenance/MoveLeader", move, rpc.MoveLeaderResponse)
 
     def disturbed(self) -> bool:
-        """Return whether there was an election that no step asked for, and that the other side had not."""
+        """Return whether there was an election that no step requested."""
         return any(status.raftTerm != self._term for status in self._statuses())
 
     def _statuses(self) -> list[rpc.StatusResponse]:
-        """Return the status of all members that run; none while one of them does not answer."""
+        """Return the status of all running members, or an empty list if any of them does not respond."""
         addresses = [self._members[number - 1].endpoint for number in self._running()]
         try:
             return [
@@ -170,7 +170,7 @@ class ClusterSession:
             return []
 
     def _ask_as_root(self, channel: grpc.Channel, path: str, request: Message, kind: type[Answer]) -> Answer:
-        """Call as root, with a new token when the last one has ended.  Raises grpc.RpcError."""
+        """Send a request as root, with a new token if the previous token has expired. Raises grpc.RpcError."""
         try:
             return ask(channel, path, request, kind, token=self._token)
         except grpc.RpcError:
@@ -188,7 +188,7 @@ class ClusterSession:
         self.end()
 
     def end(self) -> None:
-        """End all members, however far the start came."""
+        """Stop all members, even if the start was incomplete."""
         for channel in self._channels.values():
             abandon(channel)
         for member in self._members:

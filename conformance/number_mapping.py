@@ -1,8 +1,8 @@
-"""Translate one server's numbers to the recordings' numbers.
+"""Translate between the IDs and counters of a server and those in the recordings.
 
-A recording holds the identity and counters of a fresh official member.  Another endpoint has its own ids, and a store
-that has served before starts at a higher revision, term and log index.  Which fields carry which counter is a table
-here; a case's requests are shifted forward with it and the answers back, and then bytes are compared with bytes.
+A recording has the identity and the counters of a new etcd member. Another server has its own IDs, and a store that has
+been used starts at a higher revision, term and log index. ``KINDS`` lists the fields that hold each counter. Requests
+are shifted forward and responses are shifted back, so that the bytes can be compared exactly.
 """
 
 from __future__ import annotations
@@ -59,24 +59,24 @@ KINDS: dict[str, str] = {
 }
 
 REVISION_FAR = 2**62
-"""The first revision that is meant to be impossible and is not shifted."""
+"""Revisions from this value upward are deliberately out of range, and are not shifted."""
 
 OF_ELECTIONS = ("raft_term", "raft_index")
-"""Counters that grow with each election: several members hold some by themselves, so only their presence counts."""
+"""Counters that grow with each election. A cluster can hold extra elections, so only their presence is compared."""
 
 JSON_OF_ELECTIONS = re.compile(r'("(?:raft_?term|raftIndex|raftAppliedIndex)": ?)"[1-9]\d*"', re.IGNORECASE)
 JSON_NAME = re.compile(r'("name": ?)"([^"]*)"')
 
 ALONE_AND_FIRST = "//localhost:", "//m1:"
-"""The beginning of URLs of a member alone, and its replacement among several members: the first."""
+"""The URL prefix of a single node, and the prefix of the first member that replaces it in a cluster."""
 
 HEX_DIGITS_MIN = 8
-"""The least length of a captured number that is looked for in hexadecimal inside byte strings."""
+"""The minimum number of hexadecimal digits for a captured number to be searched for inside byte strings."""
 
 
 @dataclass
 class Variable:
-    """A value that legitimately varies: the recorded one and this server's."""
+    """A value that is allowed to vary, as recorded and as this server returned it."""
 
     recorded: int | str
     actual: int | str
@@ -84,7 +84,7 @@ class Variable:
 
 @dataclass
 class NumberMapping:
-    """The shifts between the recordings and one server; all zero for a fresh managed member."""
+    """The offsets between the recordings and one server. They are all zero for a new managed member."""
 
     cluster_id: int = CLUSTER_ID
     member_id: int = MEMBER_ID
@@ -93,13 +93,13 @@ class NumberMapping:
     raft_index: int = 0
     auth_revision: int = 0
     names: dict[str, str] = field(default_factory=dict)  # member name and URLs: this server's → the recordings'
-    members: dict[int, int] = field(default_factory=dict)  # ids of several members → theirs in the recordings
-    one_of_several: bool = False  # where the recordings' member is alone
+    members: dict[int, int] = field(default_factory=dict)  # member IDs in a cluster → IDs in the recordings
+    one_of_several: bool = False  # the server is in a cluster, but the recordings are of a single node
     variables: dict[str, Variable] = field(default_factory=dict)
 
     @property
     def shifted(self) -> bool:
-        """Whether the store has counters of its own, so that hashes over revisions cannot be the recorded ones."""
+        """Whether any counter has an offset, in which case hashes over revisions cannot match the recordings."""
         return bool(self.revision or self.raft_term or self.raft_index or self.auth_revision)
 
     @property
@@ -119,7 +119,7 @@ class NumberMapping:
         return known | {name: variable.actual for name, variable in self.variables.items()}
 
     def request(self, message: Message) -> Message:
-        """Turn recorded numbers into this server's, in place."""
+        """Convert the recorded numbers in a request to this server's numbers, in place."""
         if self.shifted:
             _walk(message, self._forth)
         if self.names:
@@ -133,7 +133,7 @@ class NumberMapping:
         return message
 
     def answer(self, body: bytes, kind: type[Message]) -> bytes:
-        """Turn this server's bytes into the recordings' numbers; leave bytes that are no message as they are."""
+        """Convert the numbers in a response to those of the recordings. Invalid messages are returned unchanged."""
         if self.idle:
             return body
         try:
@@ -147,13 +147,13 @@ class NumberMapping:
         return message.SerializeToString()
 
     def text(self, text: str) -> str:
-        """Translate JSON bodies and status texts: ids, captured values, and names that only several members have."""
+        """Translate the IDs, the captured values and the cluster member names in a JSON body or a status message."""
         for actual, recorded in self._texts():
             text = text.replace(actual, recorded)
         return self._of_several(text) if self.members else text
 
     def _of_several(self, text: str) -> str:
-        """Translate elections, names and URLs of several members in JSON."""
+        """Translate the election counters, member names and URLs of a multi-node cluster in JSON."""
         text = JSON_OF_ELECTIONS.sub(r'\g<1>"1"', text)
         text = JSON_NAME.sub(lambda found: f'{found[1]}"{self.names.get(found[2], found[2])}"', text)
         for url in filter(lambda name: "://" in name, self.names):
@@ -162,7 +162,7 @@ class NumberMapping:
 
     def _texts(self) -> list[tuple[str, str]]:
         pairs = [(str(self.cluster_id), str(CLUSTER_ID)), (str(self.member_id), str(MEMBER_ID))]
-        pairs = [pair for pair in pairs if pair[0] != "0"]  # a server without ids
+        pairs = [pair for pair in pairs if pair[0] != "0"]  # the server does not report IDs
         pairs += [(str(id), str(recorded)) for id, recorded in self.members.items()]
         for variable in self.variables.values():
             pairs.append((str(variable.actual), str(variable.recorded)))
@@ -202,9 +202,9 @@ class NumberMapping:
 
 
 def _sort_members(message: Message) -> None:
-    """Sort the members: they come in the order of their ids, which every cluster has of its own."""
+    """Sort the members by their mapped IDs. Servers list them by actual ID, which differs between clusters."""
     if "members" in message.DESCRIPTOR.fields_by_name:
-        members = getattr(message, "members")  # noqa: B009  not every message has them
+        members = getattr(message, "members")  # noqa: B009  not every message has this field
         members.sort(key=lambda member: member.ID)
 
 
@@ -213,7 +213,7 @@ def _hex(value: int) -> str:
 
 
 def leaves(message: Message) -> list[tuple[Message, FieldDescriptor, object]]:
-    """Return all plain values in a message, with the message and the field that hold them."""
+    """Return all scalar values in a message, each with the message and the field that hold it."""
     found: list[tuple[Message, FieldDescriptor, object]] = []
     for descriptor, value in message.ListFields():
         if descriptor.message_type is not None and descriptor.message_type.GetOptions().map_entry:

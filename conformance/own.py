@@ -1,4 +1,4 @@
-"""Know the judge's own work on a server, read from its calls, so that nobody else's is deleted."""
+"""Track what the test run creates on a server, so that the cleanup deletes no data of other clients."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ USER, ROLE = "etcdserverpb.AuthUserAddRequest.name", "etcdserverpb.AuthRoleAddRe
 
 
 class Own:
-    """The keys, users and roles that the noted steps may have made."""
+    """The keys, users and roles that the steps so far may have created."""
 
     def __init__(self) -> None:
         self.users: set[str] = set()
@@ -25,12 +25,12 @@ class Own:
         self._any_key = False
 
     def note(self, step: Step) -> None:
-        """Add everything that this step may make."""
+        """Record everything that this step may create."""
         rpc, request = asked(step)
-        if request is None:  # bytes that only the server may be able to read
+        if request is None:  # the server may still be able to parse these bytes
             self._any_key = self._any_key or (rpc is not None and rpc.name == "KV.Put")
             return
-        if isinstance(request, LockRequest | CampaignRequest):  # they put a key below the name
+        if isinstance(request, LockRequest | CampaignRequest):  # these put a key under the name
             self._stems.add(request.name + b"/")
         for _, field, value in leaves(request):
             if isinstance(value, bytes) and field.full_name == KEY:
@@ -39,10 +39,10 @@ class Own:
                 (self.users if field.full_name == USER else self.roles).add(str(value))
 
     def _note_key(self, key: bytes) -> None:
-        """Add one key, or the beginning of those of a row of calls."""
+        """Record one key, or the common prefix of the keys of a ``fill`` step."""
         stem, row, _ = key.partition(b"{i")
         (self._stems if row else self._keys).add(stem)
 
     def has(self, key: bytes) -> bool:
-        """Return whether this key may be the judge's."""
+        """Return whether the test run may have created this key."""
         return self._any_key or key in self._keys or any(key.startswith(stem) for stem in self._stems)

@@ -1,4 +1,4 @@
-"""Parse the text of a case.  The form is described in README.md; every error names file and line."""
+"""Parse case files, whose format is described in README.md. Every error names the file and the line."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ _SIZE = re.compile(r"\((\d+) bytes\)$")
 
 
 class CaseError(ValueError):
-    """A case file that cannot be read: ``file:line: sentence``."""
+    """A case file is invalid. The message has the form ``file:line: description``."""
 
 
 def load(path: Path, root: Path) -> Case:
@@ -48,7 +48,7 @@ def parse_case(text: str, path: Path, name: str) -> Case:
 
 
 class _Reader:
-    """Collects lines into steps; outcome lines (``>``, ``=``, ``!``) belong to the step above them."""
+    """Collects lines into steps. Outcome lines (``>``, ``=``, ``!``) belong to the step above them."""
 
     def __init__(self, path: Path) -> None:
         self.path = path

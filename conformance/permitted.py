@@ -1,7 +1,7 @@
-"""Decide which calls a server that others own may get: by RPC, and by the survey's findings.
+"""Decide which requests may be sent to an external server, based on the RPC and on the survey of the server.
 
-Nothing is sent that could not be taken back with certainty, or that relies on a refusal: a member alone refuses to be
-removed, one of three goes.  The judge's own servers get every call.
+A request is not sent if it cannot be undone reliably, or if it is safe only when the server rejects it. For example, a
+single node rejects its own removal, but a member of three is removed. Managed servers receive all requests.
 """
 
 from __future__ import annotations
@@ -30,7 +30,7 @@ NO_HTTP = "it goes over HTTP/1.1, which is not judged on a Unix socket or with a
 UNKNOWN = "nobody knows what such a call does"
 
 Condition = Callable[[Survey, Any], str]
-"""Returns why a call may not be sent, or "", from the survey and the request, which is None when it is not readable."""
+"""Returns why a request may not be sent, or an empty string. The request is None if it cannot be parsed."""
 
 
 def _free(survey: Survey, request: Message | None) -> str:
@@ -38,7 +38,7 @@ def _free(survey: Survey, request: Message | None) -> str:
 
 
 def undecided(survey: Survey, request: Message | None) -> str:
-    """Refuse calls of services whose calls are entered one by one."""
+    """Reject an unlisted RPC of a service whose RPCs are listed individually."""
     return UNKNOWN
 
 
@@ -73,9 +73,9 @@ def _users(survey: Survey, request: Message | None) -> str:
 
 
 def _switch(survey: Survey, request: Message | None) -> str:
-    """Permit to switch authentication on an unused server.
+    """Permit enabling or disabling authentication only on an unused server, and only without a client certificate.
 
-    A client certificate speaks for a user as soon as authentication is on: no recorded caller has one.
+    With authentication enabled, a client certificate identifies a user. The recordings were made without one.
     """
     return "" if survey.unused and not survey.credentials.certificate else LOCKED_OUT
 
@@ -100,11 +100,11 @@ TABLE: Mapping[str, Condition] = {
     "Auth.AuthEnable": _switch,
     "Auth.AuthDisable": _switch,
 }
-"""The conditions by RPC, or by service where they are all the same."""
+"""The condition for each RPC, or for an entire service if all its RPCs have the same condition."""
 
 
 def forbidden(survey: Survey, step: Step) -> str:
-    """Return why this step may not be played on the surveyed server; "" when it may."""
+    """Return why this step may not run on the surveyed server, or an empty string if it may."""
     if step.verb is Verb.HTTP and (survey.user or survey.unix):
         return NO_HTTP
     if survey.user and "token" in step.options:
@@ -114,6 +114,6 @@ def forbidden(survey: Survey, step: Step) -> str:
 
 
 def _condition(known: Rpc) -> Condition:
-    """Return the condition of the RPC; of one that no descriptor knows, that of its service."""
+    """Return the condition for an RPC, or the condition for its service if the RPC is not listed."""
     service = known.path.split("/")[1].rpartition(".")[2]
     return TABLE.get(known.name) or TABLE.get(service, _free)

@@ -1,4 +1,4 @@
-"""Play the steps of a case on one server: its clients, its open calls, its captured values."""
+"""Run the steps of a case on one server, and keep track of its clients, open calls and captured values."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ _CLIENT_OPTIONS = {"timeout", "gzip"}
 
 @dataclass(slots=True)
 class StepResult:
-    """The outcome of one step; ``comparison`` is None while recording."""
+    """The outcome of one step. ``comparison`` is None during recording."""
 
     step: Step
     method: str
@@ -41,14 +41,14 @@ class Player:
     """The clients and open calls of one case."""
 
     def __init__(self, session: Session, recording: bool, lenient: bool = False) -> None:
-        """``lenient``: an answer without the captured value gives a stand-in, for random scripts."""
+        """With ``lenient``, which is for random scripts, a missing captured value is replaced with a placeholder."""
         self.session = session
         self.recording = recording
         self.lenient = lenient
         self.numbers: NumberMapping = replace(session.numbers, variables={})
         self._channels: dict[str, grpc.Channel] = {}
         self._calls: dict[str, tuple[Call, Rpc]] = {}
-        self._callers: dict[str, str] = {}  # of open calls: name → client
+        self._callers: dict[str, str] = {}  # the name of each open call → its client
         self._handlers: dict[Verb, Callable[[Step], Outcome | None]] = {
             Verb.CALL: self._call,
             Verb.FILL: self._fill,
@@ -68,7 +68,7 @@ class Player:
         }
 
     def step(self, step: Step) -> StepResult | None:
-        """Play one step; return a result for those that judge."""
+        """Run one step. Return a result if the step has an outcome to compare."""
         self.session.before(step, self._callers.get(step.name, step.client))
         outcome = self._handlers[step.verb](step)
         if step.verb not in RECORDED:
@@ -187,7 +187,7 @@ class Player:
         body = fetch(address, method, path, headers, self._plain(step.request), self.session.credentials, seconds)
         return Outcome((Answer(body, len(body)),) if body else ())
 
-    # -- details ----------------------------------------------------------------------------------------------------
+    # -- helpers ----------------------------------------------------------------------------------------------------
 
     def _channel(self, client: str) -> grpc.Channel:
         if client not in self._channels:
@@ -210,7 +210,7 @@ class Player:
         return metadata, float(timeout) if timeout else None, "gzip" in step.options
 
     def _plain(self, text: str) -> str:
-        """Replace ``$name`` wherever it stands: metadata and JSON know no quoting."""
+        """Replace ``$name`` everywhere, even inside quotes. This is used for metadata and JSON."""
         for name, value in self.numbers.constants().items():
             text = text.replace(f"${name}", str(value))
         return text
@@ -242,7 +242,7 @@ class Player:
         step.captured = {name: self.numbers.variables[name].recorded for name in step.captures}
 
     def _of_any_cluster(self, answer: Answer, kind: type[Message] | None) -> Answer:
-        """Return the answer to record: a member alone as it is, of several with mapped ids and URLs."""
+        """Return the response to record. For a multi-node cluster, its IDs and URLs are mapped first."""
         return normalise(answer, kind, replace(self.numbers, variables={})) if self.numbers.members else answer
 
 
@@ -254,7 +254,7 @@ def shorten(answer: Answer) -> Answer:
 
 
 def at_path(message: Message, path: str) -> int | str:
-    """Return the value at ``members[1].ID`` of a message; bytes come as text.
+    """Return the value at a path such as ``members[1].ID`` in a message. Bytes are decoded to text.
 
     >>> from pyetcd.pb import rpc_pb2
     >>> at_path(rpc_pb2.LeaseLeasesResponse(leases=[{"ID": 5}]), "leases[0].ID")

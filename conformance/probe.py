@@ -1,4 +1,4 @@
-"""Ask an endpoint before a run which server it is."""
+"""Query the version, IDs and counters of an endpoint before a run."""
 
 from __future__ import annotations
 
@@ -15,25 +15,25 @@ from .client import status_of
 from .number_mapping import NumberMapping
 
 FRESH_TERM, FRESH_INDEX = 2, 4
-"""The values of raft_term and raftIndex at a fresh single member."""
+"""The values of raft_term and raftIndex on a new single node."""
 MISSING = (grpc.StatusCode.UNIMPLEMENTED,)
-"""The code with which a server answers for a service that it does not have."""
+"""The status code for a service that the server does not implement."""
 ONLY_KUBERNETES = "the server has no DeleteRange, so it is judged by what Kubernetes asks and reads (--kubernetes)"
 
 Answer = TypeVar("Answer", bound=Message)
 
 
 class CannotJudge(RuntimeError):
-    """The endpoint cannot be judged at all: one sentence for the user, exit code 2."""
+    """The endpoint cannot be tested. The message is one sentence for the user, and the exit status is 2."""
 
 
 class InUse(CannotJudge):
-    """Others write to the endpoint: the run ends before it touches their keys."""
+    """Other clients write to the endpoint. The run stops without touching their keys."""
 
 
 @dataclass
 class Probe:
-    """The version, numbers and members that an endpoint named."""
+    """The version, numbers and members that an endpoint reported."""
 
     version: str
     numbers: NumberMapping
@@ -41,7 +41,7 @@ class Probe:
 
 
 def probe(channel: grpc.Channel) -> Probe:
-    """Ask and change nothing.  Raises CannotJudge when the endpoint does not answer as etcd."""
+    """Query the endpoint without modifying it. Raises CannotJudge if it does not respond like an etcd member."""
     everything = rpc_pb2.RangeRequest(key=b"\0", count_only=True)
     try:
         auth = ask(channel, "Auth/AuthStatus", rpc_pb2.AuthStatusRequest(), rpc_pb2.AuthStatusResponse, none_if=MISSING)
@@ -65,7 +65,7 @@ def probe(channel: grpc.Channel) -> Probe:
 
 
 def _names(member: rpc_pb2.Member) -> dict[str, str]:
-    """Map this server's name and URLs to the recordings'; empty when they are the same."""
+    """Map this server's name and URLs to those of the recordings. Values that already match are omitted."""
     pairs = {member.name: NAME}
     pairs.update(dict.fromkeys(member.clientURLs[:1], LOCALHOST.client))
     pairs.update(dict.fromkeys(member.peerURLs[:1], LOCALHOST.peer))
@@ -73,9 +73,9 @@ def _names(member: rpc_pb2.Member) -> dict[str, str]:
 
 
 def members_of(channel: grpc.Channel) -> list[rpc_pb2.Member]:
-    """Return all members, in the order of their ids.  Raises grpc.RpcError.
+    """Return all members in order of ID, or an empty list if the server has no Cluster service.
 
-    There are none where the server has no such service.
+    Raises grpc.RpcError.
     """
     request = rpc_pb2.MemberListRequest()
     return list(ask(channel, "Cluster/MemberList", request, rpc_pb2.MemberListResponse, none_if=MISSING).members)
@@ -91,7 +91,7 @@ def ask(
     seconds: float = 10,
     none_if: Container[grpc.StatusCode] = (),
 ) -> Answer:
-    """Make a unary call; ``none_if``: codes that stand for an empty answer.  Raises grpc.RpcError."""
+    """Make a unary call. A status code in ``none_if`` yields an empty response. Raises grpc.RpcError."""
     metadata = [("token", token)] if token else []
     call = channel.unary_unary("/etcdserverpb." + path)
     try:
@@ -103,7 +103,7 @@ def ask(
 
 
 def serves_only_kubernetes(channel: grpc.Channel) -> bool:
-    """Return whether the server deletes only inside transactions, as kine does; it is asked to delete no key."""
+    """Return whether the server deletes keys only in transactions, as kine does. The test request deletes nothing."""
     try:
         ask(channel, "KV/DeleteRange", rpc_pb2.DeleteRangeRequest(), rpc_pb2.DeleteRangeResponse)
     except grpc.RpcError as error:
@@ -112,7 +112,7 @@ def serves_only_kubernetes(channel: grpc.Channel) -> bool:
 
 
 def is_missing(error: grpc.RpcError) -> bool:
-    """Return whether the server does not have the call; kine says so in words, with the code Unknown."""
+    """Return whether the server does not implement the RPC. kine reports this as Unknown, with a message."""
     in_words = error.code() is grpc.StatusCode.UNKNOWN and "is not supported" in (error.details() or "")
     return in_words or error.code() in MISSING
 
@@ -126,7 +126,7 @@ def cannot_answer(error: grpc.RpcError) -> str:
 
 
 def _hint(text: str) -> str:
-    """Explain a mismatch of TLS with a way out."""
+    """Return a hint for fixing a TLS mismatch."""
     if "CERTIFICATE_VERIFY_FAILED" in text:
         return "; its certificate is not one of --cacert, or not for this host"
     if "WRONG_VERSION_NUMBER" in text or "Handshake read failed" in text:

@@ -1,4 +1,4 @@
-"""Record outcomes from official etcd into case files; a case is written only when a second play agrees."""
+"""Record etcd's outcomes in case files. A case is written only if a second run gives the same outcomes."""
 
 from __future__ import annotations
 
@@ -14,9 +14,9 @@ RELEASE = "3.7.1"
 
 
 def record(case: Case, target: Target) -> CaseResult:
-    """Play to record, play again to check, and write the file; return the result of the check.
+    """Record a case, replay it as a check, and write its file. Return the result of the check.
 
-    A case that did not repeat is not written: its differences say what varies.
+    A case that is not reproducible is not written, and its differences show what varies.
     """
     fresh = copy.deepcopy(case)
     for step in fresh.steps:

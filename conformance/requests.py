@@ -1,4 +1,4 @@
-"""Find the RPC and request of a step, however it is written: as text or bytes, by name, by path, or as JSON."""
+"""Determine the RPC and the request of a step, whether it is written as text, bytes or JSON, and by name or by path."""
 
 from __future__ import annotations
 
@@ -34,13 +34,13 @@ IN_JSON = {
     "auth/enable": "Auth.AuthEnable",
     "auth/disable": "Auth.AuthDisable",
     "auth/role/add": "Auth.RoleAdd",
-    "auth/": "Auth.UserAdd",  # for all others of this service
+    "auth/": "Auth.UserAdd",  # stands for all other Auth RPCs
 }
-"""Paths of the JSON gateway whose calls write or change more than keys; the first that fits counts."""
+"""The JSON gateway paths whose RPCs write keys or need a safety check. The first match is used."""
 
 
 class _Any(dict[str, int | str]):
-    """A value for every variable: which one it will be does not matter here."""
+    """Provides a dummy value for every variable, because the actual values do not matter here."""
 
     def __missing__(self, name: str) -> int:
         return 1
@@ -50,10 +50,10 @@ class _Any(dict[str, int | str]):
 
 
 def asked(step: Step) -> tuple[Rpc | None, Message | None]:
-    """Return the RPC, None where it is none that matters, and its request, None where it cannot be read."""
+    """Return the RPC, or None if it is irrelevant, and the request, or None if it cannot be parsed."""
     if step.verb is Verb.HTTP:
         return _over_http(step)
-    if not step.method:  # it goes on with a call that was begun
+    if not step.method:  # the step continues an open call
         return None, None
     known = BY_PATH.get(step.method) or rpc_for(step.method)
     return known, _request(step.request, known)
@@ -69,7 +69,7 @@ def _request(text: str, known: Rpc) -> Message | None:
 
 
 def _over_http(step: Step) -> tuple[Rpc | None, Message | None]:
-    """Find the RPC by the path alone, whatever the method and the headers: a WebSocket begins as a GET."""
+    """Determine the RPC from the path alone, ignoring the method and headers, because a WebSocket begins as a GET."""
     path = normpath(unquote(step.method.lower()))
     found = next((RPCS[name] for part, name in IN_JSON.items() if part in path), None)
     if found is None:
@@ -81,7 +81,7 @@ def _over_http(step: Step) -> tuple[Rpc | None, Message | None]:
 
 
 def guarded(key: bytes, revision: int, change: rpc_pb2.RequestOp) -> rpc_pb2.TxnRequest:
-    """Return the transaction by which Kubernetes changes a key that it knows at this revision, or creates one at 0."""
+    """Return the transaction with which Kubernetes changes a key at a known revision, or creates it at revision 0."""
     condition = rpc_pb2.Compare(target="MOD", key=key, mod_revision=revision)
     read = [rpc_pb2.RequestOp(request_range={"key": key})] if revision else []
     return rpc_pb2.TxnRequest(compare=[condition], success=[change], failure=read)

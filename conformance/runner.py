@@ -1,4 +1,4 @@
-"""Play cases against a target."""
+"""Run cases against a target."""
 
 from __future__ import annotations
 
@@ -26,11 +26,11 @@ STOOD_STILL_SECONDS = 0.5
 
 @dataclass(slots=True)
 class CaseResult:
-    """The steps of one case as they were judged.
+    """The results of the steps of one case.
 
-    broken    a sentence when the case could not be played to its end
-    skipped   why the case was not played at all
-    left_out  steps that were not, by the reason
+    - ``broken`` is the error message if the case could not run to its end.
+    - ``skipped`` is the reason if the case was not run at all.
+    - ``left_out`` counts the skipped steps by reason.
     """
 
     case: Case
@@ -46,7 +46,7 @@ class CaseResult:
 
     @property
     def notes(self) -> list[str]:
-        """Sentences about the steps that were left out."""
+        """Messages about the skipped steps."""
         return [f"{count} steps left out, because {reason}" for reason, count in self.left_out.items()]
 
     @property
@@ -55,10 +55,10 @@ class CaseResult:
 
 
 def play(case: Case, target: Target, recording: bool = False, *, kubernetes: bool = False) -> CaseResult:
-    """Run one case.  Never raises for what the server does; a server that cannot start makes the case broken.
+    """Run one case. Server failures, including a failure to start, are reported in the result and not raised.
 
-    A case that differs is run again when the machine stood still meanwhile: leases end, and calls time out.
-    ``kubernetes``: only what an API server asks and reads is judged.
+    A case that differs is repeated if the machine stalled during the run, because a stall expires leases and causes
+    timeouts. With ``kubernetes``, only the requests and fields that the API server uses are tested.
     """
     if kubernetes and not case.kubernetes:
         return CaseResult(case, skipped=NOT_ITS_CALLS)
@@ -97,7 +97,7 @@ def _play(case: Case, target: Target, recording: bool) -> CaseResult:
 
 
 def story_for(case: Case, target: Target) -> Story:
-    """Return the part of the case that can be played there."""
+    """Return the part of the case that can run on ``target``."""
     if "managed" in case.needs and not target.managed:
         return Story([], skipped="it needs a server started by this tool")
     if isinstance(target, ManagedTarget) and has_own_flags(target.command) and (case.flags or case.members > 1):
@@ -121,7 +121,7 @@ def _play_on(steps: Sequence[Step], session: Session, result: CaseResult, record
 
 
 def _said(error: Exception) -> str:
-    """Return one line of an error: grpcio's own text has five, and a server's log has many."""
+    """Summarize an error in one line. grpcio's message has five lines, and a server's log has many more."""
     if isinstance(error, NotReady):
         return error.sentence
     if isinstance(error, grpc.RpcError):

@@ -1,4 +1,4 @@
-"""Read the RPCs of an etcd member from the message descriptors: path, shape, request and response classes."""
+"""List etcd's RPCs from the protobuf descriptors, with their paths, streaming types and message classes."""
 
 from __future__ import annotations
 
@@ -46,7 +46,7 @@ RPCS: dict[str, Rpc] = _rpcs()
 
 
 def rpc_for(name: str) -> Rpc:
-    """Return the RPC of a short name; one that starts with ``/`` is a path no descriptor knows (a unary call).
+    """Return the RPC for a short name. A name that starts with ``/`` is used as the path of an unknown unary RPC.
 
     >>> rpc_for("KV.Range").path
     '/etcdserverpb.KV/Range'

@@ -1,6 +1,6 @@
-"""Read everything a watch stream has to say: the answer to a progress request stands behind all events before it.
+"""Read all pending responses of a watch stream, using the fact that a progress response follows all earlier events.
 
-Nothing here is judged by the clock alone: a server that is slow because the machine is busy gets the time it needs.
+No decision depends on a timeout alone, so a server on a busy machine gets the time that it needs.
 """
 
 from __future__ import annotations
@@ -13,16 +13,16 @@ from .case import Outcome
 from .client import Call, outcome_of
 
 POLL_SECONDS = 0.12
-"""More than the 0.1 seconds after which official etcd turns to watchers that are behind."""
+"""Longer than the 0.1 s interval at which etcd serves unsynced watchers."""
 SILENT_POLLS = 2
 PROGRESS = rpc_pb2.WatchRequest(progress_request=rpc_pb2.WatchProgressRequest()).SerializeToString()
 
 
 def settle(call: Call, roundtrip: Callable[[], object]) -> Outcome:
-    """Ask for progress until the stream answers: everything before that answer is all there is.
+    """Request progress until the stream responds, and return all messages before that response.
 
-    A stream with a watcher that is not synced stays silent; then two polls in silence have to do, after each of which
-    the server has answered another call (``roundtrip``).
+    A stream with an unsynced watcher does not respond. In that case, stop after two silent polls. After each poll,
+    ``roundtrip`` makes another call to confirm that the server is responsive.
     """
     bodies: list[bytes] = []
     silent = 0
@@ -41,9 +41,10 @@ def settle(call: Call, roundtrip: Callable[[], object]) -> Outcome:
 
 
 def next_answer(call: Call, timeout: float, or_late: bool = True) -> bytes | None:
-    """Return the next message that is not the late answer to a progress request of settle().
+    """Return the next message, skipping late responses to the progress requests of settle().
 
-    ``or_late``: when nothing but such an answer comes it is taken for one that the case itself asked for.
+    With ``or_late``, such a response is returned if nothing else arrives, because the case itself may have requested
+    it.
     """
     late = None
     while (body := call.next(timeout)) is not None and call.unanswered and is_progress(body):
@@ -53,6 +54,6 @@ def next_answer(call: Call, timeout: float, or_late: bool = True) -> bytes | Non
 
 
 def is_progress(body: bytes) -> bool:
-    """Return whether a message answers a progress request: nothing but a header and watch id -1."""
+    """Return whether a message is a progress response, which has only a header and watch ID -1."""
     answer = rpc_pb2.WatchResponse.FromString(body)
     return answer.watch_id == -1 and not (answer.created or answer.canceled or answer.events)

@@ -1,4 +1,4 @@
-"""Describe a snapshot stream by its outward facts: sizes, order and checksum, not the pages themselves."""
+"""Summarize a snapshot stream by its sizes, message order and checksum, without comparing its pages."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ MAGIC = 0xED0CDAED
 
 
 def describe_snapshot(bodies: list[bytes]) -> str:
-    """Return facts, one a line, that must be the same whatever the database holds."""
+    """Return the properties that do not depend on the database's contents, one per line."""
     messages = [rpc_pb2.SnapshotResponse.FromString(body) for body in bodies]
     if len(messages) < 2:
         return f"{len(messages)} messages"

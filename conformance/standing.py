@@ -1,4 +1,4 @@
-"""Read everything on a server besides the judge's work, before the first call that writes, and again afterwards."""
+"""Read the state of an external server before the first write, and again after the run to detect changes."""
 
 from __future__ import annotations
 
@@ -13,14 +13,14 @@ from pyetcd.pb import rpc_pb2 as rpc
 from .probe import MISSING, ask, members_of
 
 Things = Mapping[str, str]
-"""A description by name; all of it is to stay as it is."""
+"""Maps the name of each item to its description, which must not change."""
 
 
 @dataclass(frozen=True)
 class Standing:
-    """The state that a judge has to leave as it was.
+    """The state that a test run must leave unchanged.
 
-    Of keys only the number counts: they are judged where there are none.
+    Keys are only counted, because cases run on an empty store.
     """
 
     members: Things = field(default_factory=dict)
@@ -34,7 +34,7 @@ class Standing:
 
     @property
     def contents(self) -> str:
-        """The contents of the store that a case would find, such as ``3 keys, 1 leases``; empty for nothing."""
+        """A summary of the store's contents, such as ``3 keys, 1 leases``, or an empty string for an empty store."""
         counted = ((self.keys, "keys"), (len(self.leases), "leases"))
         return ", ".join(f"{count} {what}" for count, what in counted if count)
 
@@ -52,7 +52,7 @@ ADVICE = {
 
 
 def read_standing(channel: grpc.Channel) -> Standing:
-    """Ask for everything, as one who may see everything.  Raises grpc.RpcError."""
+    """Read the entire state. This requires root permissions if authentication is enabled. Raises grpc.RpcError."""
     alarms = ask(channel, "Maintenance/Alarm", rpc.AlarmRequest(), rpc.AlarmResponse, none_if=MISSING)
     auth = ask(channel, "Auth/AuthStatus", rpc.AuthStatusRequest(), rpc.AuthStatusResponse, none_if=MISSING)
     status = ask(channel, "Maintenance/Status", rpc.StatusRequest(), rpc.StatusResponse)
@@ -69,7 +69,7 @@ def read_standing(channel: grpc.Channel) -> Standing:
 
 
 def read_store(channel: grpc.Channel) -> Standing:
-    """Ask for keys and leases alone.  Raises grpc.RpcError."""
+    """Read only the key count and the leases. Raises grpc.RpcError."""
     everything = rpc.RangeRequest(key=b"\0", range_end=b"\0", count_only=True)
     leases = ask(channel, "Lease/LeaseLeases", rpc.LeaseLeasesRequest(), rpc.LeaseLeasesResponse, none_if=MISSING)
     keys = ask(channel, "KV/Range", everything, rpc.RangeResponse).count
@@ -98,7 +98,7 @@ def _text(message: Message) -> str:
 
 
 def changes(before: Standing, after: Standing) -> Iterator[str]:
-    """Return a sentence for each kind of thing that is not as it was, with a way to put it right."""
+    """Yield a message for each kind of state that has changed, with advice on how to restore it."""
     for each in fields(Standing):
         old, new = getattr(before, each.name), getattr(after, each.name)
         if old != new:

@@ -1,4 +1,4 @@
-"""Choose the part of a case that a server gets which others own."""
+"""Select the steps of a case that may run on an external server."""
 
 from __future__ import annotations
 
@@ -19,14 +19,14 @@ WITHOUT_EFFECT = frozenset(
         "Maintenance.Status",
     }
 )
-"""Calls after which a case goes on as if they had not been made."""
+"""Requests that can be skipped without affecting the later steps of a case."""
 COUNTS_ENTRIES = "Maintenance.Status"
 ENTRIES = "it counts the log entries of steps that were left out"
 
 
 @dataclass
 class Story:
-    """The steps of a case that can be played; ``left_out`` counts the others by the reason."""
+    """The steps of a case that can run. ``left_out`` counts the other steps by reason."""
 
     steps: list[Step]
     left_out: Counter[str] = field(default_factory=Counter)
@@ -34,7 +34,7 @@ class Story:
 
 
 def told(case: Case, survey: Survey) -> Story:
-    """Leave out the steps that are forbidden on this server; the whole case when the rest would not mean the same."""
+    """Skip the steps that are forbidden on this server. Skip the entire case if that would change its meaning."""
     story = Story([])
     for step in case.steps:
         reason = forbidden(survey, step) or (ENTRIES if story.left_out and step.method == COUNTS_ENTRIES else "")
@@ -50,7 +50,7 @@ def told(case: Case, survey: Survey) -> Story:
 
 
 def _without_effect(step: Step) -> bool:
-    """Return whether official etcd refused this call, or it changes nothing that later steps could see."""
+    """Return whether etcd rejected this request, or the request changes nothing that later steps can observe."""
     if step.verb is Verb.HTTP:
         answers = step.outcome.answers if step.outcome is not None else ()
         return bool(answers) and not any((answer.body or b"").startswith(b"200") for answer in answers)

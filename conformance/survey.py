@@ -1,4 +1,4 @@
-"""Survey a server that others own before anything is written there: what it is, and the judge's rights on it."""
+"""Survey an external server before writing to it: its configuration, its contents and the caller's permissions."""
 
 from __future__ import annotations
 
@@ -22,11 +22,11 @@ WANTS_ROOT = "give --user NAME[:PASSWORD], or the client certificate, of a user 
 
 @dataclass(frozen=True)
 class Survey:
-    """The facts about an endpoint.
+    """What is known about an endpoint.
 
-    address         host:port, or unix:/path
-    credentials     how it is reached from now on
-    user            whose calls the judge's are; empty while authentication is off
+    - ``address`` is ``host:port`` or ``unix:/path``.
+    - ``credentials`` are the credentials for all further requests.
+    - ``user`` is the user that sends the requests, and is empty if authentication is disabled.
     """
 
     address: str
@@ -37,7 +37,7 @@ class Survey:
 
     @property
     def alone(self) -> bool:
-        """Whether it is known to be the only member of its cluster."""
+        """Whether the endpoint is known to be the only member of its cluster."""
         return len(self.standing.members) == 1
 
     @property
@@ -46,7 +46,7 @@ class Survey:
 
     @property
     def unused(self) -> bool:
-        """Whether nobody would notice a change there: a member alone, without keys, leases and users."""
+        """Whether the endpoint is a single node without keys, leases or users, so that changes affect nobody."""
         return self.alone and not self.has_users and not self.standing.keys and not self.standing.leases
 
     @property
@@ -55,7 +55,7 @@ class Survey:
 
     @property
     def url(self) -> str:
-        """The endpoint as etcdctl takes it."""
+        """The endpoint in the form that etcdctl accepts."""
         return self.address if self.unix else f"http{'' if self.credentials.plain else 's'}://{self.address}"
 
     def describe(self) -> str:
@@ -73,9 +73,9 @@ class Survey:
 
 
 def survey(address: str, credentials: Credentials, login: Callable[[], UserLogin] = UserLogin) -> Survey:
-    """Ask and change nothing; ``login`` is called where authentication is on.
+    """Survey an endpoint without modifying it. ``login`` is called if authentication is enabled.
 
-    Raises CannotJudge, BadCertificate, OSError.
+    Raises CannotJudge, BadCertificate or OSError.
     """
     with connect(address, credentials) as channel:
         guarded = _is_guarded(channel)
@@ -98,7 +98,7 @@ def _is_guarded(channel: grpc.Channel) -> bool:
 
 
 def _as_root(address: str, credentials: Credentials, login: Callable[[], UserLogin]) -> tuple[Credentials, str]:
-    """Return credentials that may do everything, and their user.  Raises CannotJudge."""
+    """Return credentials with root permissions, and their user name. Raises CannotJudge."""
     name = _certified(credentials)
     try:
         given = login()
@@ -110,7 +110,7 @@ def _as_root(address: str, credentials: Credentials, login: Callable[[], UserLog
     elif not name:
         raise CannotJudge(f"authentication is on at {address}: {WANTS_ROOT}")
     with connect(address, credentials) as channel:
-        try:  # only root may
+        try:  # only root may list the users
             ask(channel, "Auth/UserList", rpc.AuthUserListRequest(), rpc.AuthUserListResponse)
         except grpc.RpcError as error:
             said = status_of(error).text
@@ -119,7 +119,7 @@ def _as_root(address: str, credentials: Credentials, login: Callable[[], UserLog
 
 
 def _certified(credentials: Credentials) -> str:
-    """Return the user that the client certificate stands for: its common name."""
+    """Return the user that the client certificate identifies, which is its common name."""
     if not credentials.certificate:
         return ""
     subject = x509.load_pem_x509_certificate(Path(credentials.certificate).read_bytes()).subject

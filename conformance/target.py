@@ -1,4 +1,4 @@
-"""The targets of a run: servers started for it, one per case, or one endpoint that runs already."""
+"""The targets of a run: managed servers, which are started for each case, or an external endpoint."""
 
 from __future__ import annotations
 
@@ -42,14 +42,14 @@ class Session(Protocol):
         """Return the address this client connects to."""
 
     def before(self, step: Step, client: str) -> None:
-        """Prepare for a step of the case, before it is played."""
+        """Prepare for a step before it runs."""
 
     def restart(self) -> None: ...
     def change(self, step: Step) -> None:
-        """Kill a member, start it again, or have it lead."""
+        """Kill a member, restart it, or make it the leader."""
 
     def disturbed(self) -> bool:
-        """Return whether it differs for a reason of its own: then a duel tells nothing."""
+        """Return whether there was an election that no step requested, which invalidates a differential test."""
 
     def close(self) -> None: ...
 
@@ -62,7 +62,7 @@ class Target(Protocol):
 
 
 class ManagedSession:
-    """A fresh member of its own, which ends with the case."""
+    """A new single-node server that runs for one case."""
 
     credentials: Credentials | None = None
 
@@ -71,7 +71,7 @@ class ManagedSession:
         self.numbers = NumberMapping()
         try:
             self._server.start()
-            if self._server.own_flags:  # it has ids of its own, and may have written something
+            if self._server.own_flags:  # the server has its own IDs, and may have written data
                 with connect(self._server.endpoint) as channel:
                     self.numbers = probe(channel).numbers
         except BaseException:
@@ -99,7 +99,7 @@ class ManagedSession:
 
 @dataclass
 class ManagedTarget:
-    """Starts ``command`` with etcd's flags for every case: as many members as it wants, ``members`` at least."""
+    """Starts ``command`` with etcd's flags for each case. Each cluster has at least ``members`` members."""
 
     command: str
     name: str = ""
@@ -116,7 +116,7 @@ class ManagedTarget:
 
 
 class RemoteSession:
-    """The shared endpoint: emptied before the case, and after it."""
+    """A session on an external endpoint, which is emptied before and after the case."""
 
     credentials: Credentials | None
 
@@ -129,7 +129,7 @@ class RemoteSession:
         return self.address
 
     def before(self, step: Step, client: str) -> None:
-        """Refuse every step that is not for this server, whatever asks for it.  Raises CannotJudge."""
+        """Raise CannotJudge for a step that is forbidden on this server, regardless of which command sends it."""
         if reason := forbidden(self._borrowed.survey, step):
             raise CannotJudge(f"{step.method} is left out: {reason}")
         if advice := self._borrowed.sent(step):
@@ -145,15 +145,15 @@ class RemoteSession:
         return False
 
     def close(self) -> None:
-        """Empty the server.  Raises CannotJudge when that fails."""
+        """Empty the server. Raises CannotJudge if that fails."""
         self._borrowed.tidy()
 
 
 @dataclass
 class RemoteTarget:
-    """One endpoint that runs already.
+    """An external endpoint that is already running.
 
-    ``address`` is host:port, or unix:/path.  ``login`` is asked for the user of a server with authentication.
+    ``address`` is ``host:port`` or ``unix:/path``. ``login`` provides the user if the server requires authentication.
     """
 
     address: str
@@ -164,7 +164,10 @@ class RemoteTarget:
     borrowed: Borrowed | None = None
 
     def check(self, allow_dirty: bool) -> Probe:
-        """Survey the endpoint, and refuse a store that holds something.  Raises CannotJudge; writes nothing."""
+        """Survey the endpoint without writing to it.
+
+        Raises CannotJudge for an alarm, or for data without ``allow_dirty``.
+        """
         found = survey(self.address, self.credentials or PLAIN, self.login)
         if found.standing.alarms:
             raise CannotJudge(
@@ -187,9 +190,9 @@ class RemoteTarget:
 
 
 def remote_targets(urls: Sequence[str], arguments: argparse.Namespace) -> list[RemoteTarget]:
-    """Return the servers behind these URLs, reached as the command's flags say.  Raises LookupError."""
+    """Return a target for each URL, with the credentials from the command's flags. Raises LookupError."""
     found = _targets(urls, Credentials(arguments.cacert, arguments.cert, arguments.key))
-    login = cache(partial(login_of, arguments))  # the terminal is asked once
+    login = cache(partial(login_of, arguments))  # prompts for the password only once
     return [replace(each, login=login) for each in found]
 
 
@@ -204,7 +207,7 @@ def _targets(urls: Sequence[str], credentials: Credentials) -> list[RemoteTarget
 
 @contextmanager
 def given_back(*targets: Target) -> Iterator[None]:
-    """Describe borrowed servers, and check in the end that they are as they were, also after Ctrl-C.
+    """Describe the external servers, and check at the end, even after Ctrl-C, that their state is unchanged.
 
     Raises CannotJudge.
     """
@@ -214,7 +217,7 @@ def given_back(*targets: Target) -> Iterator[None]:
     try:
         yield
     finally:
-        with uninterrupted(), ExitStack() as stack:  # each of them, also when one raises
+        with uninterrupted(), ExitStack() as stack:  # checks every server, even if one check raises
             for borrowed in lent:
                 stack.callback(_give_back, borrowed)
 
@@ -225,7 +228,7 @@ def _give_back(borrowed: Borrowed) -> None:
 
 @contextmanager
 def uninterrupted() -> Iterator[None]:
-    """Ignore signals: a second Ctrl-C would leave half of the work undone."""
+    """Ignore signals, so that a second Ctrl-C cannot interrupt the cleanup."""
     if threading.current_thread() is not threading.main_thread():
         yield
         return
@@ -239,14 +242,14 @@ def uninterrupted() -> Iterator[None]:
 
 
 def version_of(target: ManagedTarget) -> str:
-    """Start one server to ask its version.  Raises CannotJudge."""
+    """Start a server and return its version. Raises CannotJudge."""
     with started(target) as channel:
         return probe(channel).version
 
 
 @contextmanager
 def started(target: ManagedTarget) -> Iterator[grpc.Channel]:
-    """Start one server for some questions.  Raises CannotJudge."""
+    """Start a temporary server, and yield a channel to it. Raises CannotJudge."""
     try:
         with Launched(target.command) as server, connect(server.endpoint) as channel:
             yield channel

@@ -1,4 +1,4 @@
-"""Speak to a person on standard error, text as it is."""
+"""Print plain text for the user on standard error."""
 
 from __future__ import annotations
 
@@ -6,5 +6,5 @@ from rich.console import Console
 
 
 def terminal() -> Console:
-    """Return a console that reads no markup, numbers or emoji codes into servers' answers."""
+    """Return a console that prints server responses literally, without markup, highlighting or emoji codes."""
     return Console(stderr=True, highlight=False, markup=False, emoji=False, soft_wrap=True)

@@ -1,6 +1,6 @@
-"""Write messages as protobuf's text form, plus ``$name`` for a value known only at run time and ``"x"*1000``.
+"""Parse and format messages in protobuf's text format, extended with ``$name`` variables and ``"x"*1000`` repetition.
 
-``$cluster`` and ``$member`` stand for the two ids of the recordings' fresh member; other names are captured by a case.
+``$cluster`` and ``$member`` are the IDs of the member in the recordings. Other variables are captured by a case.
 """
 
 from __future__ import annotations
@@ -16,10 +16,10 @@ from google.protobuf.message import Message
 
 CLUSTER_ID = 14841639068965178418
 MEMBER_ID = 10276657743932975437
-"""Ids of a member with default URLs and token: the recordings' server, and every managed one, runs with these flags."""
+"""The IDs of a member with the default URLs and token. The recorded server and all managed servers use those flags."""
 
 IDS = f"cluster_id: {CLUSTER_ID} member_id: {MEMBER_ID}"
-"""The text that ``$ids`` stands for in a shown header."""
+"""The text that ``$ids`` abbreviates in a formatted header."""
 
 CONSTANTS: dict[str, int | str] = {"cluster": CLUSTER_ID, "member": MEMBER_ID}
 WIDTH = 118
@@ -30,7 +30,7 @@ _INSIDE = re.compile(r"\$\{(\w+)(:x)?\}")
 
 
 class TextError(ValueError):
-    """The text of a message does not parse; the sentence says where."""
+    """The text of a message cannot be parsed. The error message gives the position."""
 
 
 def expand(text: str, variables: Mapping[str, int | str]) -> str:
@@ -71,7 +71,10 @@ def parse(text: str, kind: type[Message], variables: Mapping[str, int | str] = C
 
 
 def pieces(message: Message) -> list[str]:
-    """Return one text piece per top-level field value; a value wider than a line is opened into its own pieces."""
+    """Return one piece of text per top-level field value.
+
+    A value that is wider than a line is split into its fields.
+    """
     found = []
     for field, value in message.ListFields():
         for item in value if field.is_repeated else [value]:
@@ -86,7 +89,7 @@ def pieces(message: Message) -> list[str]:
 
 
 def _names(text: str) -> str:
-    """Write the recordings' two ids by name."""
+    """Replace the recordings' cluster ID and member ID with their variable names."""
     text = text.replace(IDS, "$ids")
     return text.replace(f": {CLUSTER_ID}", ": $cluster").replace(f": {MEMBER_ID}", ": $member")
 
@@ -117,7 +120,7 @@ def show(message: Message) -> str:
 
 
 def wrap(parts: list[str]) -> str:
-    """Join with blanks, breaking lines before they pass WIDTH; continuation lines are indented by two."""
+    """Join the parts with spaces, wrapping at WIDTH. Continuation lines are indented by two spaces."""
     lines: list[str] = []
     for part in parts:
         if lines and len(lines[-1]) + 1 + len(part) <= WIDTH:

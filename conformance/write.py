@@ -1,4 +1,4 @@
-"""Write a case as text: its steps as they were written, with the outcomes that were just observed."""
+"""Format a case as text, with its steps as written and the newly observed outcomes."""
 
 from __future__ import annotations
 
@@ -36,7 +36,10 @@ def _source(step: Step) -> list[str]:
 
 
 def render_outcome(outcome: Outcome, method: str) -> list[str]:
-    """Return outcome lines; a silent step says so, since a step without lines counts as not recorded."""
+    """Return the lines for an outcome.
+
+    An empty outcome gets a line, because a step without one counts as unrecorded.
+    """
     lines = []
     for answer in outcome.answers:
         lines += _answer(answer, method)
@@ -65,7 +68,7 @@ def _http(body: bytes) -> str:
 
 
 def describe(body: bytes, kind: type[Message]) -> str:
-    """Return the decoded text of a message's bytes; a sentence when they do not decode."""
+    """Return a message in text format, or a placeholder if it cannot be decoded."""
     try:
         return show(kind.FromString(body))
     except DecodeError:

@@ -1,1 +1,1 @@
-"""Send the same random calls to two servers in lock-step; the first difference is shrunk to a short script."""
+"""Differential testing: send the same random requests to two servers, and shrink the first difference to a script."""

@@ -1,4 +1,4 @@
-"""Start two servers, or clusters, for every fight, and repeat fights that tell nothing."""
+"""Start two servers or clusters for each run, and repeat runs that are inconclusive."""
 
 from __future__ import annotations
 
@@ -26,12 +26,12 @@ Result = TypeVar("Result")
 
 
 class Disturbed(Exception):
-    """The sides differ for a reason of their own: a cluster has elected a leader that no step asked for."""
+    """The run is inconclusive, because one cluster held an election that no step requested."""
 
 
 @dataclass
 class Arena:
-    """Two targets that give fresh, or at least emptied, servers; ``left_out`` counts moves that were not permitted."""
+    """Two targets that provide new or emptied servers. ``left_out`` counts the moves that were not permitted."""
 
     reference: Target
     endpoint: Target
@@ -40,19 +40,19 @@ class Arena:
 
     @property
     def lent(self) -> list[Survey]:
-        """The surveys of those sides that others own."""
+        """The surveys of the sides that are external servers."""
         sides = (self.reference, self.endpoint)
         return [each.borrowed.survey for each in sides if isinstance(each, RemoteTarget) and each.borrowed is not None]
 
     def permits(self, steps: list[Step]) -> bool:
-        """Return whether both sides may get these steps; note the reason why not."""
+        """Return whether these steps may be sent to both sides. If not, count the reason."""
         reasons = (forbidden(survey, step) for survey in self.lent for step in steps)
         reason = next(filter(None, reasons), "")
         self.left_out.update([reason] if reason else [])
         return not reason
 
     def story(self, case: Case) -> Story:
-        """Return the part of a case that both sides may get."""
+        """Return the part of a case that may be sent to both sides."""
         found = Story(case.steps)
         for target in (self.reference, self.endpoint):
             found = found if found.skipped else story_for(replace(case, steps=found.steps), target)
@@ -60,26 +60,26 @@ class Arena:
 
     @contextmanager
     def fight(self, case: Case) -> Iterator[Lockstep]:
-        """Start both sides as this case wants them, until the end of the ``with``."""
+        """Run both sides, configured for this case, for the duration of the ``with`` block."""
         with ThreadPoolExecutor(2) as pool:
             starting = [pool.submit(target.session, case) for target in (self.reference, self.endpoint)]
             try:
                 lockstep = Lockstep(*(each.result() for each in starting))
                 with closing(lockstep):
                     yield lockstep
-            finally:  # also of a side that starts while the other fails, or while Ctrl-C is pressed
+            finally:  # also closes a side that started while the other failed, or during Ctrl-C
                 for each in starting:
                     if each.exception() is None:
                         each.result().close()
 
 
 def script_case(name: str) -> Case:
-    """Return a case without steps, for scripts that are made on the way."""
+    """Return a case without steps, for scripts that are generated as they run."""
     return Case(Path(name), name, "", {}, [], [])
 
 
 def undisturbed(play: Callable[[], Result], name: str, console: Console | None) -> Result:
-    """Play, again when that raises Disturbed.  Raises CannotJudge when it does so every time."""
+    """Call ``play``, and retry if it raises Disturbed. Raises CannotJudge if every attempt does."""
     for _ in range(TRIES):
         with suppress(Disturbed):
             return play()

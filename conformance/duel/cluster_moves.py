@@ -1,4 +1,4 @@
-"""Draw calls about the server itself: users, alarms, members."""
+"""Generate random requests about users, alarms and members."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from .store_moves import kv, txn
 from .values import ROLES, USERS
 
 ALONE = ('Cluster.MemberAdd peerURLs: "http://localhost:2380"', "Cluster.MemberRemove ID: $member")
-"""Calls that a single member refuses."""
+"""Requests that a single node rejects."""
 
 
 def maintenance(g: Draw) -> Lines:
@@ -30,7 +30,7 @@ def maintenance(g: Draw) -> Lines:
 
 
 def _alarm(g: Draw) -> Lines:
-    """Raise an alarm, call a few things, clear it."""
+    """Raise an alarm, send a few requests, and disarm the alarm."""
     name = g.random.choice(["NOSPACE", "CORRUPT"])
     member = g.random.choice(["$member", "77"])
     lines = [g.as_root("Maintenance.Alarm", f"action: ACTIVATE memberID: {member} alarm: {name}")]
@@ -52,7 +52,7 @@ def cluster(g: Draw) -> Lines:
         "Cluster.MemberPromote ID: $member",
         "Cluster.MemberPromote ID: 7",
     ]
-    if g.world.members > 1:  # what would change who belongs to it has other moves
+    if g.world.members > 1:  # separate moves handle the members of a cluster
         choices = [choice.replace("//localhost:2380", "//m1:2380") for choice in choices if choice not in ALONE]
     method, _, request = g.random.choice(choices).partition(" ")
     return [g.call(method, request)]
@@ -94,7 +94,7 @@ def auth(g: Draw) -> Lines:
 
 
 def _enable(g: Draw) -> Lines:
-    """Switch authentication on with root and one ordinary user, both with tokens."""
+    """Enable authentication with root and one ordinary user, and capture a token for each."""
     g.world.tokens = ["ROOT", "USER"]
     g.world.salted = True
     return [
@@ -113,7 +113,7 @@ def _enable(g: Draw) -> Lines:
 
 
 def members(g: Draw) -> Lines:
-    """Kill a member, start it again, or let another one lead; not while authentication is on: tokens would be lost."""
+    """Kill a member, restart it, or transfer leadership. Skipped with authentication, because tokens would be lost."""
     world = g.world
     if world.auth:
         return []
@@ -129,7 +129,7 @@ def members(g: Draw) -> Lines:
 
 
 def _kill(g: Draw, number: int) -> Lines:
-    """Kill a member after its streams have settled."""
+    """Kill a member after all pending watch responses have been read."""
     world, lines = g.world, g.settle()
     world.down, world.keep_alive = number, False
     world.leader = world.running()[0] if world.leader == number else world.leader

@@ -1,4 +1,4 @@
-"""Carry out the command ``duel``."""
+"""Implement the ``duel`` command."""
 
 from __future__ import annotations
 
@@ -28,13 +28,16 @@ from .shrink import Blocks, shrink, split
 
 _NOTHING = script_case("duel")
 MISPLAYED = (LookupError, TextError, CaseError, ValueError)
-"""Errors of a shortened script that uses a stream or variable which is gone; it then shows nothing."""
+"""The errors of a shrunken script that refers to a removed stream or variable. Such a script shows no difference."""
 URL = re.compile(r"\w+://|\S+:\d+$")
-"""A pattern for endpoints, as opposed to commands."""
+"""Matches an endpoint, as opposed to a server command."""
 
 
 def duel(arguments: argparse.Namespace) -> int:
-    """Run duels.  0: no difference, 1: a difference (printed, and saved with --save), 2: could not judge."""
+    """Run the differential tests, and print any difference. With --save, also save it.
+
+    Exit status 0 means no difference, 1 a difference, and 2 that the servers could not be tested.
+    """
     try:
         return int(_duel(arguments, terminal()))
     except NotReady as error:
@@ -42,7 +45,7 @@ def duel(arguments: argparse.Namespace) -> int:
 
 
 def _duel(arguments: argparse.Namespace, console: Console) -> bool:
-    """Run duels; return whether there is a difference."""
+    """Run the differential tests, and return whether there is a difference."""
     groups = arguments.only or list(GROUPS)
     unknown = [name for name in groups if name not in GROUPS]
     if unknown:
@@ -103,7 +106,7 @@ def _one_seed(seed: int, arena: Arena, groups: list[str], arguments: argparse.Na
 def fight(
     seed: int, count: int, arena: Arena, groups: list[str], console: Console | None = None
 ) -> tuple[Blocks, Divergence | None]:
-    """Play up to ``count`` random steps; return the script and the first difference.  Raises Disturbed."""
+    """Run up to ``count`` random steps, and return the script and the first difference. Raises Disturbed."""
     grammar = Grammar(Random(seed), groups, arena.members, arena.permits if arena.lent else None)
     script: Blocks = split(grammar.opening())
     columns = (TextColumn("seed {task.fields[seed]}"), BarColumn(), MofNCompleteColumn(), TimeElapsedColumn())
@@ -124,7 +127,7 @@ def fight(
 
 
 def _play(lockstep: Lockstep, script: Blocks, at: int, grammar: Grammar | None) -> Divergence | None:
-    """Play one move; return the difference it showed, or None.  Raises Disturbed."""
+    """Run one move, and return its difference or None. Raises Disturbed."""
     for step in parse_lines(script[at]):
         outcome, divergence = lockstep.step(step, at)
         if divergence is not None and lockstep.disturbed():
@@ -137,7 +140,7 @@ def _play(lockstep: Lockstep, script: Blocks, at: int, grammar: Grammar | None) 
 
 
 def reduce(script: Blocks, arena: Arena, attempts: int, divergence: Divergence) -> tuple[Blocks, Divergence]:
-    """Shrink a script; return it with the last difference that was really seen."""
+    """Shrink a script, and return it with the last difference that was observed."""
     last = divergence
 
     def differs(blocks: Blocks) -> int | None:
@@ -152,7 +155,7 @@ def reduce(script: Blocks, arena: Arena, attempts: int, divergence: Divergence) 
 
 
 def replay(blocks: Blocks, arena: Arena) -> Divergence | None:
-    """Play a script on fresh servers; return None when both agree, or when it cannot be played."""
+    """Run a script on new servers. Return None if both agree or if the script cannot run."""
     try:
         with arena.fight(_NOTHING) as lockstep:
             return next(filter(None, (_play(lockstep, blocks, at, None) for at in range(len(blocks)))), None)
@@ -161,7 +164,7 @@ def replay(blocks: Blocks, arena: Arena) -> Divergence | None:
 
 
 def story(seed: int, blocks: Blocks, divergence: Divergence) -> str:
-    """Return the short script as a case, with both outcomes of its last step as comments."""
+    """Format a script as a case, with both outcomes of its last step as comments."""
     lines = [f"# Found by a duel with seed {seed}", "rule: duel", ""]
     lines += [line for block in blocks for line in block]
     lines += ["", f"# {divergence.where()}", "# reference:"]

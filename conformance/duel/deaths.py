@@ -1,4 +1,4 @@
-"""Spread the calls of a recorded case over several members, one of which dies on the way and comes back."""
+"""Distribute the requests of a recorded case over several members, and kill and restart one of the members."""
 
 from __future__ import annotations
 
@@ -10,17 +10,17 @@ from random import Random
 from ..case import Step, Verb
 
 QUORUM = 3
-"""The least number of members that go on without one."""
+"""The smallest cluster that keeps its quorum when one member is down."""
 ALL_LIVE = {
     "Auth.Authenticate": "a member that comes back has some tokens or none, depending on when it last wrote its state",
     "Cluster.MemberAdd": "the new member never starts, and a quorum may need all others",
     "Cluster.MemberRemove": "of two that are left none may be missing",
 }
-"""Calls that leave no room for a death in their case, and why."""
+"""The requests that rule out killing a member during their case, with the reasons."""
 
 
 def spread(steps: list[Step], members: int, random: Random) -> list[Step]:
-    """Send every step to a member by chance; between two steps put a kill and a start that no open stream notices."""
+    """Assign each step to a random member, and insert a kill and a restart that affect no open stream."""
     steps = [replace(step, client=f"{step.client}{random.randint(1, members)}") for step in steps]
     chances = [(member, stretch) for member in range(1, members + 1) for stretch in _without_stream(steps, member)]
     if not chances or members < QUORUM or any(step.method in ALL_LIVE or step.member for step in steps):
@@ -33,7 +33,7 @@ def spread(steps: list[Step], members: int, random: Random) -> list[Step]:
 
 
 def _without_stream(steps: list[Step], member: int) -> Iterator[list[int]]:
-    """Return stretches of at least two steps in which this member has no open stream, without the case's first step."""
+    """Yield the runs of two or more steps in which this member has no open stream, excluding the first step."""
     streams: set[str] = set()
     busy: list[bool] = []
     for step in steps:

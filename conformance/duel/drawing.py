@@ -1,4 +1,4 @@
-"""Draw random calls: values, the state of the two stores, and the caller."""
+"""The state and helpers for generating random requests: field values, the known store state, and the caller."""
 
 from __future__ import annotations
 
@@ -11,25 +11,25 @@ Lines = list[str]
 
 
 def member_of(stream: str) -> int:
-    """Return the number of the member that serves a stream, of several members."""
+    """Return the number of the member that serves a stream in a multi-node cluster."""
     return STREAMS.index(stream) + 1
 
 
 class Draw:
-    """Draws the next call from random values.
+    """Generates requests from random values.
 
-    ``v`` draws values, ``world`` is the script's knowledge of the stores.  ``streams``: whether watch streams are part
-    of it.
+    ``v`` generates field values, and ``world`` is what the script knows about the stores. ``streams`` says whether the
+    script uses watch streams.
     """
 
     def __init__(self, random: Random, members: int, streams: bool) -> None:
         self.random = random
-        self.world = World(members=members, salted=members > 1)  # Hash is of what members keep of themselves, too
+        self.world = World(members=members, salted=members > 1)  # Hash includes member data
         self.v = Values(random, self.world)
         self.streams = streams
 
     def open(self, name: str) -> Lines:
-        """Open one of these streams; of several members each has its own."""
+        """Open a watch stream. In a multi-node cluster, each stream goes to a different member."""
         self.world.watchers[name] = set()
         client = f"@w{member_of(name)} " if self.world.members > 1 else ""
         create = 'create_request { key: "nothing" watch_id: 1000 }'
@@ -39,12 +39,12 @@ class Draw:
         return [f"{name} settle" for name in sorted(self.world.watchers)]
 
     def client(self) -> str:
-        """Draw a caller, and any member that runs."""
+        """Choose a random client and a random running member."""
         who = self.random.choice(["", "", "@b "])
         return who if self.world.members == 1 else f"@{who[1:2] or 'a'}{self.random.choice(self.world.running())} "
 
     def call(self, method: str, request: str = "") -> str:
-        """Return a call line, with a token while authentication is on."""
+        """Return the line for a request, usually with a token if authentication is enabled."""
         client = self.client()
         options = ""
         if self.world.tokens and self.v.chance(0.9):
@@ -54,6 +54,6 @@ class Draw:
         return f"{client}{method}{options} {request}".rstrip()
 
     def as_root(self, method: str, request: str) -> str:
-        """Return a call that must succeed while authentication is on."""
+        """Return the line for a request that must succeed even if authentication is enabled."""
         token = f"[token=${self.world.tokens[0]}] " if self.world.tokens else ""
         return f"{method} {token}{request}"

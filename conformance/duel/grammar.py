@@ -1,4 +1,4 @@
-"""Draw the next call of a duel, as lines of a case."""
+"""Generate the next move of a differential test, as lines of a case. A move is one or a few related steps."""
 
 from __future__ import annotations
 
@@ -30,18 +30,18 @@ GROUPS: dict[str, tuple[float, Callable[[Draw], Lines]]] = {
     "raw": (3, raw),
     "members": (0.8, members),
 }
-"""Weight and move by name.  The names are those that ``--only`` takes."""
+"""The weight and the move generator of each group, by the name that ``--only`` accepts."""
 
 DRAWS = 1000
-"""The number of moves without a permitted one after which there is none."""
+"""The number of attempts to generate a permitted move before giving up."""
 
 Permits = Callable[[list[Step]], bool]
 
 
 class Grammar(Draw):
-    """Draws moves from the chosen groups; ``learn`` tells it the reference's answers.
+    """Generates moves from the selected groups. ``learn`` updates it with the reference server's responses.
 
-    ``permits`` returns whether a move's steps may be played at all; without it, all may.
+    ``permits`` returns whether the steps of a move may be sent. If it is None, all moves are permitted.
     """
 
     def __init__(self, random: Random, groups: list[str], members: int = 1, permits: Permits | None = None) -> None:
@@ -51,11 +51,11 @@ class Grammar(Draw):
         self._weights = [GROUPS[name][0] for name in self._groups]
 
     def opening(self) -> Lines:
-        """Open the streams of the whole duel, each with a watcher of nothing, so that it answers progress requests."""
+        """Open the watch streams for the run. Each gets an idle watcher, so that it responds to progress requests."""
         return [line for name in STREAMS if self.streams for line in self.open(name)]
 
     def next(self) -> Lines:
-        """Return one move: one or a few lines.  Raises CannotJudge when none of the chosen groups is permitted."""
+        """Return the lines of the next move. Raises CannotJudge if the selected groups have no permitted move."""
         if self._permits is None:
             return self._draw()
         for _ in range(DRAWS):
@@ -74,7 +74,7 @@ class Grammar(Draw):
         return lines
 
     def learn(self, step: Step, method: str, outcome: Outcome) -> None:
-        """Follow the reference's revision and the consequences of its answers for later moves."""
+        """Track the reference server's revision, for use in later moves."""
         if not outcome.answers or outcome.answers[-1].body is None or step.verb in (Verb.HTTP, Verb.SNAPSHOT):
             return
         answer = rpc_for(method).response.FromString(outcome.answers[-1].body)

@@ -1,4 +1,4 @@
-"""Play one script on two servers, and compare the outcomes of every line."""
+"""Run one script on two servers, and compare the outcomes of every step."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ class Divergence:
 
 
 class Lockstep:
-    """Plays steps on both sides.  ``reference`` is the one that is right."""
+    """Runs steps on both servers. ``reference`` defines the correct behavior."""
 
     def __init__(self, reference: Session, endpoint: Session) -> None:
         self._reference = Player(reference, recording=True, lenient=True)
@@ -42,12 +42,12 @@ class Lockstep:
         self._pool = ThreadPoolExecutor(1)
 
     def step(self, step: Step, at: int) -> tuple[Outcome | None, Divergence | None]:
-        """Play one step on both sides; return the reference's outcome, and the difference, if there is one.
+        """Run one step on both servers, and return the reference's outcome and the difference, if any.
 
-        The outcome is in the recordings' numbers.
+        The numbers in the outcome are mapped to those of the recordings.
         """
         left_step, right_step = _copy(step), _copy(step)
-        # both servers work at the same time; neither goes on before the other has answered
+        # Both servers run the step concurrently, and the next step waits for both.
         waiting = self._pool.submit(self._endpoint.step, right_step)
         left, right = self._reference.step(left_step), waiting.result()
         if step.verb not in RECORDED:
@@ -65,9 +65,9 @@ class Lockstep:
         return outcome, divergence
 
     def _wait_for_the_slower(self, step: Step, left: StepResult, right: StepResult) -> None:
-        """Ask the server that has said less again.
+        """Repeat the step on the server that returned fewer messages.
 
-        On a busy machine it may be silent for longer than settle() waits.
+        On a busy machine, a server can be silent for longer than settle() waits.
         """
         for _ in range(REPEATS):
             said, answered = len(left.actual.answers), len(right.actual.answers)
@@ -88,7 +88,7 @@ class Lockstep:
         return numbers
 
     def disturbed(self) -> bool:
-        """Return whether a side differs for a reason of its own."""
+        """Return whether either side held an election that no step requested."""
         return self._reference.session.disturbed() or self._endpoint.session.disturbed()
 
     def method(self, step: Step) -> str:

@@ -1,4 +1,4 @@
-"""Draw random request messages in text form, valid and not."""
+"""Generate random valid and invalid request messages in text format."""
 
 from __future__ import annotations
 
@@ -9,7 +9,10 @@ TARGETS = ["VERSION", "CREATE", "MOD", "VALUE", "LEASE"]
 
 
 def range_request(v: Values, sorting: bool = True) -> str:
-    """Draw a RangeRequest.  Sorting stays within eight keys: above twelve, official leaves the order of ties open."""
+    """Generate a RangeRequest.
+
+    Sorted ranges have at most eight keys, because etcd's order of ties is unspecified for more than twelve.
+    """
     if sorting and v.chance(0.25):
         return f'key: "k" range_end: "l"{_sort(v)}{_range_options(v)}'
     text = f"key: {v.key()}"
@@ -80,7 +83,7 @@ def txn_request(v: Values, depth: int = 0) -> str:
 
 
 def operation(v: Values, depth: int) -> str:
-    """Draw a RequestOp; now and then an empty one."""
+    """Generate a RequestOp, which is occasionally empty."""
     draw = v.random.random()
     if draw < 0.35:
         return f"request_range {{ {range_request(v)} }}"

@@ -1,4 +1,4 @@
-"""Play recorded cases as duels of clusters: calls go to members at random, and both sides must answer alike."""
+"""Run recorded cases as differential tests of two clusters, with each request sent to a random member."""
 
 from __future__ import annotations
 
@@ -23,10 +23,9 @@ from .deaths import spread
 from .lockstep import Divergence, Lockstep
 
 UNPLAYABLE = (LookupError, ValueError, TextError, grpc.RpcError)
-"""Errors of a case that cannot be played: one for a single member may end a member of several, or make no sense there.
-"""
+"""The errors of a case that cannot run. A single-node case can crash a cluster member or make no sense there."""
 SAME, DIFFERENT, UNPLAYED, ENDED = "no difference", "different", "not played", "ended"
-"""The results of a case; ENDED: a member did not start, or nobody led."""
+"""The possible results of a case. ENDED means that a member did not start or that there was no leader."""
 
 LEFT_OUT = {
     "kv/request_size_exact": "counts the bytes of ids, which the sides do not share",
@@ -35,14 +34,16 @@ LEFT_OUT = {
     "cluster/member_urls": "official members end when one of them is said to have no URL, or a senseless one",
 }
 OF_IDS = ("Maintenance.Hash", "POST /v3/maintenance/hash")
-"""Calls that hash the ids of members, too: they are played, and any answer is right."""
+"""Requests whose hash includes the member IDs. They are sent, but any response is accepted."""
 OF_ITS_OWN_TIME, REPEATS = "Maintenance.Status", 12
-"""The call that depends on a member's own clock, and how often it is repeated: versions are checked every few seconds.
+"""The request whose response depends on timing, and how often it is retried.
+
+Members update their versions only every few seconds.
 """
 
 
 def recorded(names: list[str], seed: int, arena: Arena, console: Console) -> bool:
-    """Play the cases of these names; return whether one differs.  Raises CannotJudge when that cannot be known."""
+    """Run the named cases, and return whether any of them differs. Raises CannotJudge if the run is inconclusive."""
     with _keeping(arena) as kept:
         played = {case.name: _outcome(case, seed, kept, console) for case in load_all(only=names)}
     if DIFFERENT in played.values():
@@ -56,7 +57,7 @@ def recorded(names: list[str], seed: int, arena: Arena, console: Console) -> boo
 
 @contextmanager
 def _keeping(arena: Arena) -> Iterator[Arena]:
-    """Return the arena with one cluster a side for all cases that can share it."""
+    """Yield an arena that reuses one cluster per side for all cases that can share it."""
     kept = [KeptClusters(target) for target in (arena.reference, arena.endpoint) if isinstance(target, ManagedTarget)]
     try:
         yield replace(arena, reference=kept[0], endpoint=kept[1]) if len(kept) == 2 and arena.members > 1 else arena
@@ -66,7 +67,7 @@ def _keeping(arena: Arena) -> Iterator[Arena]:
 
 
 def _outcome(case: Case, seed: int, arena: Arena, console: Console) -> str:
-    """Play a case; return its result as a word, and print more."""
+    """Run a case, print the details, and return its result."""
     if case.name in LEFT_OUT:
         console.print(f"{case.name}: left out: {LEFT_OUT[case.name]}")
         return UNPLAYED
@@ -90,7 +91,7 @@ def _outcome(case: Case, seed: int, arena: Arena, console: Console) -> str:
 
 
 def play(case: Case, arena: Arena, seed: int) -> Divergence | None:
-    """Play a case; return the first difference.  Raises Disturbed."""
+    """Run a case, and return the first difference. Raises Disturbed."""
     random = Random(f"{seed} {case.name}")
     with arena.fight(case) as lockstep:
         for at, step in enumerate(spread(case.steps, arena.members, random)):

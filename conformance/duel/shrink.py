@@ -1,17 +1,18 @@
-"""Shorten a long script with a difference at its end to a short one that still has it."""
+"""Shrink a long script that ends with a difference to a short script that still shows a difference."""
 
 from __future__ import annotations
 
 from collections.abc import Callable
 
 Blocks = list[list[str]]
-"""A script in moves: each is the lines of one step, captures included."""
+"""A script as a list of moves. Each move has the lines of one step, including its captures."""
 
 
 def shrink(blocks: Blocks, differs: Callable[[Blocks], int | None], attempts: int) -> Blocks:
-    """Remove moves while ``differs`` (index of the move that differs, or None) still finds a difference.
+    """Remove moves as long as the script still shows a difference.
 
-    It removes halves first, then quarters, down to single moves, and stops after ``attempts`` replays.
+    ``differs`` returns the index of the differing move, or None. Halves are removed first, then quarters, and so on
+    down to single moves. Shrinking stops after ``attempts`` replays.
     """
     blocks, attempts = _tail(blocks, differs, attempts)
     size = max(1, len(blocks) // 2)
@@ -33,7 +34,7 @@ def shrink(blocks: Blocks, differs: Callable[[Blocks], int | None], attempts: in
 
 
 def _tail(blocks: Blocks, differs: Callable[[Blocks], int | None], attempts: int) -> tuple[Blocks, int]:
-    """Try the last few moves: they are often enough, and quickly played; streams opened at the start are kept."""
+    """Try only the last moves and the lines that open streams. These are often enough, and they run quickly."""
     opening = [block for block in blocks if block[0].startswith("open ")]
     size = 16
     while size < len(blocks) // 2 and attempts > 0:
@@ -47,7 +48,7 @@ def _tail(blocks: Blocks, differs: Callable[[Blocks], int | None], attempts: int
 
 
 def split(lines: list[str]) -> Blocks:
-    """Group lines that make no sense apart: captures with their call, the answer with the message it answers.
+    """Group the lines that belong together: a call with its captures, and a message with its ``expect``.
 
     >>> split(["a", "  b", "c", "open w X.Y", "w expect", "w settle"])
     [['a', '  b'], ['c'], ['open w X.Y', 'w expect'], ['w settle']]

@@ -1,4 +1,4 @@
-"""Draw calls that read and write keys, leases and watchers."""
+"""Generate random requests that use keys, leases and watchers."""
 
 from __future__ import annotations
 
@@ -25,9 +25,9 @@ def txn(g: Draw) -> Lines:
 
 
 def compact(g: Draw) -> Lines:
-    """Compact after the streams have settled.
+    """Compact after all pending watch responses have been read.
 
-    A watcher that is still catching up might be overtaken on one side only.
+    Otherwise the compaction could cancel a lagging watcher on only one of the servers.
     """
     world = g.world
     target = max(1, world.revision - g.random.randrange(20)) if g.v.chance(0.7) else g.v.revision()
@@ -36,7 +36,7 @@ def compact(g: Draw) -> Lines:
     before = g.settle() if world.watchers else []
     physical = g.v.flag("physical", 0.7)
     lines = [*before, g.call("KV.Compact", f"revision: {target}{physical}")]
-    # an unfinished background pass would make the hash depend on the moment
+    # An unfinished background compaction would make the hash depend on timing.
     return lines if physical else [*lines, g.call("KV.Compact", f"revision: {target} physical: true")]
 
 
@@ -61,7 +61,7 @@ def lease(g: Draw) -> Lines:
 
 
 def _chosen_lease(g: Draw) -> Lines:
-    """Use a server-chosen id in one move: a key that carried it would make the hashes of the stores differ."""
+    """Grant and revoke a lease with a server-chosen ID in one move. A key with that ID would make the hashes differ."""
     g.world.chosen += 1
     name = f"L{g.world.chosen}"
     use = g.random.choice(["LeaseTimeToLive", "LeaseRevoke"])
@@ -74,7 +74,7 @@ def _chosen_lease(g: Draw) -> Lines:
 
 
 def watch(g: Draw) -> Lines:
-    """Create and cancel watchers between settled streams, so that both servers see the same present."""
+    """Create or cancel a watcher, with the stream settled before and after, so that both servers are in step."""
     name = g.random.choice(sorted(g.world.watchers))
     ids = g.world.watchers[name]
     draw = g.random.random()
@@ -98,7 +98,7 @@ def _create(g: Draw, name: str, start: int, watch_id: int) -> Lines:
 
 
 def _unsynced(g: Draw, name: str) -> Lines:
-    """Watch the future, or compacted revisions, within one move: such a watcher silences progress."""
+    """Create and cancel a watcher on a future or compacted revision in one move, because it suppresses progress."""
     start = g.random.choice([g.world.revision + 2, g.world.revision + 50, max(1, g.world.compacted - 1), -1])
     lines = _create(g, name, start, 500)
     for _ in range(g.random.randrange(3)):
@@ -107,7 +107,7 @@ def _unsynced(g: Draw, name: str) -> Lines:
 
 
 def lock(g: Draw) -> Lines:
-    """Lock; every lease locks a name of its own, so none waits."""
+    """Lock or unlock. Each lease uses its own lock name, so no request has to wait."""
     number = g.random.choice(LEASES)
     if g.v.chance(0.6):
         return [g.call("Lock.Lock", f'name: "lock{number}" lease: {number}')]
@@ -136,7 +136,7 @@ def health(g: Draw) -> Lines:
 
 
 def raw(g: Draw) -> Lines:
-    """Send bytes that are nearly a message, or call methods that nearly exist."""
+    """Send a slightly corrupted message, or call a method that does not exist."""
     if g.v.chance(0.1):
         return [g.random.choice(["/etcdserverpb.KV/Nope", "/nope.X/Y", "/etcdserverpb.Lease/", "/x"])]
     method, text = g.random.choice(

@@ -1,4 +1,4 @@
-"""Draw random values of fields, near the edges where servers go wrong."""
+"""Generate random field values, with a bias toward edge cases."""
 
 from __future__ import annotations
 
@@ -15,18 +15,18 @@ ROLES = ["r1", "r2", "nobody"]
 
 @dataclass
 class World:
-    """The script's knowledge of the two stores, so that calls hit and miss on purpose."""
+    """What the script knows about the two stores, so that requests can deliberately hit or miss."""
 
     revision: int = 1
     compacted: int = 0
-    watchers: dict[str, set[int]] = field(default_factory=dict)  # stream → ids
+    watchers: dict[str, set[int]] = field(default_factory=dict)  # stream name → watch IDs
     tokens: list[str] = field(default_factory=list)
     auth: bool = False
-    chosen: int = 0  # server-chosen lease ids so far
-    salted: bool = False  # passwords are stored, so that Hash can no longer be equal
+    chosen: int = 0  # the number of server-chosen lease IDs so far
+    salted: bool = False  # salted passwords are stored, so the Hash responses cannot match
     keep_alive: bool = False
     members: int = 1
-    down: int = 0  # the member that does not run
+    down: int = 0  # the number of the member that is down, or 0
     leader: int = 1
 
     def running(self) -> list[int]:
@@ -34,7 +34,7 @@ class World:
 
 
 class Values:
-    """Draws one field value at a time."""
+    """Generates one random field value at a time."""
 
     def __init__(self, random: Random, world: World) -> None:
         self.random = random

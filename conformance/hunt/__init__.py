@@ -1,1 +1,1 @@
-"""Hunt: a server is hurt in the ways that have found bugs in etcd, under traffic whose history is judged."""
+"""Fault-injection testing: inject the faults that have exposed bugs in etcd, run a workload, and check its history."""

@@ -30,16 +30,16 @@ def check_revisions(cluster: Cluster) -> int:
 
 
 def _put_new_key(node: Node) -> tuple[bytes, int]:
-    """Use each key once, as a put without an answer may still be applied."""
+    """Put a new key. Each key is used once, because a put without a response may still be applied."""
     key = b"agreed/%d" % next(_numbers)
     return key, node.put(key)
 
 
 def check_hashes(cluster: Cluster, revision: int) -> None:
-    """Compare the members that are of one release and have compacted equally far.  Raises Violated."""
+    """Compare the hashes of members that have the same release and compact revision. Raises Violated."""
     first: dict[tuple[str, int], tuple[str, int]] = {}
     for node in cluster.nodes:
-        with suppress(grpc.RpcError):  # not every server has hashes
+        with suppress(grpc.RpcError):  # not every server implements HashKV
             found = node.call("Maintenance/HashKV", rpc_pb2.HashKVRequest(revision=revision), rpc_pb2.HashKVResponse)
             name, expected = first.setdefault((node.status().version, found.compact_revision), (node.name, found.hash))
             if found.hash != expected:

@@ -38,7 +38,7 @@ def hunt(arguments: argparse.Namespace) -> int:
 
 
 def _plan(given: argparse.Namespace) -> Plan:
-    """Raises CannotJudge."""
+    """Validate the arguments and return the plan. Raises CannotJudge."""
     members, faults = given.members or len(given.server), tuple(dict.fromkeys(given.only))
     if unknown := set(faults) - set(FAULTS):
         raise CannotJudge(f"unknown fault {min(unknown)}; choose from {', '.join(FAULTS)}")
@@ -82,7 +82,7 @@ def _fitted(plan: Plan, stage: Stage, verdict: Verdict) -> Plan:
 
 
 def _hunt(hunter: Hunter, plan: Plan, verdict: Verdict, arguments: argparse.Namespace) -> None:
-    """Run the hunt and report its completed rounds, also after Ctrl-C or an error."""
+    """Run the hunt and report its completed rounds, even after Ctrl-C or an error."""
     try:
         hunter.hunt(plan, arguments.seconds)
     except KeyboardInterrupt:

@@ -19,8 +19,8 @@ from .leases.workload import LeaseWorkload
 from .site.cluster import Cluster
 from .site.node import Node
 
-LAST_SECONDS = 60.0  # for watchers to hear of everything
-FAILED_SECONDS = 0.05  # until the next call, behind one that failed
+LAST_SECONDS = 60.0  # the wait for watchers to receive all events
+FAILED_SECONDS = 0.05  # the delay after a failed request
 
 
 class Crowd:
@@ -70,7 +70,7 @@ class Crowd:
             pause = pauses.random() * 2 * self.load.pause if answered else FAILED_SECONDS
 
     def watch(self, name: str, node: Node, start: int) -> None:
-        """Have one more watcher of all keys, which stays with this member."""
+        """Add a watcher of all keys that stays connected to this member."""
         self._add_watcher(self._everything(name, start), Members([node.endpoint]))
 
     def _everything(self, name: str, start: int) -> Watched:
@@ -80,7 +80,7 @@ class Crowd:
         watcher = Watcher(watched, members, self.load.seed + len(self._watching), restless=restless, slow=slow)
         self._watching[watcher] = _begin(watcher.run, self._end, self._last)
 
-    # -- what clients know -------------------------------------------------------------------------------------------
+    # -- what the clients observed -----------------------------------------------------------------------------------
 
     @property
     def history(self) -> list[Operation]:
@@ -89,10 +89,10 @@ class Crowd:
         return sorted(found, key=lambda operation: operation.start)
 
     def newest_told(self) -> int:
-        """Return the newest revision of which a client was told."""
+        """Return the latest revision that any client has observed."""
         return max(self._read_to, *(client.newest_told for client in self._clients))
 
-    # -- the course of a round ---------------------------------------------------------------------------------------
+    # -- the phases of a round ---------------------------------------------------------------------------------------
 
     @contextmanager
     def silent(self) -> Iterator[None]:
@@ -133,13 +133,16 @@ class Crowd:
             thread.join()
 
     def calls(self) -> Run:
-        """Return what the callers have left behind, once they have stopped.  Raises NotReady, Violated."""
+        """Return the clients' history and the store's log, after the clients have stopped.
+
+        Raises NotReady, Violated.
+        """
         self._last[0] = self.read_on()
         return Run(self._start, self.history, [], self._log, self._last[0], self.compacted, self.load.kubernetes)
 
     def watches(self) -> list[Watched]:
-        """Let the watchers hear of all that ``calls`` has returned, and return what they were told."""
-        self._write_mark()  # watchers that were taken up again behind the last revision hear of no progress without
+        """Wait until the watchers have received all changes that ``calls`` returned, and return their histories."""
+        self._write_mark()  # otherwise a watcher that resumed after the last revision gets no progress response
         for watcher in self._watching:
             watcher.expect(self._log)
         self._end.set()
@@ -151,7 +154,7 @@ class Crowd:
         return [watcher.watched for watcher in self._watching]
 
     def close(self) -> None:
-        """Have everybody go, whatever they have heard of."""
+        """Stop all clients and watchers, without waiting for outstanding events."""
         for watcher in self._watching:
             watcher.leave()
         self.stop_calling()

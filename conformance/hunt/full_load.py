@@ -1,4 +1,4 @@
-"""Writes without a pause, of keys that nobody reads: a number of them, or a process of its own beside the clients.
+"""Background load: continuous writes to keys that no client reads, as a batch or from a separate process.
 
 usage: python -m pyetcd.conformance.hunt.full_load HOST:PORT puts|transactions
 """
@@ -22,13 +22,13 @@ from ..client import connect
 
 KEYS, VALUE, UNDER_WAY = 500, bytes(100), 100
 CALL_SECONDS, FAILED_SECONDS = 10.0, 0.1
-LOAD_SECONDS = 25.0  # far less than a member may stay silent: one that is only slower than the others catches up
+LOAD_SECONDS = 25.0  # far below the time a member may be unresponsive, so that a slow member can catch up
 ALL_KEYS_EXIST = rpc_pb2.Compare(key=b"full-load/", range_end=b"full-load0", target="MOD", result="GREATER")
-"""A condition that takes long, so that a crash is likely to find an entry half applied."""
+"""A slow comparison, which makes a crash likely to occur while an entry is partially applied."""
 
 
 class FullLoad:
-    """The process that writes; it ends with ``close``, or after LOAD_SECONDS."""
+    """The process that generates the load. It exits on ``close`` or after LOAD_SECONDS."""
 
     def __init__(self, address: str, *, transactions: bool) -> None:
         self._command = [*python_module(__name__), address, "transactions" if transactions else "puts"]
@@ -39,7 +39,7 @@ class FullLoad:
         process = subprocess.Popen(self._command, stdin=quiet, stdout=subprocess.PIPE, stderr=quiet)
         assert process.stdout is not None
         with process.stdout as output:
-            output.read(1)  # it has begun
+            output.read(1)  # waits until the process has started
         return process
 
     def renew(self) -> None:
@@ -60,7 +60,7 @@ class FullLoad:
 
 
 def flood(channel: grpc.Channel, numbers: Iterable[int], *, transactions: bool = False) -> None:
-    """Write once for each number, many at a time.  Raises grpc.RpcError at the first write that fails."""
+    """Send one write for each number, with many in flight. Raises grpc.RpcError at the first failure."""
     calls: deque[grpc.Future] = deque()
     for number in numbers:
         calls.append(_begin_write(channel, number, transactions and number % 3 == 2))

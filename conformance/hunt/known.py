@@ -28,7 +28,7 @@ class Known:
 
 
 def _text(file: str) -> str:
-    """Decode what editors save; all names are ASCII, so the encoding of comments does not matter."""
+    """Read the file as UTF-8 or UTF-16. All names are ASCII, so decoding errors in comments do not matter."""
     data = Path(file).read_bytes() if file else b""
     wide = data.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE))
     return data.decode("utf-16" if wide else "utf-8-sig", "replace")

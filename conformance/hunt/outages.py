@@ -13,7 +13,7 @@ from ..stress.history import Operation
 
 @dataclass
 class Blow:
-    """A fault that has begun.  ``led``: it met the leader.  ``alone``: all members were well then."""
+    """An injected fault. ``led`` means that it hit the leader, and ``alone`` that all members were healthy before."""
 
     fault: str
     led: bool
@@ -23,7 +23,7 @@ class Blow:
 
 
 class Outages:
-    """The longest time without an acknowledged put for each blow that met a healthy cluster."""
+    """The longest time without an acknowledged put, for each fault that was injected into a healthy cluster."""
 
     def __init__(self) -> None:
         self._gaps: dict[str, list[float]] = defaultdict(list)

@@ -11,7 +11,7 @@ from random import Random
 from .faults.table import FAULTS
 from .site.places import Need
 
-MIXED = 3  # faults of a round that has several
+MIXED = 3  # the number of faults in a mixed round
 
 
 @dataclass(frozen=True)

@@ -1,4 +1,4 @@
-"""Shrink the round that broke a guarantee to the least that still breaks it."""
+"""Minimize a round that violated a guarantee."""
 
 from __future__ import annotations
 
@@ -12,7 +12,10 @@ from .site.places import Need
 
 
 def shortest(plan: Plan, shows: Callable[[Plan], bool]) -> Plan:
-    """Try fewer faults, none, no full load, one member, fewer clients and keys; keep each step that ``shows`` it."""
+    """Try fewer faults, no fault, no background load, one member, and fewer clients and keys.
+
+    Each reduction is kept if ``shows`` still reports the violation.
+    """
     plan = _fewer_faults(plan, shows)
     for step in (_no_fault, _no_load, _one_member, _few_clients):
         if (smaller := step(plan)) != plan and shows(smaller):

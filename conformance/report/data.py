@@ -1,4 +1,4 @@
-"""Count the results of a run for all reports."""
+"""Aggregate the results of a run for all report formats."""
 
 from __future__ import annotations
 
@@ -16,11 +16,11 @@ class Report:
     name: str
     version: str
     results: list[CaseResult]
-    kubernetes: bool = False  # only what an API server reads was compared
-    command: str = ""  # repeats the run
+    kubernetes: bool = False  # only the fields that the Kubernetes API server reads were compared
+    command: str = ""  # the command that repeats the run
 
     def effects(self) -> list[tuple[str, str, str]]:
-        """Return each differing case that matters to Kubernetes: its name, what it does there, and its command."""
+        """Return the name, the effect on Kubernetes and the command to repeat it, for each case that differs."""
         cases = [result.case for result in self.results if self.kubernetes and not result.same]
         return [(case.name, case.kubernetes, f"{self.command} --only {case.name}") for case in cases]
 
@@ -45,7 +45,7 @@ class Report:
         return Counter(path for step in self.judged if step.comparison for path in step.comparison.declared)
 
     def summary(self) -> str:
-        """Return one line for a person."""
+        """Return a human-readable summary in one line."""
         steps = self.judged
         equal = sum(1 for step in steps if step.comparison and step.comparison.same)
         share = 100.0 * equal / len(steps) if steps else 0.0
@@ -58,7 +58,7 @@ class Report:
         return text
 
     def left_out(self) -> list[str]:
-        """Return a line for each reason why something was not judged."""
+        """Return one line for each reason why cases or steps were skipped."""
         cases = Counter(result.skipped for result in self.skipped)
         steps: Counter[str] = Counter()
         for result in self.results:

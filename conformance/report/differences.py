@@ -1,4 +1,4 @@
-"""Write the differences of a run as HTML: by field, then each step with the bytes of both sides."""
+"""Render the differences of a run as HTML, grouped by field, with the bytes of both sides for each step."""
 
 from __future__ import annotations
 
@@ -15,12 +15,12 @@ from ..write import describe
 from .data import Report
 
 SHOWN_BYTES_MAX = 2048
-SHOWN_VALUES = 12  # of one group
+SHOWN_VALUES = 12  # for each group
 INDEX = re.compile(r"^\[\d+\]\.|\[\d+\]")
 
 
 def differences(report: Report) -> str:
-    """Write all differences, the fields that differ most often first."""
+    """Render all differences, beginning with the fields that differ most often."""
     groups = by_field(report)
     if not groups:
         return "<h2>Differences</h2><p>None.</p>"
@@ -79,7 +79,7 @@ def _difference(result: CaseResult, played: StepResult) -> str:
 
 
 def _sides(recorded: Outcome, actual: Outcome, method: str) -> str:
-    """Write both outcomes, answer by answer, with the bytes that differ marked."""
+    """Render both outcomes, response by response, with the differing bytes highlighted."""
     left, right = ["<h4>recorded</h4>"], ["<h4>this server</h4>"]
     for at in range(max(len(recorded.answers), len(actual.answers))):
         old = recorded.answers[at] if at < len(recorded.answers) else None
@@ -109,7 +109,7 @@ def _status(outcome: Outcome) -> str:
 
 
 def marked(left: bytes, right: bytes) -> tuple[str, str]:
-    """Write both in hexadecimal, with the bytes that only one has inside <mark>.
+    """Render both values in hexadecimal, with the differing bytes inside <mark>.
 
     >>> marked(b"abc", b"axc")
     ('61 <mark>62 </mark>63', '61 <mark>78 </mark>63')

@@ -12,14 +12,14 @@ Result = TypeVar("Result")
 
 
 def must_be_writable(arguments: argparse.Namespace, *more: str) -> None:
-    """Check before the run that the reports can be written.  ``more`` names further flags.  Raises OSError."""
+    """Check before the run that the reports can be written. ``more`` names additional flags. Raises OSError."""
     for name in (getattr(arguments, flag) for flag in ("json", "junit", "html", *more)):
         if name and name != "-":
             open(name, "a").close()
 
 
 def write_reports(arguments: argparse.Namespace, result: Result, **writers: Callable[[Result], str]) -> None:
-    """Write a file for each flag that is given; ``writers`` are called as the flags are."""
+    """Write a report for each flag that is set. The keywords of ``writers`` are the flag names."""
     for flag, writer in writers.items():
         name = getattr(arguments, flag)
         if name == "-":

@@ -1,4 +1,4 @@
-"""Write the run as one HTML page that loads nothing: RPCs by subject, differences by field, and the cases."""
+"""Render a run as a self-contained HTML page with the RPCs by topic, the differences by field, and the cases."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ def write_html(report: Report) -> str:
 
 
 def page(kind: str, name: str, verdict: str, good: bool, parts: list[str]) -> str:
-    """Return a page about the server ``name``, with the verdict above the parts."""
+    """Return a page about the server ``name``, with the overall result above ``parts``."""
     head = [
         "<!doctype html><html lang=en><meta charset=utf-8><meta name=viewport content='width=device-width'>",
         f"<title>{kind} {escape(name)}</title><style>{STYLE.read_text(encoding='utf-8')}</style>",

@@ -12,7 +12,7 @@ from .data import Report
 
 
 def write_json(report: Report) -> str:
-    """Return one object with the figures of the run, and the list of its cases."""
+    """Return a JSON object with the totals of the run and the list of its cases."""
     steps = report.judged
     document = {
         "name": report.name,

@@ -59,6 +59,6 @@ def _case(suite: ElementTree.Element, result: CaseResult) -> None:
 
 
 def clean(text: str) -> str:
-    """Replace control characters, most of which XML 1.0 cannot write."""
+    """Replace control characters, most of which are not allowed in XML 1.0."""
     bad = "\N{REPLACEMENT CHARACTER}"
     return "".join(mark if mark.isprintable() or mark == "\n" else bad for mark in text)

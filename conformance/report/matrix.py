@@ -1,4 +1,4 @@
-"""Count the steps by RPC and subject, which is a page of docs/protocol."""
+"""Count the steps by RPC and by topic. Each topic is a page of docs/protocol."""
 
 from __future__ import annotations
 

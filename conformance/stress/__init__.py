@@ -1,1 +1,1 @@
-"""Run concurrent traffic on one store, and judge the history that its clients saw."""
+"""Run a concurrent workload on one store, and check the history that the clients observed."""

@@ -1,8 +1,8 @@
-"""Check that a history is linearizable, given the store's log, in linear time, with any number of unknown outcomes.
+"""Check linearizability against the store's log, in linear time and with any number of unknown outcomes.
 
-Every answer carries the revision it is of, and every written value is written once: so the log says where each
-operation stands, and two checks are left: that the answers fit there, and that no operation stands before one that had
-ended when it began.
+Every response contains its revision, and every written value is unique, so the log determines the position of each
+operation. Two checks remain. Each response must match the state at its position, and no operation may be ordered before
+another operation that had finished when it began.
 """
 
 from __future__ import annotations
@@ -14,7 +14,7 @@ from .watching import Log
 
 
 def violation(history: list[Operation], log: Log) -> str:
-    """Return the first operation that cannot stand where the log and its own answer place it; empty when all can."""
+    """Describe the first operation that violates linearizability, or return an empty string."""
     placed, authors = _placed(history), _Authors(history)
     state: dict[bytes, Pair] = {}
     latest = Operation(0, -NEVER, NEVER, "get")
@@ -37,7 +37,7 @@ def violation(history: list[Operation], log: Log) -> str:
 
 
 def _placed(history: list[Operation]) -> dict[int, list[Operation]]:
-    """Return operations by the revision they saw, the one that made it first."""
+    """Group the operations by the revision that they observed. The operation that created a revision comes first."""
     placed: dict[int, list[Operation]] = defaultdict(list)
     for one in history:
         if one.seen is not None:
@@ -48,7 +48,7 @@ def _placed(history: list[Operation]) -> dict[int, list[Operation]]:
 
 
 class _Authors:
-    """Finds operations whose outcome is not known by the log's record of them."""
+    """Matches events in the log to the operations whose outcome is unknown."""
 
     def __init__(self, history: list[Operation]) -> None:
         unknown = [one for one in history if one.seen is None]
@@ -59,7 +59,7 @@ class _Authors:
                 self._deletes[one.key].append(one)
 
     def of(self, event: Seen) -> Operation | None:
-        """Return the author of an event; each has one.  Deletes look alike: the one that began first is taken."""
+        """Return the operation that caused an event. Each is used once. Deletes look alike, so the earliest is used."""
         if event.pair is not None:
             return self._writes.pop(event.pair.value, None)
         deletes = self._deletes[event.key]
@@ -67,7 +67,7 @@ class _Authors:
 
 
 def _changed(one: Operation) -> bool:
-    """Return whether the client was told that its operation made a revision."""
+    """Return whether the response says that the operation created a revision."""
     return one.seen is not None and (one.kind == "put" or (one.kind in ("delete", "cas") and bool(one.seen[1])))
 
 
@@ -82,7 +82,10 @@ def _after(state: dict[bytes, Pair], events: tuple[Seen, ...]) -> dict[bytes, Pa
 
 
 def _wrong(one: Operation, before: dict[bytes, Pair], after: dict[bytes, Pair]) -> str:
-    """Return the right answer, when the operation got another; ``before`` and ``after`` the revision it saw."""
+    """Describe the expected result if the response is wrong.
+
+    ``before`` and ``after`` are the states around its revision.
+    """
     assert one.seen is not None
     found, changed = after.get(one.key), _changed(one)
     if one.kind == "list":

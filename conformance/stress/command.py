@@ -1,4 +1,4 @@
-"""Carry out the command ``stress``."""
+"""Implement the ``stress`` command."""
 
 from __future__ import annotations
 
@@ -25,24 +25,24 @@ from .traffic import CALL_SECONDS, Client, Load, Members, Watcher, read_log
 from .watching import GUARANTEES, Log, judge, replay
 
 PUTS = ('fill 0..9 KV.Put key: "stress/{i}"', 'KV.Put key: "stress-over"')
-"""The calls by which the traffic writes, for a server that has to know our keys."""
+"""The writes of the workload as steps, so that the cleanup of an external server knows which keys to delete."""
 
 
 @dataclass
 class Run:
-    """Everything one run left behind."""
+    """Everything that was recorded during one run."""
 
-    start: int  # revision before the traffic
+    start: int  # the revision before the workload
     history: list[Operation] = field(default_factory=list)
     watched: list[Watched] = field(default_factory=list)
     log: Log = field(default_factory=dict)
     last: int = 0
-    compacted: int = 0  # revision of the newest compaction
-    kubernetes: bool = False  # the versions of keys do not count, as an API server does not read them
+    compacted: int = 0  # the revision of the latest compaction
+    kubernetes: bool = False  # ignore key versions, which the Kubernetes API server does not read
 
 
 def stress(arguments: argparse.Namespace) -> int:
-    """Run traffic and judge it.  0: linearizable and every guarantee kept, 1: not, 2: could not judge."""
+    """Run the workload and check it. Exit status 0 means that all guarantees held, 1 a violation, and 2 no result."""
     target, addresses = _target(arguments)
     load = Load(arguments.clients, arguments.keys, arguments.seed, arguments.pause)
     with given_back(target), closing(target.session(Case(Path("stress"), "stress", "", {}, [], []))) as session:
@@ -72,7 +72,7 @@ def traffic(
     load: Load,
     during: Callable[[], None],
 ) -> Run:
-    """Run callers and watchers on all members of a store until ``during`` returns; then read the store's history."""
+    """Run clients and watchers on all members until ``during`` returns, and then read the store's history."""
 
     def members(first: int = 0) -> Members:
         return Members(addresses, secret, first)
@@ -105,7 +105,7 @@ def traffic(
 
 
 def wishes(load: Load, start: int) -> list[Watched]:
-    """Return watchers of all kinds."""
+    """Return one watcher of each kind."""
     one = load.prefix + b"1"
     return [
         Watched("everything", load.prefix, load.end, start, prev_kv=True),
@@ -126,9 +126,9 @@ def revision(members: Members, load: Load) -> int:
 
 
 def write_mark(members: Members, load: Load, seconds: float = CALL_SECONDS) -> int:
-    """Write the mark behind all changes, return its revision, and close the channel.
+    """Write the end marker after all changes, return its revision, and close the channel.
 
-    A watcher that was taken up again behind the last change would hear of no progress without one more.
+    Without this extra write, a watcher that resumed after the last change would receive no progress response.
     """
     with closing(members):
         put = rpc_pb2.PutRequest(key=load.mark)
@@ -136,7 +136,7 @@ def write_mark(members: Members, load: Load, seconds: float = CALL_SECONDS) -> i
 
 
 def verdicts(run: Run) -> dict[str, list[str]]:
-    """Return sentences by broken guarantee; ``log`` when the history itself is impossible."""
+    """Return the violations by guarantee. The key ``log`` means that the store's history is itself inconsistent."""
     return store_verdicts(run) | watch_verdicts(run)
 
 
@@ -158,7 +158,7 @@ def watch_verdicts(run: Run) -> dict[str, list[str]]:
 
 
 def say(console: Console, run: Run, broken: dict[str, list[str]]) -> bool:
-    """Print the verdicts; return whether nothing is broken."""
+    """Print the results, and return whether all guarantees held."""
     unknown = sum(1 for operation in run.history if operation.seen is None)
     resumed = sum(watched.resumed for watched in run.watched)
     lines = [

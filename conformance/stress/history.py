@@ -1,4 +1,4 @@
-"""The history of clients and watchers: operations with their time, and events."""
+"""The recorded history of a run: the clients' operations with their times, and the watchers' events."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ NEVER = float("inf")
 
 
 def shown(data: bytes) -> str:
-    """Return a key or a value for people, without its padding."""
+    """Format a key or a value for display, without its padding."""
     return repr(data.rstrip(b".").decode("utf-8", "backslashreplace"))
 
 
@@ -27,10 +27,15 @@ class Pair:
 
 @dataclass(frozen=True, slots=True)
 class Operation:
-    """One call.  ``kind`` is put, get, delete, cas or list; ``seen`` is None when the outcome is not known.
+    """One request. ``kind`` is put, get, delete, cas or list.
 
-    ``seen``: put → (revision,), delete → (revision, deleted), get → (revision, Pair or None), cas → (revision,
-    succeeded), list → (revision, {key: Pair}) as a sorted tuple of items.
+    ``seen`` is None if the outcome is unknown. Otherwise it depends on the kind:
+
+    - put: (revision,)
+    - delete: (revision, deleted)
+    - get: (revision, Pair or None)
+    - cas: (revision, succeeded)
+    - list: (revision, a sorted tuple of (key, Pair))
     """
 
     client: int
@@ -65,7 +70,7 @@ class Seen:
 
 @dataclass(slots=True)
 class WatchReport:
-    """One message to a watcher: events, or the promise (progress) that none up to ``revision`` is missing."""
+    """One watch response. It has either events, or a progress guarantee that no event up to ``revision`` is missing."""
 
     revision: int
     events: tuple[Seen, ...] = ()
@@ -77,9 +82,9 @@ class WatchReport:
 
 @dataclass(slots=True)
 class Watched:
-    """One watcher's life: its request, and the answers, reconnections included.
+    """The request of one watcher and all its responses, across reconnections.
 
-    compacted_away  revisions of which it was told that they are compacted
+    ``compacted_away`` has the revisions that the server reported as compacted.
     """
 
     name: str
@@ -89,11 +94,11 @@ class Watched:
     prev_kv: bool
     puts: bool = True
     deletes: bool = True
-    notified: bool = False  # it asks for progress at intervals, too
+    notified: bool = False  # also requests periodic progress notifications
     reports: list[WatchReport] = field(default_factory=list)
     compacted_away: list[range] = field(default_factory=list)
-    resumed: int = 0  # times it was cancelled and taken up again at the next revision
-    complete: bool = False  # a progress answer has said that nothing up to the last revision is missing
+    resumed: int = 0  # how often the watch was canceled and resumed at the next revision
+    complete: bool = False  # a progress response confirmed all events up to the last revision
 
     def wants(self, event: Seen) -> bool:
         inside = (

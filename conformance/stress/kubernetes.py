@@ -1,4 +1,4 @@
-"""Traffic of the kind that Kubernetes' API server makes, for servers that know no other calls."""
+"""A workload like that of the Kubernetes API server, for servers that support no other requests."""
 
 from __future__ import annotations
 
@@ -12,9 +12,9 @@ from .traffic import Client, Load
 
 
 class KubernetesClient(Client):
-    """A client that writes only by transactions which compare the key's revision.
+    """A client that writes only with transactions that compare the key's revision.
 
-    A transaction that fails is left out of the history: the API server does not read the revision of its answer.
+    A failed transaction is omitted from the history, because the API server ignores the revision in its response.
     """
 
     KINDS: ClassVar[dict[str, int]] = {"get": 25, "delete": 10, "cas": 55, "list": 10}
@@ -35,7 +35,7 @@ class KubernetesClient(Client):
 
 
 def kubernetes_wishes(load: Load, start: int) -> list[Watched]:
-    """Return watchers as the API server has them: with the pair before, with progress, and without filters."""
+    """Return watchers like those of the API server: with prev_kv and progress notifications, and without filters."""
     ranges = {"everything": (load.prefix, load.end), "one key": (load.prefix + b"1", b"")}
     return [
         Watched(name + manner, key, end, start, prev_kv=True, notified=True)

@@ -1,4 +1,4 @@
-"""Run concurrent clients and watchers, and keep their history."""
+"""Run concurrent clients and watchers, and record their history."""
 
 from __future__ import annotations
 
@@ -18,19 +18,19 @@ from .history import NEVER, Operation, Pair, Seen, Watched, WatchReport
 
 PREFIX = b"stress/"
 CALL_SECONDS = 10.0
-AGAIN_SECONDS = 0.05  # between two streams of a watcher
-OWED_SECONDS = 8.0  # for events behind a progress answer that has passed them
-READ_SECONDS = 60.0  # for the whole history
+AGAIN_SECONDS = 0.05  # the delay before a watcher opens a new stream
+OWED_SECONDS = 8.0  # the wait for events that a progress response has already passed
+READ_SECONDS = 60.0  # the time limit for reading the entire history
 
 
 @dataclass(frozen=True, slots=True)
 class Load:
-    """The work of the clients.
+    """The parameters of the workload.
 
-    prefix    of their keys, ends with a slash
-    patience  for one call, in seconds
-    padding   bytes that each value has more
-    kubernetes  only the calls of an API server are made
+    - ``prefix`` is the prefix of all keys, and ends with a slash.
+    - ``patience`` is the timeout of one request in seconds.
+    - ``padding`` is the number of bytes that are added to each value.
+    - ``kubernetes`` restricts the workload to the requests of the Kubernetes API server.
     """
 
     clients: int = 8
@@ -44,17 +44,17 @@ class Load:
 
     @property
     def end(self) -> bytes:
-        """The first key after all of theirs."""
+        """The range end for all keys of the workload."""
         return self.prefix[:-1] + b"0"
 
     @property
     def mark(self) -> bytes:
-        """The key that is written once all others are; it stands just before them in the store's order."""
+        """The end marker, which is written after all other keys. It sorts just before them."""
         return self.prefix[:-1] + b"-over"
 
 
 class Members:
-    """The endpoints of one store: calls go to one of them, until it fails."""
+    """The endpoints of one store. Requests go to one endpoint until it fails."""
 
     def __init__(self, addresses: Sequence[str], credentials: Credentials | None = None, first: int = 0) -> None:
         self._addresses, self._credentials, self._turn = tuple(addresses), credentials, first
@@ -71,7 +71,7 @@ class Members:
             self.channel = self._connect()
 
     def ask(self, path: str, request: Any, reply: Any, seconds: float = CALL_SECONDS) -> Any:
-        """Do a call such as "KV/Put", and return its answer as a ``reply``.  Raises grpc.RpcError."""
+        """Call a method such as "KV/Put", and decode the response with the class ``reply``. Raises grpc.RpcError."""
         call = self.channel.unary_unary("/etcdserverpb." + path)
         return reply.FromString(call(request.SerializeToString(), timeout=seconds))
 
@@ -90,7 +90,7 @@ def seen_of(event: kv_pb2.Event) -> Seen:
 
 
 class Client:
-    """One caller with a connection of its own; ``run`` until ``stop``."""
+    """One client with its own connection. ``run`` sends requests until ``stop`` is set."""
 
     KINDS: ClassVar[dict[str, int]] = {"put": 30, "get": 30, "delete": 10, "cas": 25, "list": 5}
 
@@ -103,7 +103,7 @@ class Client:
         self._members = members
         self._mods: dict[bytes, int] = {}
         self._count = 0
-        self.newest_told = 0  # revision
+        self.newest_told = 0  # the latest revision in any response
 
     def run(self, stop: threading.Event) -> None:
         while not stop.is_set():
@@ -119,7 +119,7 @@ class Client:
         return self.call(kind, self._random.choice(self._keys))
 
     def call(self, kind: str, key: bytes) -> bool:
-        """Do one operation, note it in the history if it tells something, and return whether it was answered."""
+        """Run one operation, record it if it is informative, and return whether it got a response."""
         self._count += 1
         value = b"%d.%d" % (self.number, self._count) + b"." * self._load.padding
         expected = self._mods.get(key, 0)
@@ -167,9 +167,9 @@ class Client:
 
 
 class Watcher:
-    """One watcher on a stream of its own, which it may leave and resume where it stopped.
+    """One watcher with its own stream, which it may close and then resume from where it stopped.
 
-    A ``slow`` one stops reading now and then, for seconds.
+    A ``slow`` watcher occasionally stops reading for a few seconds.
     """
 
     def __init__(self, watched: Watched, members: Members, seed: int, restless: bool, *, slow: bool = False) -> None:
@@ -184,7 +184,7 @@ class Watcher:
         self._call: grpc.Future | None = None
 
     def expect(self, log: dict[int, tuple[Seen, ...]]) -> None:
-        """Wait a while for these events whatever progress says, so that late ones are not called lost."""
+        """Wait a while for these events despite progress responses, so that late events do not count as lost."""
         self._owed = max((at for at, events in log.items() if any(map(self.watched.wants, events))), default=0)
         self._owed_until = time.monotonic() + OWED_SECONDS
 
@@ -192,13 +192,13 @@ class Watcher:
         return self._next <= self._owed and time.monotonic() < self._owed_until
 
     def leave(self) -> None:
-        """End ``run`` from another thread, whatever has come."""
+        """Stop ``run`` from another thread, without waiting for more events."""
         self._left = True
         if self._call is not None:
             self._call.cancel()
 
     def run(self, stop: threading.Event, last: list[int]) -> None:
-        """Watch until ``stop``, and until all events up to ``last[0]`` have come, as a progress answer proves."""
+        """Watch until ``stop`` is set and a progress response confirms all events up to ``last[0]``."""
         end = NEVER
         while time.monotonic() < end and not self._left:
             if stop.is_set() and end == NEVER:
@@ -212,7 +212,7 @@ class Watcher:
         self._members.close()
 
     def _session(self, stop: threading.Event, last: list[int]) -> bool:
-        """Run one stream; return True when all events have come."""
+        """Run one stream. Return True if all events have arrived."""
         requests: queue.SimpleQueue[bytes | None] = queue.SimpleQueue()
         requests.put(self._create())
         call = self._call = self._members.channel.stream_stream("/etcdserverpb.Watch/Watch")(_drawn(requests))
@@ -232,7 +232,7 @@ class Watcher:
                     nap = time.monotonic() + self._random.uniform(0.2, 2.0)
                 announced = announced or answer.created
                 if not announced and not answer.events:
-                    continue  # progress of a stream that has no watcher yet: events before it may still come
+                    continue  # the stream has no watcher yet, so earlier events may still arrive
                 if self._take(answer) and stop.is_set() and answer.header.revision >= last[0] and not self._waits():
                     return True
                 if time.monotonic() > leave or self._left:
@@ -256,13 +256,13 @@ class Watcher:
         return rpc_pb2.WatchRequest(create_request=create).SerializeToString()
 
     def _skip_what_is_compacted(self, revision: int) -> None:
-        """Go on at the oldest revision that the store still has; it has said that those before are gone."""
+        """Continue at the oldest available revision, because the store has compacted the earlier revisions."""
         if revision > self._next:
             self.watched.compacted_away.append(range(self._next, revision))
             self._next = revision
 
     def _take(self, answer: rpc_pb2.WatchResponse) -> bool:
-        """Note a message; return True for a progress answer."""
+        """Record a response. Return True if it is a progress response."""
         if answer.created:
             return False
         events = tuple(seen_of(event) for event in answer.events)
@@ -283,15 +283,15 @@ def _ask_again(requests: queue.SimpleQueue[bytes | None], ask: bytes, over: thre
 
 
 def read_log(members: Members, load: Load, start: int, last: int) -> dict[int, tuple[Seen, ...]]:
-    """Read all changes of the run up to revision ``last``, which has one change; no progress answer is trusted.
+    """Read all changes of the run up to revision ``last``, which has one change, without relying on progress responses.
 
-    What a store does not give within READ_SECONDS is missing, and told by the judges.
+    Changes that do not arrive within READ_SECONDS are omitted, and the checks report them as missing.
     """
     return read_changes(members, load, start, last)[0]
 
 
 def read_changes(members: Members, load: Load, start: int, last: int) -> tuple[dict[int, tuple[Seen, ...]], int]:
-    """Return what ``read_log`` does, and the revision up to which that is complete."""
+    """Return the result of ``read_log``, and the revision up to which it is complete."""
     log: dict[int, list[Seen]] = {}
     end = time.monotonic() + READ_SECONDS
     while start <= last and time.monotonic() < end:
@@ -309,7 +309,7 @@ def read_changes(members: Members, load: Load, start: int, last: int) -> tuple[d
 
 
 def _changes(members: Members, load: Load, start: int, end: float) -> Iterator[Seen]:
-    """Yield the events of one watch from revision ``start`` on, until it breaks or time is up."""
+    """Yield the events of one watch from revision ``start``, until the watch fails or the deadline passes."""
     create = rpc_pb2.WatchCreateRequest(key=load.mark, range_end=load.end, start_revision=start, prev_kv=True)
     requests: queue.SimpleQueue[bytes | None] = queue.SimpleQueue()
     requests.put(rpc_pb2.WatchRequest(create_request=create).SerializeToString())

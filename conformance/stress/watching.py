@@ -1,4 +1,4 @@
-"""Judge the nine guarantees of a watch (docs/protocol/watch.md#delivery-guarantees) against the store's log."""
+"""Check the nine watch guarantees (docs/protocol/watch.md#delivery-guarantees) against the store's log."""
 
 from __future__ import annotations
 
@@ -23,23 +23,26 @@ GUARANTEES = (
 
 
 def judge(watched: Watched, log: Log, last: int, compacted: int = 0) -> dict[str, str]:
-    """Return a sentence for each broken guarantee.
+    """Return a description of each violated guarantee.
 
-    ``last`` is the revision up to which the watcher must have been told everything.  Of events up to the newest
-    compaction, at revision ``compacted``, the pair before may be unknown.
+    The watcher must have received all events up to revision ``last``. Events up to the latest compaction, at revision
+    ``compacted``, may lack their previous value.
     """
     broken: dict[str, str] = {}
     events = [event for report in watched.reports for event in report.events]
     _order(watched, broken)
     _batches(watched, broken)
-    known = [event for event in events if event.revision <= last or event.revision in log]  # a lost call may land late
+    # a failed write may apply late
+    known = [event for event in events if event.revision <= last or event.revision in log]
     _content(watched, known, log, compacted, broken)
     _gaps(watched, events, log, last, broken)
     return broken
 
 
 def _order(watched: Watched, broken: dict[str, str]) -> None:
-    """Check ordered: revisions never go back; unique: no revision in two reports; bookmarkable: promises are kept."""
+    """Check that revisions never decrease (ordered), are not repeated (unique), and never follow a progress response
+    that covers them (bookmarkable).
+    """
     newest, promised = 0, 0
     for report in watched.reports:
         if report.promise:
@@ -57,7 +60,7 @@ def _order(watched: Watched, broken: dict[str, str]) -> None:
 
 
 def _batches(watched: Watched, broken: dict[str, str]) -> None:
-    """Check that no event comes twice in one report."""
+    """Check that no event appears twice in one response."""
     for report in watched.reports:
         pairs = [(event.revision, event.key, event.deleted) for event in report.events]
         if len(set(pairs)) != len(pairs):
@@ -65,7 +68,7 @@ def _batches(watched: Watched, broken: dict[str, str]) -> None:
 
 
 def _content(watched: Watched, events: list[Seen], log: Log, compacted: int, broken: dict[str, str]) -> None:
-    """Check filtered: only wanted events; prev_kv and is_create: as the log says."""
+    """Check that only requested events arrive (filtered), and that they match the log (prev_kv and is_create)."""
     for event in events:
         if not watched.wants(event):
             broken.setdefault("filtered", f"{event} was not asked for")
@@ -81,7 +84,7 @@ def _content(watched: Watched, events: list[Seen], log: Log, compacted: int, bro
 
 
 def _gaps(watched: Watched, events: list[Seen], log: Log, last: int, broken: dict[str, str]) -> None:
-    """Check reliable: nothing missing; atomic: a revision whole or not at all; resumable: both, across a resumption."""
+    """Check that no revision is missing (reliable), even after a resumption (resumable), or incomplete (atomic)."""
     told: dict[int, set[bytes]] = {}
     for event in events:
         told.setdefault(event.revision, set()).add(event.key)
@@ -98,7 +101,7 @@ def _gaps(watched: Watched, events: list[Seen], log: Log, last: int, broken: dic
 
 
 def replay(log: Log, base: dict[bytes, Pair], *, versions: bool = True) -> str:
-    """Check that a store can have this log: versions, creations and previous pairs follow from one another."""
+    """Check that each version, create revision and previous value in the log follows from the earlier events."""
     pairs = dict(base)
     for revision in sorted(log):
         for event in log[revision]:

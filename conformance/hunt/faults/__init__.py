@@ -1,1 +1,1 @@
-"""What can happen to a server.  Each fault is a function that ends when its harm has; ``table`` lists them."""
+"""The faults. Each fault is a function that returns when the fault is over, and ``table`` lists them all."""

@@ -1,4 +1,4 @@
-"""What an operator does to a cluster: another leader, a new member, authentication."""
+"""Administrative operations as faults: leadership transfer, member replacement and enabling authentication."""
 
 from __future__ import annotations
 
@@ -22,21 +22,21 @@ def move_leader(victim: Victim) -> None:
 
 
 def replace(victim: Victim) -> None:
-    """Lose a member with its data, remove it, and add a new one in its place."""
+    """Kill a member and delete its data, remove it from the cluster, and add a new member in its place."""
     node = victim.node
     victim.cluster.settle()
     node.kill()
     _order(victim, "Cluster/MemberRemove", rpc.MemberRemoveRequest(ID=node.id), done="not found")
     node.lose_data()
     _order(victim, "Cluster/MemberAdd", rpc.MemberAddRequest(peerURLs=[node.peer_url]))
-    for other in victim.others:  # the new member may ask any of them who belongs to the cluster
+    for other in victim.others:  # the new member may request the member list from any of them
         victim.cluster.wait_for(other)
     node.configure("existing", victim.cluster.nodes)
     victim.start(node)
 
 
 def authentication_while_behind(victim: Victim) -> None:
-    """Have a member learn of a user and of authentication from a snapshot: it has to apply that user's writes."""
+    """Make a member learn about authentication and a user from a snapshot. It must then apply that user's writes."""
     with victim.crowd.silent():
         user = f"writer-{check_revisions(victim.cluster)}"
         _enable_while_away(victim, user)
@@ -71,7 +71,7 @@ def _token(node: Node, user: str) -> str:
 
 
 def _order(victim: Victim, path: str, request: Message, *, user: str = "", done: str = "already exist") -> None:
-    """Repeat a call at another member until it succeeds, or is refused with ``done``: an answer may be lost."""
+    """Retry a request on another member until it succeeds or fails with ``done``, because a response may be lost."""
     node = victim.others[0]
 
     def call() -> bool:

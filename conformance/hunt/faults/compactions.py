@@ -12,7 +12,7 @@ from ..agreement import check_revisions
 from ..full_load import flood
 from .victim import Victim
 
-BATCH = 1000  # revisions that etcd compacts in one step
+BATCH = 1000  # the number of revisions that etcd compacts in one batch
 
 
 def compact(victim: Victim) -> None:
@@ -26,7 +26,7 @@ def kill_in_compaction(victim: Victim) -> None:
 
 
 def compact_at_a_delete(victim: Victim) -> None:
-    """Have the history begin at a delete, and a watch begin there."""
+    """Compact at the revision of a delete, and start a watch at that revision."""
     with victim.crowd.silent():
         victim.crowd.leases.revoke_all(victim.node)
         if edge := _put_and_delete(victim):
@@ -35,7 +35,7 @@ def compact_at_a_delete(victim: Victim) -> None:
 
 
 def kill_behind_a_compacted_delete(victim: Victim) -> None:
-    """Kill a member that has compacted up to a delete, and has not noted yet that it is done; then watch from there."""
+    """Compact at a delete, kill the member before it records the compaction as finished, and watch from the delete."""
     with victim.crowd.silent():
         victim.crowd.leases.revoke_all(victim.node)
         _fill_a_batch(victim, but=2)
@@ -43,12 +43,15 @@ def kill_behind_a_compacted_delete(victim: Victim) -> None:
             victim.compact(edge)
             victim.wait(0.0, 0.05)
             victim.crash()
-            time.sleep(0.3)  # a compaction that was not finished goes on
+            time.sleep(0.3)  # an unfinished compaction resumes
             _watch_from(victim, edge)
 
 
 def _fill_a_batch(victim: Victim, but: int) -> None:
-    """Write until the stored revisions all but fill whole batches: after a full one etcd rests before it ends."""
+    """Write until the stored revisions are ``but`` short of full batches.
+
+    After a full batch, etcd sleeps before it finishes the compaction.
+    """
     compacted = victim.compact(victim.crowd.read_on(), physical=True)
     request = rpc_pb2.RangeRequest(key=b"\0", range_end=b"\0", count_only=True, revision=compacted)
     kept = victim.node.call("KV/Range", request, rpc_pb2.RangeResponse)
@@ -57,7 +60,7 @@ def _fill_a_batch(victim: Victim, but: int) -> None:
 
 
 def _put_and_delete(victim: Victim) -> int:
-    """Return the revision of the delete, up to which the history is read; 0 when a call got no answer."""
+    """Put and delete a key, and read the history up to the delete. Return its revision, or 0 if a request failed."""
     hand, key = victim.crowd.hand, victim.crowd.load.prefix + b"0"
     answered = all(hand.call(kind, key) for kind in ("get", "cas", "delete"))
     deleted = answered and hand.history[-1].kind == "delete" and hand.history[-1].seen == (hand.newest_told, 1)
@@ -66,11 +69,11 @@ def _put_and_delete(victim: Victim) -> int:
 
 def _watch_from(victim: Victim, edge: int) -> None:
     victim.crowd.watch(f"from the compacted revision {edge}", victim.node, edge)
-    time.sleep(0.3)  # it is served before the next compaction
+    time.sleep(0.3)  # lets the watch be served before the next compaction
 
 
 def compacted_read_in_transaction(victim: Victim) -> None:
-    """Send one member a transaction that reads a compacted revision and writes: all members have to refuse it."""
+    """Send one member a transaction that reads a compacted revision and writes. All members must reject it."""
     check_revisions(victim.cluster)
     gone = victim.compact(victim.crowd.read_on(), physical=True) - 1
     read = rpc_pb2.RequestOp(request_range={"key": b"x", "revision": gone})

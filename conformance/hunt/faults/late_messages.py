@@ -1,7 +1,7 @@
-"""A leader is paused and replaced; when it wakes, it hears messages from before the pause and is asked to read.
+"""Pause and replace a leader. When it resumes, deliver messages from before the pause and send it a read.
 
-A follower that waits long for a read asks the leader again.  A leader that takes the old confirmation of that read for
-a new one believes that it still leads, and answers from its outdated state.
+A follower repeats its ReadIndex request if the response takes too long. A leader that mistakes the old confirmation of
+that request for a new one assumes that it is still the leader, and serves a stale read.
 """
 
 from __future__ import annotations
@@ -35,7 +35,7 @@ def pause_with_late_messages(victim: Victim) -> None:
 
 
 def _hold_a_repeated_read(leader: Node, follower: Node, links: ExitStack) -> None:
-    """Leave the follower's second request for a read on the way, and behind it its confirmation of the first."""
+    """Delay the follower's repeated ReadIndex request, followed by its confirmation of the first request."""
     with cut([(leader, follower)], Machine.hold):
         begin(follower.get)
         time.sleep(ARRIVAL_SECONDS)
@@ -44,7 +44,7 @@ def _hold_a_repeated_read(leader: Node, follower: Node, links: ExitStack) -> Non
 
 
 def _read_as_messages_arrive(leader: Node, follower: Node) -> int:
-    """Return the revision of the old leader's answer.  Raises grpc.RpcError when it gives none."""
+    """Return the revision in the old leader's response. Raises grpc.RpcError if there is no response."""
     with ThreadPoolExecutor(1) as pool:
         read = pool.submit(leader.get, seconds=1)
         time.sleep(ARRIVAL_SECONDS)

@@ -1,4 +1,4 @@
-"""Faults of the network between members.  Clients still reach all of them."""
+"""Network faults between members. Clients can still reach all members."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from ..site.node import Node
 from .victim import Victim
 
 Links = list[tuple[Node, Node]]
-"""Each from a sender to a receiver."""
+"""Directed links, as (sender, receiver)."""
 
 
 def both_ways(node: Node, others: Sequence[Node]) -> Links:

@@ -13,7 +13,7 @@ from ..site.disk import PoweredDisk
 from ..site.node import Node
 from .victim import Victim, begin, paused
 
-MEGABYTES = 10  # more than fits between two checkpoints of the state
+MEGABYTES = 10  # more data than is written between two database checkpoints
 
 
 def none(victim: Victim) -> None:
@@ -34,7 +34,7 @@ def restart(victim: Victim) -> None:
 
 
 def _return(victim: Victim) -> None:
-    """Start the member again.  One among others is not waited for, so that the next fault may meet it starting."""
+    """Restart the member. In a cluster, do not wait for it, so that the next fault can occur during its startup."""
     if victim.others:
         victim.node.launch()
     else:
@@ -48,7 +48,7 @@ def kill_all(victim: Victim) -> None:
 
 
 def power_cut(victim: Victim) -> None:
-    """Kill one member or all of them, and lose what was not synced; often just as a put to a busy disk is answered."""
+    """Kill one or all members and discard unsynced data, often just after a put to a busy disk is acknowledged."""
     nodes = victim.random.choice([[victim.node], victim.cluster.nodes])
     if victim.random.random() < 0.5:
         _cut_power(victim, nodes)
@@ -83,7 +83,7 @@ def defragment(victim: Victim) -> None:
 
 
 def kill_in_defragmentation(victim: Victim) -> None:
-    """Kill the member when the work shows in its files, at once or a moment later."""
+    """Kill the member as soon as the defragmentation changes its files, or shortly afterward."""
     before, work = _files(victim.node), begin(victim.node.defragment)
     while work.is_alive() and _files(victim.node) == before:
         time.sleep(0.001)
@@ -97,7 +97,7 @@ def _files(node: Node) -> set[str]:
 
 
 def fill_disk(victim: Victim) -> None:
-    """Leave no byte free.  A member may end of it, also a moment later, and is started again when there is room."""
+    """Fill the disk completely. If the member exits, now or later, it is restarted once there is space again."""
     assert victim.node.place.disk is not None
     through = (victim.others or [victim.node])[0]
     with victim.node.place.disk.full(), suppress(grpc.RpcError):

@@ -26,7 +26,7 @@ STREAM_SECONDS, READ_SECONDS = 7.0, 0.003
 
 @contextmanager
 def narrow_channel(node: Node) -> Iterator[grpc.Channel]:
-    """Open a channel whose window does not grow, so that the server soon notices a reader that stands still."""
+    """Open a channel with a fixed flow control window, so that the server quickly notices a stalled reader."""
     channel = open_channel(Endpoint(node.endpoint, False, ""), None, {"grpc.http2.bdp_probe": 0})
     try:
         yield channel
@@ -35,7 +35,7 @@ def narrow_channel(node: Node) -> Iterator[grpc.Channel]:
 
 
 def slow_readers(victim: Victim) -> None:
-    """A watcher may be cancelled as compacted; one that goes on must leave nothing out."""
+    """Check that each slow watcher is either canceled because of the compaction or misses no event."""
     with _crowded_stream(victim.node) as answers:
         written = [victim.node.put(KEY, VALUE) for _ in range(UNREAD_PUTS)]
         victim.compact(victim.crowd.read_on())
@@ -59,7 +59,7 @@ def _crowded_stream(node: Node) -> Iterator[Iterator[rpc_pb2.WatchResponse]]:
 
 
 def _read_slowly(answers: Iterator[rpc_pb2.WatchResponse], node: Node, written: list[int]) -> dict[int, set[int]]:
-    """Return the revisions that each watcher was told until the stream's time was up; ``written`` grows meanwhile."""
+    """Read until the stream times out, and return the revisions by watcher. New puts are appended to ``written``."""
     told: dict[int, set[int]] = defaultdict(set)
     with suppress(grpc.RpcError):
         for number, answer in enumerate(answers):

@@ -13,22 +13,22 @@ from .slow_readers import narrow_channel
 from .victim import Victim, begin
 
 FAR_FUTURE = 1 << 40
-SNAPSHOT_SECONDS = 6.0  # for connections to come back and a snapshot to arrive, where the member cannot be asked
+SNAPSHOT_SECONDS = 6.0  # the wait for reconnection and a snapshot, if the member cannot be queried
 
 
 def outrun(victim: Victim) -> None:
-    """Write more through the others than their log keeps."""
+    """Write more entries through the other members than their logs keep."""
     leader = victim.cluster.leader(besides=victim.node)
     flood(leader.channel, range(leader.log_entries))
 
 
 def cut_off_until_snapshot(victim: Victim) -> None:
-    """Cut off a member that has a watcher of the present and one of the future."""
+    """Partition a member that has one watcher at the current revision and one at a future revision."""
     victim.crowd.watch(f"stays with {victim.node.name}", victim.node, victim.cluster.wait_for(victim.node) + 1)
     victim.crowd.watch("from a future revision", victim.node, FAR_FUTURE)
     victim.wait(0.5, 1.0)
     with victim.crowd.silent():
-        time.sleep(0.3)  # its watchers have heard of everything
+        time.sleep(0.3)  # lets its watchers receive all events
         with cut(both_ways(victim.node, victim.others)):
             outrun(victim)
         victim.cluster.settle()
@@ -36,14 +36,14 @@ def cut_off_until_snapshot(victim: Victim) -> None:
 
 
 def defragment_at_a_snapshot(victim: Victim) -> None:
-    """Have a defragmentation begin before a snapshot arrives and end after it; a crash shows what the files hold."""
+    """Deliver a snapshot during a defragmentation, and then crash the member to reveal what is on its disk."""
     _send_snapshots_while_defragmenting(victim, 1)
     victim.wait(0.5, 1.0)
     victim.crash()
 
 
 def two_snapshots_while_busy(victim: Victim) -> None:
-    """Have a second snapshot arrive while the first one still waits for a defragmentation to end."""
+    """Deliver a second snapshot while the first is still waiting for a defragmentation to finish."""
     _send_snapshots_while_defragmenting(victim, 2)
 
 
@@ -58,9 +58,10 @@ def _send_snapshots_while_defragmenting(victim: Victim, count: int) -> None:
 
 
 def _send_a_snapshot(victim: Victim) -> None:
-    """Have it come from a new leader, so that the entries which the old one has sent meanwhile do not count.
+    """Make a new leader send the snapshot, so that the entries which the old leader sent are discarded.
 
-    They would arrive first, and wait for the defragmentation.  Also, etcd keeps its log for 30 s after a snapshot.
+    Those entries would arrive first and wait for the defragmentation. Also, etcd keeps its log for 30 s after it sends
+    a snapshot.
     """
     leader = victim.cluster.leader(besides=victim.node)
     rest = [other for other in victim.others if other is not leader]
@@ -73,8 +74,8 @@ def _send_a_snapshot(victim: Victim) -> None:
 
 @contextmanager
 def _defragmenting(node: Node) -> Iterator[None]:
-    """Keep a defragmentation from ending: etcd's waits for a backup, and this one is not read."""
-    node.put(b"ballast", bytes(1_000_000))  # more than the backup's window takes
+    """Keep a defragmentation from finishing. etcd's defragmentation waits for a snapshot stream that is never read."""
+    node.put(b"ballast", bytes(1_000_000))  # larger than the stream's flow control window
     with narrow_channel(node) as channel:
         backup = channel.unary_stream("/etcdserverpb.Maintenance/Snapshot")(b"", timeout=120)
         next(backup, None)

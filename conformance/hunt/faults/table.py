@@ -1,4 +1,4 @@
-"""All faults by name, and what each needs."""
+"""All faults by name, with their requirements."""
 
 from __future__ import annotations
 
@@ -15,7 +15,11 @@ LEASES = (Need.MEMBERS, Need.LEASES)
 
 
 class Fault(NamedTuple):
-    """``times``: how often at least it comes in a round of its own, where only a lucky moment shows a bug."""
+    """A fault and its requirements.
+
+    ``times`` is the minimum number of injections in a round with only this fault. It is higher for faults that expose a
+    bug only with the right timing.
+    """
 
     hurt: Callable[[Victim], None]
     needs: tuple[Need, ...] = ()

@@ -1,4 +1,4 @@
-"""What a fault works on, and the steps that several faults share."""
+"""The target of a fault, and the steps that several faults share."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ from ..site.node import Node
 
 @dataclass(frozen=True)
 class Victim:
-    """The member that is hurt, its cluster, and those who use it."""
+    """The member that receives the fault, with its cluster and the workload."""
 
     node: Node
     cluster: Cluster
@@ -35,7 +35,7 @@ class Victim:
         time.sleep(self.random.uniform(shortest, longest))
 
     def start(self, *nodes: Node, told: int = 0) -> None:
-        """Start members again; they must know every revision of which a client was told.  Raises Violated, NotReady."""
+        """Restart members, and check that they have every revision that a client saw. Raises Violated, NotReady."""
         told = max(told, self.crowd.newest_told())
         for node in nodes:
             node.launch()
@@ -50,7 +50,7 @@ class Victim:
         self.start(self.node)
 
     def compact(self, revision: int, *, physical: bool = False) -> int:
-        """Compact at a revision up to which the crowd has read the history, and return it."""
+        """Compact at a revision up to which the workload has read the history, and return that revision."""
         self.crowd.compacted = revision
         self.node.compact(revision, physical=physical)
         return revision
@@ -68,10 +68,10 @@ def paused(node: Node) -> Iterator[None]:
 
 
 def begin(call: Callable[[], object]) -> threading.Thread:
-    """Make a call in the background whose answer does not matter."""
+    """Send a request in the background and ignore its result."""
 
     def run() -> None:
-        with suppress(grpc.RpcError, ValueError):  # the latter when the round is over and its channel closed
+        with suppress(grpc.RpcError, ValueError):  # ValueError if the round has ended and closed the channel
             call()
 
     thread = threading.Thread(target=run, daemon=True)

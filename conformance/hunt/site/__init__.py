@@ -1,1 +1,1 @@
-"""Where hunted servers run: namespaces, disks, a network, and the cluster on them."""
+"""The test environment: namespaces, disks, a network, and the cluster that runs on them."""

@@ -1,4 +1,4 @@
-"""The members of a hunted cluster, or one server alone."""
+"""The cluster or single node under test."""
 
 from __future__ import annotations
 
@@ -16,14 +16,14 @@ from pyetcd.launch.program import NotReady
 from .node import Node
 from .places import Place
 
-PATIENCE = 120.0  # seconds; a member may need the whole state
-USUAL_LOAD = 5  # for each processor, of a hunt with full load
+PATIENCE = 120.0  # seconds; a member may need to receive a snapshot
+USUAL_LOAD = 5  # the load average per CPU of a hunt with background load
 POLL_SECONDS = 0.05
 Result = TypeVar("Result")
 
 
 class Cluster:
-    """One member for each command.  All that waits raises NotReady when a member has ended or stays silent."""
+    """One member for each command. Methods that wait raise NotReady if a member exits or stays unresponsive."""
 
     def __init__(self, commands: Sequence[str | Sequence[str]], places: Sequence[Place]) -> None:
         self.nodes = list(map(Node, commands, places))
@@ -35,12 +35,12 @@ class Cluster:
         self.settle()
 
     def close(self) -> None:
-        """End all members and delete their data."""
+        """Stop all members and delete their data."""
         for node in self.nodes:
             node.close()
 
     def save(self, folder: Path) -> None:
-        """End all members and copy their logs and data."""
+        """Kill all members and copy their logs and data."""
         for node in self.nodes:
             node.kill()
         for node in self.nodes:
@@ -61,7 +61,7 @@ class Cluster:
             node.look_after()
 
     def insist(self, call: Callable[[], Result | None], problem: str) -> Result:
-        """Repeat a call until it neither fails nor returns None."""
+        """Retry a call until it succeeds and returns something other than None."""
         began, patience, refusal = time.monotonic(), PATIENCE, ""
         while time.monotonic() < began + patience:
             patience = max(patience, PATIENCE * _overload())
@@ -79,13 +79,13 @@ class Cluster:
             self.wait_for(node)
 
     def wait_for(self, node: Node) -> int:
-        """Wait until the member answers a read that needs the others, and return its revision."""
+        """Wait until the member serves a linearizable read, and return its revision."""
         header = self.insist(node.get, f"member {node.name} did not serve a read").header
         node.id = header.member_id
         return header.revision
 
     def leader(self, besides: Node | None = None) -> Node:
-        """Wait for a member that says it leads.  Of servers without ids the first counts as the leader."""
+        """Wait for a member that reports itself as the leader. If the servers have no IDs, return the first member."""
         nodes = [node for node in self.nodes if node is not besides]
         if len(nodes) == 1 or not any(node.id for node in nodes):
             return nodes[0]
@@ -93,7 +93,7 @@ class Cluster:
 
 
 def _overload() -> float:
-    """Return how many times busier the machine is than a hunt makes it: a member that gets no CPU is not dead."""
+    """Return the machine's load relative to that of a hunt, so that a starved member is not considered dead."""
     return os.getloadavg()[0] / (os.cpu_count() or 1) / USUAL_LOAD
 
 

@@ -1,4 +1,4 @@
-"""Disks that a member has to itself: they can be filled, and one kind can lose what was not synced."""
+"""A private disk for each member. Any disk can be filled, and a PoweredDisk can also lose unsynced data."""
 
 from __future__ import annotations
 
@@ -14,13 +14,13 @@ from pathlib import Path
 from .system import run
 
 EXT4_SHUTDOWN = 0x8004587D
-WITHOUT_THE_LOG = 2  # nothing that waits for the disk is written any more, the file system's own journal included
+WITHOUT_THE_LOG = 2  # discards all pending writes, including the file system's journal
 CONGESTION = 32 << 20  # bytes
-IMAGE_SIZE, MEMORY_SIZE = "4G", "1g"  # either takes the room that is used of it
+IMAGE_SIZE, MEMORY_SIZE = "4G", "1g"  # only the used part takes up space
 
 
 class Disk:
-    """A file system in memory, mounted in ``folder``.  Raises SystemRefuses."""
+    """An in-memory file system that is mounted in ``folder``. Raises SystemRefuses."""
 
     def __init__(self, folder: Path) -> None:
         self.path = folder / "disk"
@@ -45,7 +45,7 @@ class Disk:
 
 
 class PoweredDisk(Disk):
-    """An ext4 file system in a file of ``folder``.  After a power cut it holds what was synced, and nothing else."""
+    """An ext4 file system in an image file in ``folder``. After a simulated power loss, it has only synced data."""
 
     def __init__(self, folder: Path) -> None:
         folder.mkdir(parents=True, exist_ok=True)
@@ -58,14 +58,14 @@ class PoweredDisk(Disk):
         run("mount", "-o", "loop", str(self._image), str(self.path))
 
     def congest(self) -> None:
-        """Begin a long write, behind which the next sync has to wait."""
+        """Start a large write, which delays the next sync."""
         with (self.path / "congestion").open("wb", buffering=0) as file:
             file.write(bytes(CONGESTION))
             if sys.platform == "linux":
                 os.posix_fadvise(file.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
 
     def cut_power(self) -> None:
-        """Let nothing reach the disk any more."""
+        """Shut the file system down, so that no further writes reach the disk."""
         assert self.path.is_mount(), "only a disk of the hunt's own is shut down"
         folder = os.open(self.path, os.O_RDONLY)
         try:
@@ -74,7 +74,7 @@ class PoweredDisk(Disk):
             os.close(folder)
 
     def come_back(self) -> None:
-        """Mount the disk as it is found after a power cut; no process may have a file open there."""
+        """Remount the disk after a simulated power loss. No process may have a file open on it."""
         run("umount", str(self.path))
         self._mount()
 

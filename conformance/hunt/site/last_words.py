@@ -1,4 +1,4 @@
-"""Find in a server's log why it has ended."""
+"""Find the reason for a server's exit in its log."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ LONGEST = 400
 
 
 def last_words(log: str) -> str:
-    """Return the first fatal line, of a JSON line its message and error; the whole log when there is none."""
+    """Return the first fatal line, or the entire log if there is none. For JSON, return its message and error."""
     if (found := _FATAL.search(log)) is None:
         return log
     try:

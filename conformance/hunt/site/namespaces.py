@@ -1,4 +1,4 @@
-"""Run a program in namespaces of its own: its mounts, network and processes end with it, also after ``kill -9``."""
+"""Run a program in its own namespaces, so that its mounts, network and processes end with it, even after SIGKILL."""
 
 from __future__ import annotations
 
@@ -16,9 +16,9 @@ TRIAL_NETWORK = "ip link add try0 type bridge && ip link add try1 type veth peer
 
 
 def enter(module: str, arguments: Sequence[str], *, network: bool) -> None:
-    """Go on as ``python -m module`` in new namespaces; return when inside, or where this machine allows none."""
+    """Re-execute as ``python -m module`` in new namespaces. Return if already inside, or if they are unavailable."""
     if has_own("mounts"):
-        signal.signal(signal.SIGTERM, signal.default_int_handler)  # a first process would ignore it
+        signal.signal(signal.SIGTERM, signal.default_int_handler)  # PID 1 would otherwise ignore it
         return
     network = network and possible(network=True)
     if network or possible(network=False):
@@ -27,7 +27,7 @@ def enter(module: str, arguments: Sequence[str], *, network: bool) -> None:
 
 
 def has_own(what: str) -> bool:
-    """Return whether the "mounts" or the "network" were made for this very process; an inherited mark is not enough."""
+    """Return whether the "mounts" or "network" namespace was created for this process, and not merely inherited."""
     return os.getpid() == 1 and what in os.environ.get(MARK, "").split()
 
 
@@ -44,7 +44,7 @@ def _unshare(network: bool) -> list[str]:
 
 
 def _supervise(command: Sequence[str]) -> int:
-    """Run the first process of the namespaces and pass signals on to it, which ``unshare --fork`` does not."""
+    """Run PID 1 of the namespaces and forward signals to it, which ``unshare --fork`` does not do."""
     first = subprocess.Popen([*FIRST_PROCESS, *command], process_group=0, close_fds=False)
     for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
         signal.signal(number, lambda received, _: first.send_signal(received))

@@ -1,4 +1,7 @@
-"""A machine for each member, on a common switch, whose links can be cut.  All of it ends with the namespaces."""
+"""A network namespace for each member, on a shared bridge, with links that can be cut.
+
+Everything is removed when the hunt's namespaces end.
+"""
 
 from __future__ import annotations
 
@@ -12,11 +15,11 @@ from .system import SystemRefuses, run
 
 HERE = "10.77.0.1"
 NOBODY = "02:00:00:00:00:ff"
-"""The hardware address of no machine: what is sent there is lost without a word, as on a broken link."""
+"""An unused MAC address. Packets that are sent to it are silently dropped, as on a broken link."""
 
 
 def make_machines(count: int) -> list[Machine]:
-    """Make a switch, and machines that reach each other and the clients here.  Raises SystemRefuses."""
+    """Create a bridge, and machines that can reach each other and the clients. Raises SystemRefuses."""
     if not has_own("network"):
         raise SystemRefuses("separate networks require Linux, iproute2 and permission to create namespaces")
     _make_switch()
@@ -35,7 +38,7 @@ def _make_switch() -> None:
 
 
 def _new_namespace() -> int:
-    """Return the id of a process that holds a new network namespace."""
+    """Return the PID of a process that holds a new network namespace."""
     holder = os.posix_spawnp("unshare", ["unshare", "--net", "sleep", "infinity"], os.environ)
     while os.readlink(f"/proc/{holder}/ns/net") == os.readlink("/proc/self/ns/net"):
         time.sleep(0.001)
@@ -43,7 +46,7 @@ def _new_namespace() -> int:
 
 
 class Machine:
-    """A network namespace with one address; a command runs there behind ``prefix``."""
+    """A network namespace with one address. To run a command in it, prepend ``prefix``."""
 
     def __init__(self, number: int) -> None:
         self.address, self._hardware = f"10.77.0.{10 + number}", f"02:00:00:00:00:{number:02x}"
@@ -59,15 +62,15 @@ class Machine:
         run(*self.prefix, *command.split())
 
     def lose(self, to: Machine) -> None:
-        """Lose what this one sends there; the other direction is not touched."""
+        """Drop the packets that this machine sends to ``to``. The other direction is not affected."""
         self._run(f"ip neigh replace {to.address} lladdr {NOBODY} dev eth0 nud permanent")
 
     def hold(self, to: Machine) -> None:
-        """Keep back what this one sends there: the kernel queues packets for a neighbour that it does not know yet."""
+        """Delay the packets that this machine sends to ``to``. The kernel queues packets for an unresolved neighbor."""
         self._run(f"ip neigh replace {to.address} dev eth0 nud incomplete")
 
     def reach(self, to: Machine) -> None:
-        """End ``lose`` or ``hold``; what was kept back arrives at once."""
+        """Undo ``lose`` or ``hold``. Delayed packets are delivered immediately."""
         self._run(f"ip neigh replace {to.address} lladdr {to._hardware} dev eth0 nud permanent")
 
     @contextmanager

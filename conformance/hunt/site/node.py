@@ -1,4 +1,4 @@
-"""One member of a hunted cluster: its process, its flags, and calls to it."""
+"""One member of the cluster under test: its process, its flags and the requests to it."""
 
 from __future__ import annotations
 
@@ -25,14 +25,14 @@ from .network import Machine
 from .places import Place
 
 SHORT_LOG = ("--snapshot-count=1000", "--snapshot-catchup-entries=100")
-"""Flags with which a member that is behind soon needs a snapshot; a server gets those that its help names."""
-SHORT_LOG_ENTRIES, USUAL_LOG_ENTRIES = 1200, 6200  # without the second flag etcd keeps 5,000
+"""Flags that make a lagging member need a snapshot sooner. A server gets only those that its help text lists."""
+SHORT_LOG_ENTRIES, USUAL_LOG_ENTRIES = 1200, 6200  # without the second flag, etcd keeps 5,000 entries
 FULL_DISK = re.compile("no space left on device|disk is full", re.IGNORECASE)
 HELP_SECONDS = 60.0
 
 
 class Node(Launched):
-    """A member at its place.  Signals go to all its processes, as the command may be a script."""
+    """A member in its Place. Signals go to its entire process group, because the command may be a script."""
 
     process_group = 0
 
@@ -52,7 +52,7 @@ class Node(Launched):
         return self.place.machine
 
     def configure(self, state: str, members: Sequence[Node]) -> None:
-        """Give it the flags of a "new" or an "existing" cluster of these members."""
+        """Set the flags for a "new" or "existing" cluster with these members."""
         self._founders = ",".join(f"{member.name}={member.peer_url}" for member in members)
         self.flags = (f"--name={self.name}", f"--initial-cluster={self._founders}", f"--initial-cluster-state={state}")
         if len(members) > 1 and not self.own_flags:
@@ -60,7 +60,7 @@ class Node(Launched):
 
     @property
     def log_entries(self) -> int:
-        """The number of entries after which it has to send a snapshot to a member that has missed them."""
+        """The number of entries that a peer must miss before this member has to send it a snapshot."""
         return SHORT_LOG_ENTRIES if set(SHORT_LOG) <= set(self.flags) else USUAL_LOG_ENTRIES
 
     @property
@@ -75,7 +75,7 @@ class Node(Launched):
     def arguments(self) -> list[str]:
         return [*(self.machine.prefix if self.place.machine else ()), *super().arguments()]
 
-    # -- calls; they raise grpc.RpcError -----------------------------------------------------------------------------
+    # -- requests, which raise grpc.RpcError -------------------------------------------------------------------------
 
     def call(self, path: str, request: Message, kind: type[Answer], seconds: float = 10, token: str = "") -> Answer:
         return ask(self.channel, path, request, kind, token=token, seconds=seconds)
@@ -105,17 +105,17 @@ class Node(Launched):
         self.call("KV/Compact", request, rpc_pb2.CompactionResponse)
 
     def hand_over(self, successor: Node) -> None:
-        """Have this leader make another member the leader."""
+        """Transfer leadership from this member to ``successor``."""
         request = rpc_pb2.MoveLeaderRequest(targetID=successor.id)
         self.call("Maintenance/MoveLeader", request, rpc_pb2.MoveLeaderResponse)
 
     def defragment(self) -> None:
         self.call("Maintenance/Defragment", rpc_pb2.DefragmentRequest(), rpc_pb2.DefragmentResponse, 60)
 
-    # -- its life ----------------------------------------------------------------------------------------------------
+    # -- process lifecycle -------------------------------------------------------------------------------------------
 
     def look_after(self) -> None:
-        """Start it again when a full disk has ended it.  Raises NotReady when it has ended for another reason."""
+        """Restart the member if it exited because of a full disk. Raises NotReady if it exited for another reason."""
         if self.process is None or (status := self.process.poll()) is None:
             return
         log = self.log_text(self.log_start)
@@ -124,7 +124,7 @@ class Node(Launched):
         self.launch()
 
     def signal(self, number: signal.Signals) -> None:
-        if self.process is not None and self.process.returncode is None:  # until then its id is nobody else's
+        if self.process is not None and self.process.returncode is None:  # the PID cannot have been reused yet
             with suppress(ProcessLookupError, PermissionError):
                 os.killpg(self.pid, number)
 
@@ -151,12 +151,12 @@ class Node(Launched):
 
 
 def _wait_for_group(group: int) -> None:
-    """Wait for the children of a script that has ended: they may still hold the ports and the disk."""
+    """Wait for the children of a script that has exited, because they may still hold the ports and the disk."""
     end = time.monotonic() + STOP_SECONDS
     with suppress(ProcessLookupError, PermissionError):
         while time.monotonic() < end:
             with suppress(ChildProcessError):
-                os.waitpid(-group, os.WNOHANG)  # they fall to the first process of the namespaces
+                os.waitpid(-group, os.WNOHANG)  # orphans become children of PID 1 of the namespace
             os.killpg(group, 0)
             time.sleep(0.01)
         os.killpg(group, signal.SIGKILL)

@@ -21,7 +21,7 @@ NAMES = "abcdefg"
 
 
 class Need(Enum):
-    """What a fault needs of the machine or of the server."""
+    """What a fault requires of the machine or of the server."""
 
     MEMBERS = auto()
     DISK = auto()

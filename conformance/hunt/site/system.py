@@ -1,4 +1,4 @@
-"""Run the programs that make disks and networks."""
+"""Run the system commands that set up disks and networks."""
 
 from __future__ import annotations
 
@@ -8,11 +8,11 @@ from ...probe import CannotJudge
 
 
 class SystemRefuses(CannotJudge):
-    """This machine does not do what was asked; the text says why."""
+    """This machine does not support or permit the operation. The message says why."""
 
 
 def run(*command: str) -> None:
-    """Raises SystemRefuses."""
+    """Run a command. Raises SystemRefuses if it fails or is not installed."""
     try:
         done = subprocess.run(command, capture_output=True, text=True)
     except FileNotFoundError:
