@@ -1,1 +1,1 @@
-"""Other people's programs, run on official etcd and on another server, compared by what they saw."""
+"""Runs third-party clients against etcd and another server, and compares what they observe."""

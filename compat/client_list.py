@@ -1,4 +1,4 @@
-"""Find the clients of this installation."""
+"""Find the available clients."""
 
 from __future__ import annotations
 
@@ -13,14 +13,14 @@ PLACES = ("clients/*/client.toml", "applications/*/client.toml", "*/client.toml"
 
 
 def all_clients() -> list[Client]:
-    """Return libraries and tools, then applications, then those that stand beside them."""
+    """Return the libraries and tools, then the applications, and then the remaining clients."""
     return [FolderClient(path.parent) for place in PLACES for path in sorted(ROOT.glob(place))]
 
 
 def select(names: list[str], without: list[str] | None = None, *, fast: bool = False) -> list[Client]:
-    """Return the clients that one of ``names`` fits (globs; all when empty) and none of ``without``.
+    """Return the clients that match a pattern in ``names`` and no pattern in ``without``.
 
-    Raises LookupError for a name that fits none.
+    An empty ``names`` matches all clients. Raises LookupError for a pattern that matches no client.
     """
     known = all_clients()
     for name in [*names, *(without or [])]:

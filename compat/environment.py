@@ -1,4 +1,4 @@
-"""Install clients, each in an environment of its own, cached outside the tree, pinned by files of the tree."""
+"""Install each client in its own environment, cached outside the source tree and pinned by files in the tree."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ PROTOC = "grpcio-tools==1.85.1"
 
 
 def cache() -> Path:
-    """Return the folder of all environments: $PYETCD_COMPAT_CACHE, else below the user's cache folder."""
+    """Return the directory of all environments: $PYETCD_COMPAT_CACHE, or a directory in the user's cache."""
     if named := os.environ.get("PYETCD_COMPAT_CACHE"):
         return Path(named)
     base = os.environ.get("XDG_CACHE_HOME") or os.path.expanduser("~/.cache")
@@ -30,7 +30,7 @@ def cache() -> Path:
 
 
 def prepare(name: str, folder: Path, settings: Settings) -> Path:
-    """Install the ``[environment]`` of client.toml; return the environment's folder.  Raises NotRun."""
+    """Install the ``[environment]`` of client.toml, and return the environment's directory. Raises NotRun."""
     kind = str(settings.get("kind", "none"))
     if kind not in KINDS:
         raise NotRun(f"{name}: no such kind of environment: {kind}")
@@ -47,7 +47,7 @@ def prepare(name: str, folder: Path, settings: Settings) -> Path:
 
 
 def _key(folder: Path, patterns: Sequence[str], settings: Settings) -> str:
-    """Return a digest of everything that decides what is installed."""
+    """Return a digest of everything that determines what is installed."""
     digest = hashlib.sha256(repr(sorted(settings.items())).encode())
     for pattern in patterns:
         for path in sorted(folder.glob(pattern)):
@@ -57,7 +57,7 @@ def _key(folder: Path, patterns: Sequence[str], settings: Settings) -> str:
 
 @contextmanager
 def _locked(path: Path) -> Iterator[None]:
-    """Let one run at a time build an environment."""
+    """Hold a lock, so that only one run at a time builds an environment."""
     path.parent.mkdir(parents=True, exist_ok=True)
     with path.open("w") as file:
         fcntl.flock(file, fcntl.LOCK_EX)
@@ -65,7 +65,7 @@ def _locked(path: Path) -> Iterator[None]:
 
 
 def _run(arguments: Sequence[str], folder: Path, **further: str) -> None:
-    """Run one step of an installation.  Raises NotRun with the tool's last words."""
+    """Run one installation step. Raises NotRun with the tool's error output."""
     tool = Path(arguments[0]).name
     try:
         done = subprocess.run(
@@ -89,7 +89,7 @@ def _run(arguments: Sequence[str], folder: Path, **further: str) -> None:
 
 
 def _copied(folder: Path, environment: Path) -> Path:
-    """Copy the client's sources to the environment: an installed package is no place to build in."""
+    """Copy the client's sources to the environment, because a build must not write to the installed package."""
     source = environment / "source"
     shutil.copytree(folder, source, ignore=shutil.ignore_patterns("target", "node_modules", "__pycache__"))
     return source
@@ -131,7 +131,7 @@ def _rust(folder: Path, environment: Path, settings: Settings) -> None:
 
 
 def _protoc(environment: Path) -> dict[str, str]:
-    """Provide protoc from PyPI where it is missing: Rust clients compile etcd's protocol files while they are built."""
+    """Install protoc from PyPI if it is missing. Rust clients compile etcd's .proto files during their build."""
     if "PROTOC" in os.environ or shutil.which("protoc"):
         return {}
     tools = environment / "protoc"
@@ -141,7 +141,7 @@ def _protoc(environment: Path) -> dict[str, str]:
 
 
 def _maven(folder: Path, environment: Path, settings: Settings) -> None:
-    """Build with Maven; ``classpath/`` gets the program's jar and everything it needs."""
+    """Build with Maven, and move the program's JAR and its dependencies to ``classpath/``."""
     source = _copied(folder, environment)
     _run(["mvn", "--batch-mode", "--quiet", "package", "dependency:copy-dependencies"], source)
     (environment / "classpath").mkdir()
@@ -150,7 +150,7 @@ def _maven(folder: Path, environment: Path, settings: Settings) -> None:
 
 
 def _debian(folder: Path, environment: Path, settings: Settings) -> None:
-    """Unpack a Debian package without installing it, so no root is needed."""
+    """Unpack a Debian package without installing it, which does not require root."""
     _run(["apt-get", "download", str(settings["package"])], environment)
     package = next(environment.glob("*.deb"))
     version = package.name.split("_")[1]
@@ -169,4 +169,4 @@ KINDS: dict[str, tuple[tuple[str, ...], Build]] = {
     "maven": (("pom.xml", "src/**/*.java"), _maven),
     "debian": ((), _debian),
 }
-"""The files that decide what is built, and the function that builds it, by kind."""
+"""For each kind of environment, the files that determine the build and the function that builds it."""

@@ -1,4 +1,4 @@
-"""Read a client from its folder: ``client.toml`` and a program that speaks the line protocol of README.md."""
+"""Load a client from a directory with ``client.toml`` and a program that uses the line protocol of README.md."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ KEYS = {
 
 
 class FolderClient:
-    """One ``client.toml``.  Raises ValueError when the file has unknown keys."""
+    """The client that one ``client.toml`` describes. Raises ValueError if the file has unknown keys."""
 
     def __init__(self, folder: Path) -> None:
         with (folder / "client.toml").open("rb") as file:

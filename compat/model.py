@@ -1,7 +1,8 @@
-"""The parts of a run: targets, clients, their observations, and the cells of the matrix.
+"""The data model of a run: targets, clients, their observations, and the cells of the result matrix.
 
-A client is another project's library or program, driven by a small program of ours that prints one line per thing seen:
-``feature: text``.  The same program runs against both targets; the lines of one feature on both sides are one cell.
+A client is a third-party library or application. A small driver program uses it and prints one line per observation, in
+the form ``feature: text``. The same program runs against both targets, and the lines of one feature from both runs form
+one cell.
 """
 
 from __future__ import annotations
@@ -13,11 +14,11 @@ from pathlib import Path
 from typing import Protocol
 
 BROKEN = "!broken"
-"""The beginning of a text with which a program says that it broke down in a feature and goes on with the next."""
+"""The prefix with which a program reports that a feature failed unexpectedly and that it continues with the next."""
 
 
 class NotRun(Exception):
-    """The client could not be installed or started here; the text is the reason, one sentence."""
+    """The client could not be installed or started on this machine. The message gives the reason in one sentence."""
 
 
 class Verdict(Enum):
@@ -30,10 +31,12 @@ class Verdict(Enum):
 class Target:
     """A running server.
 
-    ``name``: "official" or "ours".  ``endpoint``: host:port of the client port, plain HTTP.  ``restart`` ends the
-    process (SIGTERM), starts it again on the same data and port and returns when it is healthy.  ``folder`` is scratch
-    space that is removed after the run.  ``command`` starts further servers of the same kind, for clients that need
-    their own: see ``pyetcd.launch``.  ``tools`` is the folder of official etcdctl and the others.
+    - ``name`` is "official" or "ours".
+    - ``endpoint`` is the ``host:port`` of the client port, without TLS.
+    - ``restart`` stops the server with SIGTERM, starts it with the same data and port, and waits until it is healthy.
+    - ``folder`` is a scratch directory that is removed after the run.
+    - ``command`` starts more servers of the same kind, for clients that need their own. See ``pyetcd.launch``.
+    - ``tools`` is the directory with etcdctl and etcd's other tools.
     """
 
     name: str
@@ -46,7 +49,7 @@ class Target:
 
 @dataclass(frozen=True)
 class Line:
-    """One observation of a program, already normalised (no addresses, times or random numbers)."""
+    """One observation of a program, normalized to contain no addresses, times or random numbers."""
 
     feature: str
     text: str
@@ -56,23 +59,25 @@ class Line:
 class Transcript:
     """All observations of one program on one target.
 
-    ``failure`` is empty when the program ended with exit status 0, else the sentence why not.  ``seconds``: wall clock.
+    ``failure`` is empty if the program exited with status 0, and describes the failure otherwise. ``seconds`` is the
+    elapsed time.
     """
 
     lines: tuple[Line, ...]
     failure: str = ""
     seconds: float = 0.0
     measures: dict[str, float] = field(default_factory=dict)
-    """Figures that are shown side by side and never judged, as ``objects/s``."""
+    """Measurements such as ``objects/s``, which are shown side by side but never compared."""
 
     def of(self, feature: str) -> tuple[str, ...]:
         return tuple(line.text for line in self.lines if line.feature == feature)
 
 
 class Client(Protocol):
-    """A client that can be run.  ``features`` are the columns it fills, in the order of its program.
+    """A client that can be run. ``features`` are its columns in the matrix, in the order of its program.
 
-    ``folder_client.FolderClient`` reads one from ``<folder>/client.toml``; ``client_list.py`` lists them all.
+    ``folder_client.FolderClient`` loads a client from ``<folder>/client.toml``, and ``client_list.py`` lists all
+    clients.
     """
 
     name: str
@@ -82,18 +87,18 @@ class Client(Protocol):
     known: dict[str, str]
     fast: bool
     measured: bool
-    """True when its figures count: the two targets are run one after the other, not at once."""
+    """True if the client takes measurements, in which case the two targets run sequentially."""
 
     def prepare(self) -> None:
-        """Install or build everything it needs, cached.  Raises NotRun."""
+        """Install or build everything that the client needs, using the cache. Raises NotRun."""
 
     def run(self, target: Target) -> Transcript:
-        """Run the program once.  Raises NotRun when it cannot even start."""
+        """Run the program once. Raises NotRun if it cannot start."""
 
 
 @dataclass(frozen=True)
 class Cell:
-    """One client's feature on both targets.  ``note``: why it was not run, or why a difference is known."""
+    """One feature of one client on both targets. ``note`` says why it did not run, or explains a known difference."""
 
     client: str
     feature: str
@@ -111,7 +116,7 @@ class Cell:
 
 @dataclass(frozen=True)
 class Row:
-    """One client's cells, and its figures on both targets."""
+    """The cells of one client, and its measurements on both targets."""
 
     client: str
     title: str
@@ -125,11 +130,11 @@ class Row:
 
 
 def judge(client: Client, official: Transcript, ours: Transcript) -> tuple[Cell, ...]:
-    """Return the cells of a client that ran on both.
+    """Return the cells of a client that ran on both targets.
 
-    A feature without a line on either side, or in which the program itself broke down on official etcd, is not judged:
-    it proves nothing.  Lines of a feature the client does not declare are judged as a feature of their own.  A failure
-    of the program on one side only is the cell ``exit``.
+    A feature is not compared if neither side has a line for it, or if the program itself failed in that feature on
+    etcd. Lines of an undeclared feature get their own cell. If the program fails on only one side, the cell ``exit``
+    reports it.
     """
     declared = list(client.features)
     seen = dict.fromkeys([*declared, *(line.feature for line in (*official.lines, *ours.lines))])

@@ -1,4 +1,4 @@
-"""Run one client program on one target and read its observations: the line protocol of README.md."""
+"""Run one client program on one target, and parse its output with the line protocol of README.md."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ Mask = tuple[re.Pattern[str], str]
 def run_program(
     command: Sequence[str], environment: Mapping[str, str], target: Target, masks: Sequence[Mask], seconds: float
 ) -> Transcript:
-    """Run to the end or to ``seconds``.  Raises NotRun when it cannot start or says so itself (exit status 77)."""
+    """Run the program for at most ``seconds``. Raises NotRun if it cannot start or exits with status 77."""
     begun = time.monotonic()
     errors = target.folder / "stderr"
     with errors.open("wb") as stderr:
@@ -60,7 +60,7 @@ def run_program(
 
 
 def _environment(further: Mapping[str, str], target: Target) -> dict[str, str]:
-    """Return the caller's environment without the variables of etcd and its tools, so no ETCDCTL_* leaks in."""
+    """Return the program's environment. etcd's variables are removed, so that no ETCDCTL_* setting leaks in."""
     plain = {name: value for name, value in os.environ.items() if not name.startswith(("ETCD", "PYTHONPATH"))}
     return {
         **plain,
@@ -75,7 +75,7 @@ def _environment(further: Mapping[str, str], target: Target) -> dict[str, str]:
 
 
 class _Reader:
-    """Takes the program's lines; answers ``!restart``."""
+    """Parses the program's output, and handles ``!restart``."""
 
     def __init__(self, target: Target, masks: Sequence[Mask]) -> None:
         self.target = target
@@ -131,7 +131,7 @@ def _noise(stdout: Sequence[str], errors: Path) -> list[str]:
 
 
 def _end_group(pid: int) -> None:
-    """Kill the program with everything it has started: it was the leader of a session of its own."""
+    """Kill the program and all its children. The program is the leader of its own session."""
     try:
         os.killpg(pid, signal.SIGKILL)
     except ProcessLookupError:

@@ -1,4 +1,4 @@
-"""Run clients on both targets and lay their observations side by side."""
+"""Run clients on both targets and compare their observations."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from .server import running
 
 @dataclass(frozen=True)
 class Commands:
-    """The two commands, each taking etcd's flags, and the folder of the official tools."""
+    """The two server commands, which accept etcd's flags, and the directory with etcd's tools."""
 
     official: str
     ours: str
@@ -24,7 +24,7 @@ class Commands:
 
 
 def run_client(client: Client, pair: Commands) -> Row:
-    """Return one row; a client that cannot be installed or started has cells that were not run."""
+    """Run a client and return its row. If it cannot be installed or started, its cells are marked as not run."""
     begun = time.monotonic()
     try:
         client.prepare()
@@ -42,7 +42,10 @@ def not_run(client: Client, reason: str) -> tuple[Cell, ...]:
 
 
 def _both(client: Client, pair: Commands) -> tuple[Transcript, Transcript]:
-    """Run on both at once unless figures count: the programs mostly wait for leases and restarts."""
+    """Run on both targets, concurrently unless the client takes measurements.
+
+    Most time is spent waiting for leases and restarts.
+    """
     jobs: list[Callable[[], Transcript]] = [
         lambda: _one(client, pair, "official", pair.official),
         lambda: _one(client, pair, "ours", pair.ours),
@@ -53,9 +56,9 @@ def _both(client: Client, pair: Commands) -> tuple[Transcript, Transcript]:
 
 
 def _one(client: Client, pair: Commands, name: str, command: str) -> Transcript:
-    """Run on one server.
+    """Run a client on one server.
 
-    One under judgement that does not start, or not again, has been seen to fail: that is no missing client.
+    If the server under test fails to start or restart, that counts as a failure and not as a client that did not run.
     """
     try:
         with running(name, command, pair.tools, client.flags) as target:

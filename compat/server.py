@@ -1,4 +1,4 @@
-"""Start the two servers of a run: fresh members with the same name and URLs, so that both have the same ids."""
+"""Start the two servers of a run as new members with the same name and URLs, so that both have the same IDs."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from .model import NotRun, Target
 
 @contextmanager
 def running(name: str, command: str, tools: Path, flags: Sequence[str] = ()) -> Iterator[Target]:
-    """Run a fresh server for one program; remove its data and the scratch folder afterwards.  Raises NotReady."""
+    """Run a new server for one program, and then remove its data and the scratch directory. Raises NotReady."""
     with tempfile.TemporaryDirectory(prefix=f"compat-{name}-", ignore_cleanup_errors=True) as folder:
         server = EtcdProcess(command, Path(folder), flags, advertised=LOCALHOST)
         scratch = Path(folder) / "scratch"
@@ -29,7 +29,7 @@ def running(name: str, command: str, tools: Path, flags: Sequence[str] = ()) -> 
 
 
 def version_of(command: str) -> str:
-    """Return the release a server command says it is.  Raises NotRun."""
+    """Return the version that a server command reports. Raises NotRun."""
     try:
         said = subprocess.run([*words_of(command), "--version"], capture_output=True, text=True, timeout=60)
     except (OSError, subprocess.TimeoutExpired) as error:

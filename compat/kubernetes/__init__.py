@@ -1,7 +1,12 @@
-"""Kubernetes on an etcd: the API server with its controller manager, and Kubernetes' own storage tests.
+"""Tests Kubernetes on an etcd server, with the API server, the controller manager and Kubernetes's storage tests.
 
-In reading order: ``build`` (what is run, cached) · ``processes``, ``store``, ``control_plane`` (what is started) ·
-``api`` (HTTPS calls) · ``run`` (what a step gets) · ``objects``, ``reading``, ``upkeep``, ``failures`` (the steps) ·
-``errorlog`` (the API server's complaints) · ``program`` (the steps in order) · ``storage`` (the storage tests) ·
-``report``, ``__main__`` (both servers side by side).
+The modules, in reading order:
+
+- ``build`` builds and caches the Kubernetes binaries.
+- ``processes``, ``store`` and ``control_plane`` start the processes.
+- ``api`` sends HTTPS requests, and ``run`` is the context that each step receives.
+- ``objects``, ``reading``, ``upkeep`` and ``failures`` contain the steps.
+- ``errorlog`` reads the API server's error messages.
+- ``program`` runs the steps in order, and ``storage`` runs the storage tests.
+- ``report`` and ``__main__`` compare the two servers.
 """

@@ -1,4 +1,4 @@
-"""``python -m pyetcd.compat.kubernetes [--report FILE]``: the script, and the storage tests, on both servers."""
+"""Run the Kubernetes scenario and the Kubernetes storage tests on etcd and pyetcd, and compare the results."""
 
 from __future__ import annotations
 
@@ -21,15 +21,15 @@ from . import build, report
 
 HERE = Path(__file__).parent
 PARTS = {"script": HERE, "members": HERE.with_name("kubernetes_members"), "storage": HERE.with_name(report.STORAGE)}
-"""The parts that --only names: the script on one member, on three, and the storage tests."""
+"""The values of --only: the scenario on one member, the scenario on three members, and the storage tests."""
 
 
 def main() -> int:
-    """Run the parts.  Exit code: 0 the same, 1 something differs, 2 nothing could be judged."""
+    """Run the selected parts. Exit status 0 means no differences, 1 differences, and 2 that nothing was compared."""
     options = _options()
     for path in filter(None, (options.results, options.report)):
         path.parent.mkdir(parents=True, exist_ok=True)
-        path.open("a").close()  # found out now, not in half an hour
+        path.open("a").close()  # fail now rather than after half an hour
     load = os.getloadavg()[0]
     official, ours = _absolute(options.official), _absolute(options.ours)
     pair = Commands(official, ours, Path(words_of(official)[0]).parent)
@@ -44,7 +44,7 @@ def main() -> int:
 
 
 def _absolute(command: str) -> str:
-    """Return a command with an absolute path: the programs run in folders of their own."""
+    """Return the command with an absolute path, because the programs run in their own directories."""
     program, *flags = words_of(command)
     found = Path(program).absolute() if "/" in program else shutil.which(program) or program
     return shlex.join([str(found), *flags])
@@ -61,7 +61,7 @@ def _options() -> argparse.Namespace:
 
 
 def _with_earlier(results: Path | None, rows: list[Row]) -> list[Row]:
-    """Return the rows of this run, and of the earlier runs those of other parts."""
+    """Merge the rows of this run with the saved rows of the other parts, and save the result."""
     if results is None:
         return rows
     earlier = json.loads(results.read_text() or "[]") if results.exists() else []

@@ -1,4 +1,4 @@
-"""Call the API server: JSON over HTTPS, one connection per thread, watches as iterators of events."""
+"""A client for the API server: JSON over HTTPS, with one connection per thread and watches as iterators."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ APPLY_PATCH = "application/apply-patch+yaml"
 class Api:
     """An administrator's connection to the API server.
 
-    ``token`` may do everything.  ``authority`` is the file with the certificate to trust.
+    ``token`` has all permissions. ``authority`` is the path of the certificate to trust.
     """
 
     def __init__(self, port: int, token: str, authority: str) -> None:
@@ -31,7 +31,7 @@ class Api:
     def call(
         self, method: str, path: str, body: Json | None = None, kind: str = "application/json", /, **query: str
     ) -> tuple[int, Json]:
-        """Return HTTP status and decoded body; ``NO_ANSWER`` and an empty body when the connection broke."""
+        """Return the HTTP status and the decoded body, or ``NO_ANSWER`` and an empty body if the connection failed."""
         try:
             answer = self._ask(self._connection(), method, _target(path, query), body, kind)
             text = answer.read()
@@ -54,10 +54,7 @@ class Api:
         return answer
 
     def watch(self, path: str, seconds: int, **query: str) -> Iterator[Json]:
-        """Return events until the server ends the watch, which it does after ``seconds``.
-
-        A broken connection ends it, too.
-        """
+        """Yield events until the server ends the watch after ``seconds``, or until the connection fails."""
         query = {"watch": "true", "timeoutSeconds": str(seconds), "allowWatchBookmarks": "true", **query}
         connection = self._dial(seconds + 30.0)
         try:
@@ -70,7 +67,7 @@ class Api:
             connection.close()
 
     def forget(self) -> None:
-        """Close the calling thread's connection, so that its next call dials anew."""
+        """Close the calling thread's connection, so that its next request reconnects."""
         if connection := getattr(self._local, "connection", None):
             connection.close()
             self._local.connection = None
@@ -95,7 +92,7 @@ class Api:
 
 
 class Refused(RuntimeError):
-    """The API server refused a call that the script takes for granted."""
+    """The API server rejected a request that the scenario expects to succeed."""
 
 
 def _target(path: str, query: dict[str, str]) -> str:

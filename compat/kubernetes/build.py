@@ -1,4 +1,4 @@
-"""Build Kubernetes' programs and tests from the modules ``go/go.mod`` pins, once, outside the tree."""
+"""Build the Kubernetes binaries and tests from the modules that ``go/go.mod`` pins, and cache them outside the tree."""
 
 from __future__ import annotations
 
@@ -22,22 +22,22 @@ TEST_PACKAGES = {
     "cacher": "pkg/storage/cacher",
     "factory": "pkg/storage/storagebackend/factory",
 }
-"""The package of k8s.io/apiserver whose tests a feature stands for."""
+"""Maps each feature name to the package of k8s.io/apiserver whose tests it runs."""
 
 DROP_IN = "pkg/storage/etcd3/testserver/test_server.go"
 
 
 def version() -> str:
-    """Return the release of Kubernetes that is pinned, as ``v1.37.2``."""
+    """Return the pinned Kubernetes release, such as ``v1.37.2``."""
     found = re.search(r"k8s\.io/kubernetes (v\S+)", (MODULE / "go.mod").read_text())
     assert found is not None
     return found[1]
 
 
 def programs() -> Path:
-    """Return the folder of kube-apiserver, kube-controller-manager and kubectl.  Raises NotRun.
+    """Return the directory with kube-apiserver, kube-controller-manager and kubectl. Raises NotRun.
 
-    The first time takes half an hour of one core.
+    The first build takes half an hour on one core.
     """
     folder = cache() / f"kubernetes-{version()}-{_digest('go.mod', 'go.sum')}"
     with _once(folder) as todo:
@@ -48,10 +48,10 @@ def programs() -> Path:
 
 
 def storage_tests() -> tuple[Path, Path]:
-    """Return the folder of the test programs, and that of k8s.io/apiserver they were built in.  Raises NotRun.
+    """Return the directories of the test binaries and of their k8s.io/apiserver source. Raises NotRun.
 
-    The module is copied, because Go neither overlays nor edits files of its module cache, and only the file that starts
-    a server is replaced.  The copy brings the versions its tests were written for in its own go.mod and go.sum.
+    The module is copied, because Go cannot overlay or edit files in its module cache. Only the file that starts a
+    server is replaced. The copy's own go.mod and go.sum pin the versions for which its tests were written.
     """
     folder = cache() / f"kubernetes-storage-{version()}-{_digest('go.mod', 'go.sum', 'testserver/test_server.go')}"
     source = folder / "apiserver"
@@ -66,7 +66,7 @@ def storage_tests() -> tuple[Path, Path]:
 
 
 def _link_flags() -> str:
-    """Return flags that stamp the version, as Kubernetes' build scripts do; else the API server calls itself 0.0.0."""
+    """Return linker flags that set the version, as Kubernetes's build scripts do. Otherwise it is reported as 0.0.0."""
     major, minor = version().lstrip("v").split(".")[:2]
     stamps = {"gitVersion": version(), "gitMajor": major, "gitMinor": minor, "gitTreeState": "clean"}
     return " ".join(["-s -w", *(f"-X k8s.io/component-base/version.{name}={said}" for name, said in stamps.items())])
@@ -81,7 +81,7 @@ def _digest(*names: str) -> str:
 
 @contextmanager
 def _once(folder: Path) -> Iterator[bool]:
-    """Yield whether ``folder`` is still to be made; mark it as complete when the block came to its end."""
+    """Yield whether ``folder`` still has to be built, and mark it as complete if the block succeeds."""
     folder.mkdir(parents=True, exist_ok=True)
     with (folder / ".lock").open("w") as lock:
         fcntl.flock(lock, fcntl.LOCK_EX)
@@ -100,14 +100,14 @@ def _module_folder(module: str) -> Path:
 
 
 def _copy(module: Path, target: Path) -> None:
-    """Copy a module and make its folders writable: those of the module cache are read-only."""
+    """Copy a module and make its directories writable, because the module cache is read-only."""
     shutil.copytree(module, target, copy_function=shutil.copyfile)
     for folder, _, _ in os.walk(target):
         os.chmod(folder, 0o755)
 
 
 def _go(folder: Path, verb: str, *arguments: str) -> None:
-    """Run Go at low priority and two packages at a time: this is the longest build of the project."""
+    """Run Go at low priority with two packages at a time, because this is the project's longest build."""
     flags = {"GOFLAGS": "-p=2 -trimpath -buildvcs=false", "CGO_ENABLED": "0"}
     try:
         done = subprocess.run(

@@ -1,4 +1,4 @@
-"""Run kube-apiserver and kube-controller-manager on one store, with keys and tokens made for this run."""
+"""Run kube-apiserver and kube-controller-manager on one store, with keys and tokens that are generated for the run."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ CONTROLLERS = "garbage-collector-controller,namespace-controller"
 
 
 class ControlPlane:
-    """One API server, one controller manager, one administrator; all below ``folder``."""
+    """One API server, one controller manager and one administrator, with all their files in ``folder``."""
 
     def __init__(self, programs: Path, store_url: str, folder: Path) -> None:
         self.programs, self.folder = programs, folder
@@ -33,7 +33,7 @@ class ControlPlane:
         self.api: Api
 
     def start(self) -> float:
-        """Start the API server; return the seconds until /readyz said ok for the first time.  Raises Broken."""
+        """Start the API server, and return the seconds until /readyz first succeeded. Raises Broken."""
         self.server.start()
         certificate = self._access.certificate
         wait_until(certificate.exists, "the API server's certificate", START_SECONDS)
@@ -41,7 +41,7 @@ class ControlPlane:
         return wait_until(self.ready, "the API server ready", START_SECONDS)
 
     def restart(self) -> float:
-        """Restart the API server alone; return the seconds until it was ready again."""
+        """Restart only the API server, and return the seconds until it was ready again."""
         self.server.stop()
         self.server.start()
         return wait_until(self.ready, "the API server ready again", START_SECONDS)
@@ -54,7 +54,7 @@ class ControlPlane:
         self.server.stop()
 
     def kubectl(self, *words: str, given: str = "") -> str:
-        """Return both outputs of kubectl, and its exit status when it is not 0."""
+        """Run kubectl, and return its combined output, followed by the exit status if that is not 0."""
         done = subprocess.run(
             [str(self.programs / "kubectl"), f"--kubeconfig={self._access.kubeconfig}", *words],
             input=given,

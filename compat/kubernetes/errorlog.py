@@ -1,4 +1,4 @@
-"""Read the error lines of the API server's log, without everything that differs from run to run."""
+"""Extract the error messages from the API server's log, without the details that vary between runs."""
 
 from __future__ import annotations
 
@@ -10,13 +10,13 @@ ERROR = re.compile(r"^E\d{4} [\d:.]+\s+\d+ (\S+?):\d+\] (.*)$")
 """klog's header: severity, date, time, thread, file and line."""
 
 NOT_THE_STORE = (
-    # A new API server asks for its own lease and configuration while it still creates the namespace they are in; with
-    # official etcd about every second start logs this.
+    # A new API server requests its own lease and configuration while it is still creating their namespace. With etcd,
+    # about half of all starts log this.
     'err="namespaces \\"kube-system\\" not found"',
-    # The API server calling itself on a machine too busy to answer in time.
+    # The API server's request to itself times out on a busy machine.
     "net/http: TLS handshake timeout",
 )
-"""Words of lines that come and go from run to run, whatever the store."""
+"""Fragments of messages that appear intermittently, regardless of the store."""
 
 VOLATILE = (
     (re.compile(r"[0-9a-f]{8}-[0-9a-f]{4}-[0-9a-f]{4}-[0-9a-f]{4}-[0-9a-f]{12}"), "UUID"),
@@ -28,7 +28,7 @@ VOLATILE = (
 
 
 def kinds(lines: Iterable[str]) -> set[str]:
-    """Return ``file.go message`` of every error line, once."""
+    """Return the distinct error messages, each as ``file.go message``."""
     found = set()
     for line in lines:
         matched = ERROR.match(line.rstrip("\n"))
@@ -41,7 +41,7 @@ def kinds(lines: Iterable[str]) -> set[str]:
 
 
 class Section:
-    """Reads on in a log from where it was read last."""
+    """Reads the part of a log that was added since the last read."""
 
     def __init__(self, log: Path) -> None:
         self._log, self._at = log, 0

@@ -1,4 +1,4 @@
-"""Restart the API server, and kill the store while eight clients write and another asks /readyz all along."""
+"""Restart the API server, and kill the store while eight clients write. A prober polls /readyz."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ LOAD_SECONDS, PROBE_SECONDS = 8.0, 0.2
 
 
 class Prober:
-    """Asks /readyz five times a second until it is stopped."""
+    """Polls /readyz five times per second until it is stopped."""
 
     def __init__(self, api: Api) -> None:
         self.asked = self.ready = 0
@@ -29,14 +29,14 @@ class Prober:
             self.ready += self._api.call("GET", "/readyz")[0] == 200
 
     def stop(self) -> float:
-        """Stop, and return how many per cent of the answers were ok."""
+        """Stop, and return the percentage of successful responses."""
         self._end.set()
         self._thread.join()
         return 100.0 * self.ready / max(1, self.asked)
 
 
 def server_restart(run: Run) -> None:
-    """Restart the API server: everything is still there, and revisions go on where they were."""
+    """Restart the API server, and check that all objects and their revisions are preserved."""
     before = run.api.get("/api/v1/configmaps")
     run.measure("API server ready again s", run.plane.restart())
     after = run.api.get("/api/v1/configmaps")
@@ -48,7 +48,7 @@ def server_restart(run: Run) -> None:
 
 
 class Load:
-    """Eight writers that go on through failures, and remember each acknowledged write."""
+    """Eight writers that continue through failures, and record each acknowledged write."""
 
     def __init__(self, api: Api) -> None:
         self.acknowledged: dict[str, int] = {}
@@ -77,7 +77,7 @@ class Load:
 
 
 class Follower:
-    """A client that lists once and then watches, again from its last revision whenever a watch ends."""
+    """A client that lists once and then watches. When a watch ends, it resumes from its last revision."""
 
     def __init__(self, api: Api, path: str) -> None:
         listed = api.get(path)
@@ -105,12 +105,12 @@ class Follower:
             self.added.append(event["object"]["metadata"]["name"])
 
     def stop(self) -> None:
-        """End the thread without waiting: it sits in a read that the next event ends."""
+        """Stop the thread without waiting for it, because it is blocked in a read until the next event."""
         self._end.set()
 
 
 def store_killed(run: Run) -> None:
-    """Kill the leader under load: nothing acknowledged is lost or seen twice, and the API server recovers."""
+    """Kill the leader under load. No acknowledged write may be lost or seen twice, and the API server must recover."""
     follower = Follower(run.api, config_maps("five"))
     load = Load(run.api)
     time.sleep(LOAD_SECONDS)

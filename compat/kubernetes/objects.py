@@ -1,4 +1,4 @@
-"""Create, change and contend for objects: namespaces, ConfigMaps, a CRD and its objects, server-side apply."""
+"""Steps that write namespaces, ConfigMaps and custom resources, including conflicts and server-side apply."""
 
 from __future__ import annotations
 
@@ -65,7 +65,7 @@ def namespaces(run: Run) -> None:
 
 
 def many_config_maps(run: Run) -> None:
-    """Create ConfigMaps by eight clients: every revision is new, and a list is as new as the last of them."""
+    """Create ConfigMaps from eight clients. Each must get a new revision, and a list must include the latest one."""
     count = run.sized(CONFIG_MAPS)
 
     def create(number: int) -> int:
@@ -109,7 +109,7 @@ def custom_objects(run: Run) -> None:
 
 
 def conflicts(run: Run) -> None:
-    """Write the same object twice at once: one wins; count with eight clients and retries: nothing is lost."""
+    """Check that one of two concurrent updates wins, and that eight clients with retries lose no increment."""
     path = config_maps("one")
     outcomes: Counter[tuple[int, ...]] = Counter()
     for number in range(min(RIVALRIES, run.sized(CONFIG_MAPS) // len(NAMESPACES))):
@@ -137,7 +137,7 @@ def conflicts(run: Run) -> None:
 
 
 def _count(run: Run, path: str) -> int:
-    """Add one, again after each conflict; return the number of conflicts."""
+    """Increment the counter, retrying after each conflict, and return the number of conflicts."""
     for tries in range(10_000):
         read = run.api.get(path)
         read["data"]["count"] = str(int(read["data"]["count"]) + 1)
@@ -149,7 +149,7 @@ def _count(run: Run, path: str) -> int:
 
 
 def apply(run: Run) -> None:
-    """Apply on the server's side by two managers, over the API and by kubectl."""
+    """Use server-side apply with two field managers, through the API and through kubectl."""
     path = f"{config_maps('two')}/applied"
 
     def patch(manager: str, force: str = "false", **data: str) -> str:

@@ -1,4 +1,4 @@
-"""Run programs beside the script: start, wait until ready, stop, kill, and measure their CPU."""
+"""Start, stop and kill the processes of the scenario, wait for conditions, and measure CPU time."""
 
 from __future__ import annotations
 
@@ -14,11 +14,11 @@ TICKS = os.sysconf("SC_CLK_TCK")
 
 
 class Broken(RuntimeError):
-    """A program did not come up, or an event did not happen; the text says which, the script ends."""
+    """A process did not start, or an expected event did not occur. This ends the scenario."""
 
 
 def wait_until(holds: Callable[[], bool], what: str, seconds: float, pause: float = 0.1) -> float:
-    """Return the seconds until ``holds`` said yes.  Raises Broken after ``seconds``."""
+    """Wait until ``holds`` returns true, and return the elapsed seconds. Raises Broken after ``seconds``."""
     begun = time.monotonic()
     while not holds():
         if time.monotonic() - begun > seconds:
@@ -28,7 +28,7 @@ def wait_until(holds: Callable[[], bool], what: str, seconds: float, pause: floa
 
 
 class Process:
-    """One command whose output goes to ``log``; it may be started again after it has ended."""
+    """A command whose output goes to ``log``. It can be started again after it has exited."""
 
     def __init__(self, command: Sequence[str], log: Path) -> None:
         self.command, self.log = list(command), log
@@ -44,7 +44,7 @@ class Process:
         return self._process is not None and self._process.poll() is None
 
     def cpu_seconds(self) -> float:
-        """Return user and system time since the first start, that of ended processes included."""
+        """Return the total user and system time of all runs of this command."""
         return self.cpu_before + (self._own_cpu() if self.running else 0.0)
 
     def _own_cpu(self) -> float:
@@ -53,7 +53,7 @@ class Process:
         return (int(fields[11]) + int(fields[12])) / TICKS
 
     def stop(self, how: signal.Signals = signal.SIGTERM) -> None:
-        """Stop the process and wait for its end; kill it after ``STOP_SECONDS``."""
+        """Stop the process and wait for it to exit. Kill it after ``STOP_SECONDS``."""
         if self._process is None or not self.running:
             return
         self.cpu_before += self._own_cpu()

@@ -1,6 +1,6 @@
-"""Run the whole script on one server: start ``$COMPAT_SERVER``, an API server on it, and take the steps.
+"""Run the scenario on one server: start ``$COMPAT_SERVER`` and an API server, and then run all steps.
 
-Speaks the line protocol of compat/README.md.
+The output uses the line protocol of compat/README.md.
 
 usage: python -m pyetcd.compat.kubernetes.program [--members 3] [--scale 0.05]
 """
@@ -70,7 +70,7 @@ def script(run: Run) -> None:
 
 
 def _quiet_steps(run: Run) -> None:
-    """Take all steps in which nothing is broken on purpose."""
+    """Run all steps that inject no faults."""
     objects.namespaces(run)
     objects.many_config_maps(run)
     old = run.api.get(objects.config_maps("one"))["metadata"]["resourceVersion"]
@@ -94,7 +94,7 @@ def _say_errors(run: Run, log: Section, feature: str) -> None:
 
 
 def _keep_logs(folder: Path) -> None:
-    """Copy the logs to the folder ``$COMPAT_LOGS``, to find the reason of a difference."""
+    """Copy the logs to the directory ``$COMPAT_LOGS``, to help diagnose a difference."""
     if wanted := os.environ.get("COMPAT_LOGS"):
         target = Path(wanted) / os.environ.get("COMPAT_TARGET", "target")
         target.mkdir(parents=True, exist_ok=True)

@@ -1,4 +1,4 @@
-"""Read: whole and paged lists, lists at a revision, lists as watches, fifty watches with bookmarks."""
+"""Steps that read: full and paginated lists, lists at a revision, streaming lists, and fifty watches with bookmarks."""
 
 from __future__ import annotations
 
@@ -37,7 +37,7 @@ def paged(api: Api, path: str, **query: str) -> tuple[list[str], int, set[str]]:
 
 
 def lists(run: Run) -> None:
-    """Ask for the same objects in every way; latencies are medians of whole answers."""
+    """List the same objects in each supported way, and measure the median latency of a complete response."""
     path = "/api/v1/configmaps"
     whole = names(run.api.get(path))
     ways: dict[str, Callable[[], list[str]]] = {
@@ -70,7 +70,7 @@ def _median(ask: Callable[[], list[str]]) -> tuple[list[str], float]:
 
 
 def _pages_stand_still(run: Run, path: str) -> None:
-    """Write between two pages: a page token keeps its revision."""
+    """Write between two pages, and check that the continue token keeps its revision."""
     before = names(run.api.get(path))
     first = run.api.get(path, limit=str(PAGE))
     run.api.create(config_maps("five"), config_map("between-pages"))
@@ -85,7 +85,7 @@ def _pages_stand_still(run: Run, path: str) -> None:
 
 
 def _old_revision(run: Run) -> None:
-    """List an earlier revision exactly."""
+    """List the objects at an exact earlier revision."""
     path = config_maps("five")
     before = run.api.get(path)
     run.api.call("DELETE", f"{path}/between-pages")
@@ -97,7 +97,7 @@ def _old_revision(run: Run) -> None:
 
 
 def watch_list(run: Run) -> None:
-    """Watch a list: every object comes as an added event, then the bookmark that ends them."""
+    """Stream a list as a watch. Every object must arrive as an ADDED event, followed by the closing bookmark."""
     whole = names(run.api.get("/api/v1/configmaps"))
     query = {"sendInitialEvents": "true", "resourceVersionMatch": "NotOlderThan"}
     begun, found, closed = time.monotonic(), [], False
@@ -112,7 +112,7 @@ def watch_list(run: Run) -> None:
 
 
 class Watcher:
-    """One watch in a thread, with its events and bookmarks."""
+    """Runs one watch on a thread, and records its events and bookmarks."""
 
     def __init__(self, api: Api, path: str, start: str) -> None:
         self.events: list[tuple[str, str, int]] = []
@@ -137,9 +137,9 @@ class Watcher:
 
 
 def watches(run: Run) -> None:
-    """Watch fifty times: all see the same changes in the same order, with rising revisions.
+    """Run fifty watches, which must all see the same changes in the same order, with increasing revisions.
 
-    Each gets a bookmark before its end.
+    Each watch must receive a bookmark before it ends.
     """
     path = config_maps("three")
     start = run.api.get(path)["metadata"]["resourceVersion"]
@@ -169,7 +169,7 @@ def _come_and_go(run: Run, number: int) -> None:
 
 
 def inventory(run: Run) -> None:
-    """Count the objects of each kind the script makes: the same at the end on both."""
+    """Count the objects of each kind that the scenario creates. The final counts must match on both servers."""
     for namespace in NAMESPACES:
         run.say("inventory", f"{namespace}: {len(run.api.get(config_maps(namespace))['items'])} ConfigMaps")
     run.say("inventory", f"{len(run.api.get(WIDGET_PATH)['items'])} widgets")

@@ -1,4 +1,4 @@
-"""Write the report of ``make kubernetes``: results of both servers, their figures, versions, machine, how to repeat."""
+"""Write the ``make kubernetes`` report: results, measurements, versions, the machine, and how to repeat the run."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ kill, when 0.4 s of CPU (less than 0.1 s official) wait for a core.
 
 @dataclass(frozen=True)
 class Facts:
-    """The circumstances of the figures.  ``load``: the system's load average before the run."""
+    """The conditions of the measurements. ``load`` is the system's load average before the run."""
 
     kubernetes: str
     official: str
@@ -82,7 +82,7 @@ def _verdict_of(verdict: Verdict, note: str) -> str:
 
 
 def _differences(row: Row) -> Iterator[str]:
-    """List every line that only one of them showed."""
+    """List every line that only one of the servers produced."""
     for cell in row.cells:
         if cell.verdict is Verdict.DIFFERENT:
             yield f"\n`{cell.feature}`:\n"
@@ -114,14 +114,14 @@ def _figures(row: Row) -> Iterator[str]:
 
 
 def _ratio(name: str, official: float, ours: float) -> str:
-    """Return a ratio above 1 where pyetcd does more per second, or needs less time."""
+    """Return a ratio that is above 1 if pyetcd has the higher throughput or the shorter time."""
     if name in NEUTRAL or not official or not ours:
         return ""
     return f"{ours / official if name.endswith(HIGHER_IS_BETTER) else official / ours:.2f}"
 
 
 def row_of(fields: dict[str, Any]) -> Row:
-    """Read a row as ``dataclasses.asdict`` and JSON left it."""
+    """Rebuild a Row from the JSON form of ``dataclasses.asdict``."""
     cells = (
         Cell(**{**cell, "official": tuple(cell["official"]), "ours": tuple(cell["ours"])}) for cell in fields["cells"]
     )

@@ -1,4 +1,4 @@
-"""Give every step the servers, and print its observations and figures."""
+"""The context that each step receives, which provides the servers and prints observations and measurements."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ R = TypeVar("R")
 
 @dataclass
 class Run:
-    """One store with its control plane.  Lines are compared between servers, figures shown side by side."""
+    """One store and its control plane. Observations are compared between servers, and measurements are only shown."""
 
     store: Store
     plane: ControlPlane
@@ -40,12 +40,12 @@ class Run:
         print(f"!measure {name} {figure:.4g}", flush=True)
 
     def sized(self, count: int) -> int:
-        """Return a number of objects; fewer when the script is only tried out."""
+        """Scale a number of objects, which makes a trial run smaller."""
         return max(10, int(count * self.scale))
 
     @contextmanager
     def timed(self, name: str, count: int) -> Iterator[None]:
-        """Measure ``name``/s and the store's CPU seconds for ``count`` of it."""
+        """Measure the rate of ``count`` operations called ``name``, and the store's CPU time for each."""
         begun, cpu = time.monotonic(), self.store.cpu_seconds()
         yield
         self.measure(f"{name}/s", count / (time.monotonic() - begun))
@@ -53,6 +53,6 @@ class Run:
 
 
 def at_once(work: Callable[[T], R], items: Iterable[T], workers: int = WORKERS) -> list[R]:
-    """Do ``work`` for every item on ``workers`` threads; return the results in order, or raise the first exception."""
+    """Run ``work`` for every item on ``workers`` threads. Return the results in order, or raise the first exception."""
     with ThreadPoolExecutor(workers) as pool:
         return list(pool.map(work, items))

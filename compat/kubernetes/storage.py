@@ -1,6 +1,6 @@
-"""Run Kubernetes' storage tests as a program of the matrix: they start ``$COMPAT_SERVER`` as often as they like.
+"""Run Kubernetes's storage tests as a client program. The tests start ``$COMPAT_SERVER`` themselves, as needed.
 
-Prints one line per test case, ``store: TestCreate pass``.
+The output has one line per test case, such as ``store: TestCreate pass``.
 """
 
 from __future__ import annotations
@@ -21,9 +21,9 @@ DETAIL_LINES = 60
 
 
 def run_tests(feature: str, command: str, only: str = "") -> Iterator[tuple[str, str]]:
-    """Return (case, pass | fail | skip) for every case of one package, in the order they ended.  Raises NotRun.
+    """Yield (case, pass | fail | skip) for every case of one package, in order of completion. Raises NotRun.
 
-    ``command`` takes etcd's flags; ``only`` is a pattern of Go's ``-run``.
+    ``command`` is a server that accepts etcd's flags. ``only`` is a pattern for Go's ``-run``.
     """
     folder, source = build.storage_tests()
     arguments = [
@@ -52,14 +52,14 @@ def run_tests(feature: str, command: str, only: str = "") -> Iterator[tuple[str,
 
 
 def outcomes(text: str) -> Iterator[tuple[str, str]]:
-    """Return (case, outcome) for every line of ``go test -v`` that has one."""
+    """Yield (case, outcome) for every result line of ``go test -v``."""
     for line in text.splitlines():
         if found := OUTCOME.match(line):
             yield found[2], found[1].lower()
 
 
 def main() -> int:
-    """Run all packages, or one, or some tests of one: ``storage.py [FEATURE [PATTERN]]``."""
+    """Run all packages, one package, or selected tests of one package: ``storage.py [FEATURE [PATTERN]]``."""
     wanted = sys.argv[1:2] or list(build.TEST_PACKAGES)
     pattern = sys.argv[2] if len(sys.argv) > 2 else ""
     try:

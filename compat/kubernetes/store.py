@@ -1,4 +1,4 @@
-"""Run the etcd below the API server: one member, or several that the API server knows all."""
+"""Run the API server's store: a single node, or a cluster whose endpoints the API server all knows."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ HEALTHY_SECONDS = 120.0
 
 
 class Place(NamedTuple):
-    """The name and the URLs of a member, for clients and for other members."""
+    """The name, client URL and peer URL of a member."""
 
     name: str
     client: str
@@ -27,7 +27,7 @@ class Place(NamedTuple):
 
 
 class Store:
-    """A durable store, each member on ports of its own, with the same data after every start."""
+    """A durable store whose members have their own ports and keep their data across restarts."""
 
     def __init__(self, command: str, folder: Path, members: int = 1) -> None:
         ports = iter(free_port, 0)
@@ -36,7 +36,7 @@ class Store:
         self._members = [Member(place, [*words_of(command), *_flags(place, places)], folder) for place in places]
 
     def start(self) -> None:
-        """Start all members at once: none of several is healthy alone."""
+        """Start all members before waiting for any, because a cluster member cannot become healthy alone."""
         for member in self._members:
             member.start()
         for member in self._members:
@@ -66,7 +66,7 @@ class Member(Process):
         self.url = place.client
 
     def wait(self) -> None:
-        """Wait until it is healthy.  Raises Broken."""
+        """Wait until the member is healthy. Raises Broken."""
         wait_until(self._healthy, f"{self.command[0]} healthy", HEALTHY_SECONDS, 0.02)
 
     def leads(self) -> bool:
@@ -85,9 +85,9 @@ class Member(Process):
 
 
 def _flags(place: Place, places: Sequence[Place]) -> list[str]:
-    """Return flags that name a member.
+    """Return the flags that identify a member.
 
-    One alone is always called alike, so that official etcd and ours have the same ids.
+    A single node always gets the same name and URLs, so that etcd and pyetcd have the same IDs.
     """
     if len(places) == 1:
         return LOCALHOST.flags()

@@ -1,4 +1,4 @@
-"""Watch things go away by themselves: events after their TTL, dependents of an owner, a namespace, old revisions."""
+"""Steps for automatic cleanup: event TTLs, garbage collection, namespace deletion and compaction."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ PATIENCE_SECONDS = 120.0
 
 
 def put_events(run: Run) -> int:
-    """Create events that the store is to forget; return how many there are now."""
+    """Create events that will expire, and return the current number of events."""
     path = "/api/v1/namespaces/one/events"
 
     def create(number: int) -> None:
@@ -29,7 +29,7 @@ def put_events(run: Run) -> int:
 
 
 def events(run: Run) -> None:
-    """Wait for the end of events: their keys have leases, and the API server hears of the deletions by its watch."""
+    """Wait for events to expire. Their keys have leases, and the API server learns of the deletions from its watch."""
     path = "/api/v1/namespaces/one/events"
     run.say("event-ttl", f"{put_events(run)} events")
     seconds = wait_until(lambda: not run.api.get(path)["items"], "events gone", EVENT_SECONDS + PATIENCE_SECONDS)
@@ -38,7 +38,7 @@ def events(run: Run) -> None:
 
 
 def garbage(run: Run) -> None:
-    """Delete owners: the controller manager deletes their dependents, whose owner references it follows."""
+    """Delete owners, and wait for the controller manager to process their dependents by their owner references."""
     run.plane.manager.start()
     for policy, left in (("Background", 0), ("Foreground", 0), ("Orphan", DEPENDENTS)):
         status, seconds = _collected(run, policy, left)
@@ -47,7 +47,7 @@ def garbage(run: Run) -> None:
 
 
 def _collected(run: Run, policy: str, left: int) -> tuple[int, float]:
-    """Delete an owner; return the answer's status, and the seconds until ``left`` dependents were left.
+    """Delete an owner, and return the response status and the seconds until ``left`` dependents remained.
 
     Raises Broken.
     """
@@ -68,7 +68,7 @@ def _owned(name: str, owner: Json) -> Json:
 
 
 def _is_left(api: Api, path: str, owner: str, prefix: str, left: int) -> bool:
-    """Return whether the owner is gone, and ``left`` dependents are there that do not name it any more."""
+    """Return whether the owner is deleted and exactly ``left`` dependents remain, none with an owner reference."""
     items = api.get(path)["items"]
     mine = [item for item in items if item["metadata"]["name"].startswith(prefix)]
     free = [item for item in mine if "ownerReferences" not in item["metadata"]]
@@ -76,7 +76,7 @@ def _is_left(api: Api, path: str, owner: str, prefix: str, left: int) -> bool:
 
 
 def namespace(run: Run) -> None:
-    """Delete a namespace with objects: the namespace controller deletes them first."""
+    """Delete a namespace that contains objects. The namespace controller deletes the objects first."""
     run.plane.kubectl("create", "namespace", "doomed")
     at_once(lambda n: run.api.create(config_maps("doomed"), config_map(f"d-{n}")), range(DOOMED))
     said = run.plane.kubectl("delete", "namespace", "doomed", "--wait=true", "--timeout=120s").strip()
@@ -85,7 +85,7 @@ def namespace(run: Run) -> None:
 
 
 def compaction(run: Run, old: str) -> None:
-    """Read a resourceVersion of minutes ago: the API server compacts every interval, so it is gone by now."""
+    """Read at a resourceVersion from minutes ago, which the API server's periodic compaction has removed."""
     query = {"resourceVersion": old, "resourceVersionMatch": "Exact"}
     wait_until(
         lambda: run.api.call("GET", config_maps("one"), **query)[0] == 410,
@@ -95,14 +95,14 @@ def compaction(run: Run, old: str) -> None:
     )
     status, answer = run.api.call("GET", config_maps("one"), **query)
     run.say("compaction", f"a list at the compacted resourceVersion: {status} {answer['reason']}")
-    # the API server's own cache may still have every event since, which depends on how full it is
+    # The API server's cache may still have all events since then, depending on how full it is.
     watched = run.api.watch(config_maps("one"), 10, resourceVersion=old)
     codes = {event["object"].get("code") if event["type"] == "ERROR" else None for event in watched}
     run.say("compaction", f"a watch from it has expired or goes on: {codes in ({410}, {None}, set())}")
 
 
 def calls(run: Run) -> None:
-    """List the RPCs of etcd that the API server has used, RangeStream among them, as the store's metrics count them."""
+    """List the RPCs that the API server has used, including RangeStream, according to the store's metrics."""
     started: set[str] = set()
     for url in run.store.urls:
         with urllib.request.urlopen(f"{url}/metrics", timeout=30) as answer:

@@ -1,4 +1,4 @@
-"""The matrix on a terminal, as JSON, and as one HTML page."""
+"""Reports of the result matrix: for a terminal, as JSON, and as an HTML page."""
 
 from .data import Report
 from .html import write_html

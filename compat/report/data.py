@@ -9,10 +9,7 @@ from ..model import Cell, Row, Verdict
 
 @dataclass(frozen=True)
 class Report:
-    """One finished run.
-
-    ``official`` and ``ours``: the releases both said they are.
-    """
+    """One finished run. ``official`` and ``ours`` are the versions that the two servers reported."""
 
     official: str
     ours: str
@@ -26,7 +23,7 @@ class Report:
         return sum(cell.verdict is verdict for cell in self.cells)
 
     def columns(self) -> list[str]:
-        """Return every feature, those that most clients have first."""
+        """Return all features, beginning with those that the most clients have."""
         features = [cell.feature for cell in self.cells]
         return sorted(dict.fromkeys(features), key=lambda feature: (-features.count(feature), features.index(feature)))
 
@@ -38,7 +35,7 @@ class Report:
         )
 
     def exit_code(self) -> int:
-        """Return 0 when all that ran saw the same, 1 when something differs, 2 when nothing could be judged."""
+        """Return 0 if there are no differences, 1 if there are differences, and 2 if nothing was compared."""
         if self.count(Verdict.DIFFERENT):
             return 1
         return 0 if self.count(Verdict.SAME) else 2

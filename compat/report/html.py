@@ -1,4 +1,4 @@
-"""Write the run as one HTML page without outside resources: the matrix, every difference, and all observations."""
+"""Render a run as a self-contained HTML page with the matrix, the differences and all observations."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Print the matrix as a table, then every difference and every reason."""
+"""Print the matrix as a table, followed by the differences and the reasons why clients did not run."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ MARKS = {
 
 
 def show(report: Report, console: Console) -> None:
-    """Print everything a person wants to know at the end of a run."""
+    """Print the results at the end of a run."""
     console.print(_matrix(report))
     for cell in report.cells:
         if cell.verdict is Verdict.DIFFERENT:
@@ -33,7 +33,7 @@ def show(report: Report, console: Console) -> None:
 
 
 def _matrix(report: Report) -> Table:
-    """Return a table of clients; features are words in one column, since there are more than a terminal is wide."""
+    """Return a table with one row per client. A column per feature would not fit in a terminal."""
     table = Table("client", "the same on both", "different", "not run")
     for row in report.rows:
         table.add_row(row.title, *(_features(row, verdict) for verdict in Verdict))
