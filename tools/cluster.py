@@ -1,6 +1,6 @@
-"""Run three members in one terminal, as etcd's Procfile does; Ctrl-C stops them all (``make cluster``).
+"""Run a three-node cluster in one terminal, like etcd's Procfile (``make cluster``). Ctrl-C stops all members.
 
-Their logs show warnings and worse, unless ``--log-level`` among the arguments asks for more.
+The members log only warnings and errors, unless the arguments include ``--log-level``.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ from tools import compiled
 
 QUIET = ("--log-level=warn", "--log-format=console")
 POLL_SECONDS, ANSWER_SECONDS = 0.2, 2.0
-LAST_SECONDS = 1.0  # for the last member to end, once the others have
+LAST_SECONDS = 1.0  # the wait for the last member to exit after the others have
 NO_ENGINE = "a cluster needs pyetcd's raft engine, which was not built: install Rust 1.85 or newer (rustup.rs)"
 
 
@@ -42,7 +42,7 @@ MEMBERS = (
 
 
 def command(member: Member, members: Sequence[Member], flags: Sequence[str]) -> list[str]:
-    """Return the words that start one of ``members``; ``flags`` may replace any that are given here."""
+    """Return the command line for one of ``members``. ``flags`` can override any of the other flags."""
     return [
         compiled.server(),
         f"--name={member.name}",
@@ -59,7 +59,7 @@ def command(member: Member, members: Sequence[Member], flags: Sequence[str]) -> 
 
 
 class Terminal:
-    """Several members that write to the terminal they are started from."""
+    """Runs several members and prints their output to the current terminal."""
 
     def __init__(self, members: Sequence[Member], flags: Sequence[str]) -> None:
         self._members = members
@@ -68,7 +68,7 @@ class Terminal:
         self._is_stopping = False
 
     def run(self) -> int:
-        """Run the members until all have ended; return 0 when they were told to."""
+        """Run the members until all have exited. Return 0 if they were stopped by a signal to this process."""
         for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
             signal.signal(number, self._stop)
         threading.Thread(target=self._greet, daemon=True).start()
@@ -82,7 +82,7 @@ class Terminal:
             process.terminate()
 
     def _follow(self, member: Member) -> None:
-        """Run one member and show its output, from its start to its end."""
+        """Run one member and print its output until it exits."""
         words = command(member, self._members, self._flags)
         with subprocess.Popen(
             words,
@@ -91,7 +91,7 @@ class Terminal:
             stderr=subprocess.STDOUT,
             text=True,
             errors="replace",
-            process_group=0,  # else Ctrl-C would reach it twice
+            process_group=0,  # otherwise the member would be signaled twice on Ctrl-C
         ) as process:
             self._running[member.name] = process
             if self._is_stopping:
@@ -100,7 +100,7 @@ class Terminal:
             try:
                 for line in process.stdout:
                     say(f"{member.name} | {line.rstrip()}")
-            except OSError:  # the terminal is gone
+            except OSError:  # the terminal was closed
                 self._stop()
         del self._running[member.name]
         if self._is_stopping:
@@ -109,7 +109,10 @@ class Terminal:
             say(f"{member.name} | ended with status {process.returncode}; this starts it again:\n{shlex.join(words)}")
 
     def _hurry_last(self) -> None:
-        """Kill a leader that is left alone and looks for a successor: all it has acknowledged is on disk."""
+        """Kill the last member if it lingers, as a leader without a successor does.
+
+        All acknowledged writes are on disk.
+        """
         if len(self._running) == 1:
             (last,) = self._running.values()
             timer = threading.Timer(LAST_SECONDS, last.kill)
@@ -117,7 +120,7 @@ class Terminal:
             timer.start()
 
     def _greet(self) -> None:
-        """Say once there is a leader who it is, where the members are that run, and what to try."""
+        """Once there is a leader, print the role and address of each running member, and a command to try."""
         roles: dict[Member, str] = {}
         while not roles or not all(roles.values()):
             time.sleep(POLL_SECONDS)
@@ -128,12 +131,12 @@ class Terminal:
 
 
 def say(text: str) -> None:
-    """Print a line in one piece, as several threads do."""
+    """Print a line with a single write, because several threads print."""
     print(f"{text}\n", end="", flush=True)
 
 
 def role(member: Member) -> str:
-    """Return ``leader`` or ``follower``; "" while the member does not serve or knows no leader."""
+    """Return ``leader`` or ``follower``, or an empty string if the member is not serving or has no leader."""
     try:
         with urlopen(Request(f"{member.client_url}/v3/maintenance/status", b"{}"), timeout=ANSWER_SECONDS) as answer:
             status = json.load(answer)

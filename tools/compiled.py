@@ -1,7 +1,7 @@
-"""Compile the folders of the server that every call goes through (``make compiled``).
+"""Compile the packages on the server's request path with mypyc (``make compiled``).
 
-It gets an environment of its own, build/compiled, which shares the packages of .venv.  There it answers to
-``build/compiled/bin/pyetcd``.  It counts until a source changes.
+The build is installed in its own environment, build/compiled, which shares the packages of .venv. Its command is
+``build/compiled/bin/pyetcd``, and it is used until a source file changes.
 
 usage: python -m tools.compiled
 """
@@ -26,18 +26,18 @@ MADE_OF = FOLDER / "made-of"
 
 
 def is_current() -> bool:
-    """Return whether it is made, and of today's sources."""
+    """Return whether the compiled build exists and matches the current source."""
     return MADE_OF.exists() and MADE_OF.read_text() == sources()
 
 
 @cache
 def server() -> str:
-    """Return the path of the quickest ``pyetcd`` there is."""
+    """Return the path of the compiled ``pyetcd`` if it is up to date, and of the pure-Python one otherwise."""
     return str(SERVER if is_current() else Path(sys.executable).with_name("pyetcd"))
 
 
 def sources() -> str:
-    """Return a checksum of everything it is made of: this Python, the code, and the raft engine where there is one."""
+    """Return a checksum of the build's inputs: the Python version, the source and any built Raft extension."""
     parts = ("pyetcd", "migrate", "backup", "conformance", "compat")
     paths = [path for part in parts for path in (ROOT / part).rglob("*.py")]
     engines = (ROOT / "pyetcd" / "consensus" / "raft").glob("raftcore*.so")
@@ -75,7 +75,7 @@ def main() -> int:
     try:
         make()
     except KeyboardInterrupt:
-        shutil.rmtree(FOLDER, ignore_errors=True)  # the first time there is none yet
+        shutil.rmtree(FOLDER, ignore_errors=True)  # it may not exist yet
         return 130
     print(f"`make serve` and `make cluster` start {SERVER} now, until a source changes")
     return 0

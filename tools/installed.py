@@ -1,8 +1,8 @@
-"""Try an installation as its users do, away from the source: server, client, judge, migration and pytest's fixture.
+"""Smoke-test an installation outside the source tree: server, client, conformance suite, migration and pytest fixture.
 
-usage: PYTHON -P tools/installed.py [client|judge|migration|fixture ...]     (all; the server takes part in each)
+usage: PYTHON -P tools/installed.py [client|judge|migration|fixture ...]
 
-PYTHON is that of the installation.
+PYTHON is the installation's interpreter. All parts run by default, and each part uses the server.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ from pyetcd.launch.etcd_process import EtcdProcess
 
 SOURCE = Path(__file__).resolve().parent.parent
 PYETCD = str(Path(sysconfig.get_path("scripts"), "pyetcd"))
-PATIENCE = 120.0  # seconds, however slow the machine is
+PATIENCE = 120.0  # seconds, enough for a slow machine
 TEST = """
 def test_an_etcd(etcd):
     etcd.client().put("greeting", "hello")

@@ -1,4 +1,4 @@
-"""Report source files long enough to ask whether they still do one thing: a question, not a limit."""
+"""List the source files that are long enough to consider splitting. This is advice, not a limit."""
 
 from __future__ import annotations
 

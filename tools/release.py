@@ -1,10 +1,10 @@
-"""What a release has beside its wheels (CONTRIBUTING.md#releasing).
+"""Prepare the parts of a release other than the wheels (CONTRIBUTING.md#releasing).
 
 usage: python -m tools.release notes TAG        print the version's section of CHANGELOG.md
        python -m tools.release archive FOLDER   build the source archive there
        python -m tools.release sums FOLDER      write SHA256SUMS of all files there
 
-``notes`` fails when the tag, pyproject.toml and CHANGELOG.md are not of one version.
+``notes`` fails if the tag, pyproject.toml and CHANGELOG.md do not have the same version.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ SUMS = "SHA256SUMS"
 
 
 def notes(tag: str, root: Path = ROOT) -> str:
-    """Return the section of the version that ``tag`` names.  SystemExit says what does not agree."""
+    """Return the changelog section for the version in ``tag``. Raises SystemExit if the versions do not match."""
     version = tomllib.loads((root / "pyproject.toml").read_text())["project"]["version"]
     if tag != f"v{version}":
         raise SystemExit(f"the tag is {tag}, but pyproject.toml has version {version}: its tag is v{version}")
@@ -34,14 +34,14 @@ def notes(tag: str, root: Path = ROOT) -> str:
 
 
 def _with_whole_links(text: str, tag: str) -> str:
-    """Link to the files on GitHub as they were at the release: its page is in no folder of the source."""
+    """Turn relative links into GitHub links at the release's tag, because they do not work on a release page."""
     repository = os.environ.get("GITHUB_REPOSITORY")
     files = f"{os.environ.get('GITHUB_SERVER_URL', 'https://github.com')}/{repository}/blob/{tag}/"
     return re.sub(r"(?<=\]\()(?!\w+:|#)", files, text) if repository else text
 
 
 def _section(changelog: str, version: str) -> str:
-    """Return the section of a version; empty when there is none."""
+    """Return the changelog section for a version, or an empty string if there is none."""
     heading = rf"^## {re.escape(version)}, \d{{4}}-\d\d-\d\d$"
     found = re.search(rf"{heading}\n(.*?)(?=^## |\Z)", changelog, re.DOTALL | re.MULTILINE)
     return found[1].strip() if found else ""
@@ -54,7 +54,7 @@ def archive(folder: str) -> str:
 
 
 def sums(folder: str) -> str:
-    """Write checksums as sha256sum does, which checks them with --check."""
+    """Write the checksums in the format that ``sha256sum --check`` reads."""
     files = sorted(path for path in Path(folder).iterdir() if path.is_file() and path.name != SUMS)
     if not files:
         raise SystemExit(f"{folder} has no files")

@@ -1,6 +1,7 @@
-"""Become the server, and say once it is ready where it listens, where its data is and what to try (``make serve``).
+"""Replace this process with the server (``make serve``), and print a greeting when the server is ready.
 
-The log shows errors only, unless ``--log-level`` among the arguments asks for more.
+The greeting has the address, the data directory and a command to try. The server logs only errors, unless the arguments
+include ``--log-level``.
 """
 
 from __future__ import annotations
@@ -23,7 +24,7 @@ LOOK_SECONDS = 1.0
 
 def main() -> None:
     command = [compiled.server(), QUIET, *sys.argv[1:]]
-    # A file, as only Linux has sockets without one; not in TMPDIR, which may be too long for the name of a socket.
+    # Use a socket file, because only Linux has abstract sockets. TMPDIR may be too long for a socket path.
     folder = tempfile.mkdtemp(prefix="pyetcd-serve-", dir="/tmp")
     name, server = f"{folder}/ready", os.getpid()
     with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as ready:
@@ -39,7 +40,7 @@ def main() -> None:
 
 
 def _hears(ready: socket.socket, server: int) -> bool:
-    """Wait, beside the server, for its word that it is ready; False when it ends before."""
+    """Wait in the child process for the server's readiness notification. Return False if the server exits first."""
     ready.settimeout(LOOK_SECONDS)
     with suppress(KeyboardInterrupt):
         while os.getppid() == server:
@@ -61,7 +62,7 @@ def greeting(command: list[str]) -> str:
 
 
 def first_put(url: str) -> str:
-    """Return a command that stores a key, with the programs of this machine."""
+    """Return a command that stores a key, using etcdctl if it is installed and curl otherwise."""
     if shutil.which("etcdctl"):
         return f"etcdctl --endpoints={url} put greeting hello"
     return f"""curl {url}/v3/kv/put -d '{{"key": "Z3JlZXRpbmc=", "value": "aGVsbG8="}}'"""

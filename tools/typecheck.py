@@ -1,7 +1,7 @@
-"""Type-check what ships: install the wheel into a folder of its own and run mypy there, outside the checkout.
+"""Type-check the distribution: install the wheel into a separate directory and run mypy there.
 
-An editable install hides the mapped leaf packages from mypy, so checking the checkout would quietly
-check less than users get.  After the wheel the project's own tools are checked in place.  Tests need no annotations.
+An editable install hides the tool packages, such as backup/, from mypy, so checking the checkout would silently skip
+code that users get. The scripts in tools/ are then checked in place. Tests need no annotations.
 
 usage: python -m tools.typecheck
 """
@@ -16,7 +16,7 @@ from pathlib import Path
 
 from tools.wheel import ROOT, build, run
 
-# Kept between runs: mypy's cache lives beside the installed wheel and makes the second run fast.
+# This directory is kept between runs, because mypy's cache in it makes later runs fast.
 FOLDER = ROOT / "build" / "typecheck"
 
 
