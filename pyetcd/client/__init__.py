@@ -1,6 +1,6 @@
-"""``Client`` and ``AsyncClient``: clients for pyetcd and etcd 3.4 or later (docs/guides/python-client.md).
+"""Synchronous and asyncio clients for pyetcd and for etcd 3.4 or later.
 
-For example:
+See docs/guides/python-client.md for a guide. For example:
 
     with Client("127.0.0.1:2379") as client:
         client.put("greeting", "hello")

@@ -1,4 +1,4 @@
-"""Connect over grpcio, for both transports, and translate its failures."""
+"""Open grpcio channels and translate grpcio errors, for both the synchronous and the asyncio transport."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ from .core.transport import DEADLINE_EXCEEDED, CallFailed, NotSent, Target
 
 OPTIONS: list[tuple[str, int | str]] = [
     *KEEPALIVE.items(),
-    ("grpc.min_reconnect_backoff_ms", 2_000),  # half of what a call may take: another endpoint may answer
+    ("grpc.min_reconnect_backoff_ms", 2_000),  # half of the request timeout, so another endpoint can be tried
 ]
 UNREACHED = ("failed to connect to all addresses", "errors resolving ", "DNS resolution failed")
 LOST = ("Stream removed", "Socket closed", "Connection reset", "Broken pipe", "GOAWAY", "ping timeout", "keepalive")
@@ -28,10 +28,13 @@ AROUND_REASON = re.compile(r"^.*(?:Failed to connect to remote host: |last error
 
 
 class Tls(NamedTuple):
-    """Files in PEM format.
+    """TLS settings of a client. All files are in PEM format.
 
-    ``ca`` signs the server's certificate, and without it a known authority has to; ``certificate`` and ``key`` are the
-    client's own.  ``server_name`` is that of the server's certificate, where it is not the endpoint's.
+    Attributes:
+        ca: CA certificate that verifies the server's certificate. If None, the default trusted CAs are used.
+        certificate: Client certificate for mutual TLS (mTLS). Requires ``key``.
+        key: Private key of the client certificate. The key must not be encrypted.
+        server_name: Name to expect in the server's certificate, if it differs from the endpoint's host.
     """
 
     ca: str | Path | None = None
@@ -40,15 +43,21 @@ class Tls(NamedTuple):
     server_name: str = ""
 
     def credentials(self) -> grpc.ChannelCredentials:
-        """Read the files.  Raises OSError, ValueError."""
+        """Read the files and return them as gRPC channel credentials.
+
+        Raises:
+            OSError: If a file cannot be read.
+            ValueError: If a certificate or key is invalid, or if only one of the two is set.
+        """
         return channel_credentials(self.ca, self.certificate, self.key)
 
     def options(self) -> list[tuple[str, int | str]]:
+        """Return the gRPC channel options that apply ``server_name``."""
         return [("grpc.ssl_target_name_override", self.server_name)] if self.server_name else []
 
 
 def as_text(endpoints: str | Iterable[str]) -> str | list[str]:
-    """Return endpoints that are text.  Raises TypeError."""
+    """Return the endpoints as a string or a list of strings. Raises TypeError if they have another type."""
     if isinstance(endpoints, str):
         return endpoints
     given = list(endpoints) if isinstance(endpoints, Iterable) else [endpoints]
@@ -58,9 +67,10 @@ def as_text(endpoints: str | Iterable[str]) -> str | list[str]:
 
 
 class Places:
-    """The endpoints of one client, and the way to connect to each of them.
+    """The endpoints of one client and their connection settings.
 
-    With ``tls`` all of them speak TLS, ``http://`` or not: nothing secret leaves in the clear.  Raises ValueError.
+    If ``tls`` is set, every endpoint uses TLS, even an ``http://`` URL, so that no secret is sent unencrypted. Raises
+    ValueError for an invalid endpoint or certificate.
     """
 
     def __init__(self, endpoints: str | Sequence[str], tls: Tls | None = None) -> None:
@@ -70,30 +80,30 @@ class Places:
         self._endpoints = {each.target: each._replace(secure=each.secure or tls is not None) for each in found}
         self._tls = tls
         if tls is not None:
-            with suppress(OSError):  # they are read for each connection: what is missing may be there by then
+            with suppress(OSError):  # each connection rereads the files, so a missing file can appear later
                 tls.credentials()
 
     @property
     def targets(self) -> list[str]:
-        """The endpoints as calls name them."""
+        """The endpoints as gRPC target strings."""
         return list(self._endpoints)
 
     def connect(self, target: str, library: Any = grpc) -> Any:
-        """Return a new channel of ``library``: ``grpc`` or ``grpc.aio``.  Raises OSError, ValueError."""
+        """Return a new channel from ``library``, which is ``grpc`` or ``grpc.aio``. Raises OSError or ValueError."""
         tls = self._tls
         options = dict(OPTIONS + tls.options() if tls else OPTIONS)
         return open_channel(self._endpoints[target], tls.credentials() if tls else None, options, library)
 
 
 class Status(Protocol):
-    """The end of a call, as grpcio's errors say it."""
+    """The final status of a request, as grpcio's errors expose it."""
 
     def code(self) -> grpc.StatusCode: ...
     def details(self) -> str | None: ...
 
 
 def failure_of(status: Status, target: Target) -> CallFailed:
-    """Return the failure without the library's words: the server's own text, or a sentence about the connection."""
+    """Convert a grpcio status to CallFailed. The message is the server's own, or describes the connection failure."""
     code, text = status.code().value[0], status.details() or ""
     if text.startswith(UNREACHED):
         return NotSent(code, f"{target.endpoint} cannot be reached: {AROUND_REASON.sub('', text)}")
@@ -105,14 +115,15 @@ def failure_of(status: Status, target: Target) -> CallFailed:
 
 
 def metadata(target: Target) -> Iterable[tuple[str, str]]:
-    """Return the headers of a call.
+    """Return the gRPC metadata for a request.
 
-    A member that knows no leader shall say so at once: another one may know it.
+    The ``hasleader`` header makes a member without a leader fail immediately, so that the client can try another
+    member.
     """
     leader = ("hasleader", "true")
     return (leader, ("token", target.token)) if target.token else (leader,)
 
 
 def closed() -> ClientClosed:
-    """Return the error of calls after ``close``."""
+    """Return the error that requests raise after ``close``."""
     return ClientClosed("the client is closed")

@@ -1,4 +1,4 @@
-"""Cancel the body of an ``async with`` when the lock it stands on is lost."""
+"""Cancel the body of an ``async with`` statement when its lock is lost."""
 
 from __future__ import annotations
 
@@ -10,9 +10,9 @@ from pyetcd.client.core.failures import LeaseLost
 
 
 class Body:
-    """The body of one ``async with``.
+    """The cancel scope of one ``async with`` block.
 
-    It is cancelled by an ``asyncio.timeout``, which can tell its own cancellation from those of others.
+    The scope uses ``asyncio.timeout``, which can distinguish its own cancellation from any other cancellation.
     """
 
     def __init__(self) -> None:
@@ -22,16 +22,16 @@ class Body:
         await self._time.__aenter__()
 
     def cancel(self) -> None:
-        """Cancel the body, if it has not ended."""
+        """Cancel the block if it is still running."""
         with suppress(RuntimeError):
             self._time.reschedule(0)
 
     async def leave(
         self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
     ) -> None:
-        """End the body.
+        """Exit the scope.
 
-        Raises LeaseLost in place of its own cancellation, also when the body has kept that to itself.
+        Raises LeaseLost if ``cancel`` cancelled the block, even if the block suppressed the CancelledError.
         """
         try:
             await self._time.__aexit__(kind, error, trace)

@@ -1,4 +1,4 @@
-"""The client for asyncio: the names of ``Client``, to be awaited."""
+"""The asyncio client. It has the same methods as ``Client``."""
 
 from __future__ import annotations
 
@@ -34,26 +34,52 @@ L = TypeVar("L")
 
 
 async def each_of(pages: Pages) -> AsyncIterator[Item]:
-    """Return items as they are read, page by page."""
+    """Yield items as they are read, one page at a time."""
     while page := await pages.next_page():
         for item in page:
             yield item
 
 
 class AsyncTxn(RequestDraft):
-    """A transaction, to be carried out by ``commit``."""
+    """A transaction builder. Add conditions and operations, and then call ``commit``."""
 
     def __init__(self, space: Space) -> None:
         super().__init__()
         self._space = space
 
     async def commit(self) -> Outcome:
-        """Carry the transaction out.  Raises EtcdError."""
+        """Execute the transaction atomically.
+
+        Returns:
+            The outcome, which is true if all conditions held. It contains one result for each executed operation.
+
+        Raises:
+            DuplicateKey: If the transaction would modify a key twice.
+            TooManyOps: If the transaction exceeds the server's ``--max-txn-ops``.
+            OutcomeUnknown: If the transaction contains a write and no response arrived.
+        """
         return await commit(self._space, self)
 
 
 class AsyncClient(Store):
-    """A client of one etcd cluster, for one event loop.  Arguments and errors are those of ``Client``."""
+    """An asyncio client for one etcd cluster. Use each instance in a single event loop.
+
+    The methods and errors are the same as those of ``Client``. The client connects on first use. Use it in an ``async
+    with`` statement, or await ``close``.
+
+    Args:
+        endpoints: ``host:port`` addresses or URLs, as a list or a comma-separated string. If an endpoint fails, the
+            client fails over to the next endpoint.
+        user: User name, if authentication is enabled. The client renews expired auth tokens automatically.
+        password: Password of ``user``.
+        tls: TLS settings. If set, all endpoints use TLS, including ``http://`` URLs.
+        prefix: Namespace that is prepended to every key. The client cannot read or modify keys outside it.
+        timeout: Maximum number of seconds for each request, including retries, or None for no limit.
+
+    Raises:
+        TypeError: If an argument has the wrong type.
+        ValueError: If an endpoint, a certificate or the timeout is invalid.
+    """
 
     def __init__(
         self,
@@ -75,8 +101,12 @@ class AsyncClient(Store):
         )
 
     async def close(self) -> None:
-        """End the connections, and with them everything that is under way."""
-        if not self._space.session.is_inherited:  # from the parent, who needs the connections
+        """Close the connections and stop all requests, watches and lease renewals.
+
+        Later requests raise ``ClientClosed``. Leases and locks that are still open are not revoked. They expire after
+        their TTL.
+        """
+        if not self._space.session.is_inherited:  # after a fork, the parent still needs the connections
             await self._transport.close()
 
     async def __aenter__(self) -> Self:
@@ -94,48 +124,154 @@ class AsyncClient(Store):
         limit: int | None = None,
         order: Order = "key",
     ) -> AsyncIterator[Item]:
-        """Return all items with this prefix, all of one revision, however many there are; ``limit``: so many at most.
+        """Iterate over all keys with a prefix.
 
-        ``order``: "key", "value", "version", "create_revision" or "mod_revision"; "-version" begins with the greatest.
-        Raises Compacted when that revision is gone before the last of them is read.
+        The items are fetched in pages during the iteration, and all pages are read at the same revision. Sorting by
+        value or by version fetches all items in one response.
+
+        Args:
+            prefix: Key prefix. An empty prefix selects all keys in the client's namespace.
+            revision: Revision to read at, or 0 for the current revision.
+            keys_only: If true, the values are not fetched, and each item has an empty value.
+            limit: Maximum number of items (at least 1), or None for no limit.
+            order: Field to sort by: "key", "value", "version", "create_revision" or "mod_revision". A leading minus
+                sign, as in "-version", sorts in descending order.
+
+        Returns:
+            An iterator over the items.
+
+        Raises:
+            ValueError: If ``limit`` or ``order`` is invalid.
+            Compacted: During the iteration, if the revision is compacted before the last page is read.
+            FutureRevision: During the iteration, if ``revision`` does not exist yet.
         """
         return each_of(Pages(self._space, prefix, revision, keys_only, Selection(limit, order)))
 
     def txn(self) -> AsyncTxn:
-        """Begin a transaction: ``await txn().when(…).then(…).otherwise(…).commit()``."""
+        """Start building a transaction.
+
+        Returns:
+            A builder. Use it as ``await client.txn().when(...).then(...).otherwise(...).commit()``.
+        """
         return AsyncTxn(self._space)
 
     def watch(
         self, prefix: Text, *, after: int | None = None, exact: bool = False, previous: bool = False
     ) -> AsyncWatch:
-        """Watch the changes of all keys with this prefix: ``async for``."""
+        """Create a watch for all keys with a prefix.
+
+        The watch starts when it is awaited, entered with ``async with``, or iterated over. It resumes automatically
+        after a lost connection, without losing or repeating changes.
+
+        Args:
+            prefix: Key prefix, or the key itself if ``exact`` is true.
+            after: Deliver the changes after this revision. If None, deliver the changes from the start of the watch.
+            exact: If true, watch a single key.
+            previous: If true, each change includes the key's previous item as ``Change.before``.
+
+        Returns:
+            An asynchronous iterator over the changes.
+
+        Raises:
+            Compacted: When the watch starts or during the iteration, if undelivered changes were compacted. The error's
+                ``revision`` is the oldest revision that is still available.
+        """
         return AsyncWatch(Watching(self._space, self._space.names.asked(prefix, exact), after=after, previous=previous))
 
     def lease(self, ttl: int) -> AsyncNewLease:
-        """Return a lease of so many seconds.  In ``async with`` it is kept alive, and revoked in the end."""
+        """Create a lease, which is granted when it is awaited or entered.
+
+        Args:
+            ttl: Time to live, in seconds. The server can grant a longer TTL.
+
+        Returns:
+            The lease. An ``async with`` statement keeps the lease alive and revokes it on exit. An awaited lease
+                expires unless you call ``renew`` or ``keep_alive``.
+
+        Raises:
+            LeaseTTLTooLarge: When the lease is granted, if ``ttl`` exceeds the server's maximum.
+        """
         return AsyncLease(self._space, ttl)
 
     def lock(self, name: Text, *, ttl: int = 10, wait: float | None = None) -> AsyncLock:
-        """Hold a lock: ``async with``."""
+        """Create a distributed lock, without acquiring it.
+
+        The lock is mutually exclusive with ``etcdctl lock`` and with the Go client's locks of the same name.
+
+        Args:
+            name: Name of the lock.
+            ttl: Seconds after which the lock is released if this process stops responding.
+            wait: Maximum number of seconds to wait for the lock, 0 to fail immediately, or None to wait indefinitely.
+
+        Returns:
+            The lock. Use it in an ``async with`` statement, or call ``acquire`` and ``release``.
+
+        Raises:
+            NotAcquired: On entering the block, if the lock is not acquired within ``wait`` seconds.
+            LeaseLost: From the block, which is cancelled if the lock is lost.
+        """
         return AsyncLock(self._space, name, "", ttl, wait)
 
     def campaign(self, name: Text, value: Text, *, ttl: int = 10, wait: float | None = None) -> AsyncOffice:
-        """Lead, when nobody else does: ``async with``."""
+        """Create a candidate for a leader election.
+
+        Args:
+            name: Name of the election.
+            value: Value that ``leader`` and ``observe`` return while this client is the leader.
+            ttl: Seconds after which leadership is lost if this process stops responding.
+            wait: Maximum number of seconds to wait, or None to wait indefinitely.
+
+        Returns:
+            An ``AsyncLeadership``. Entering it with ``async with`` waits until this client is elected, and leaving the
+                block resigns.
+
+        Raises:
+            NotAcquired: On entering the block, if this client is not elected within ``wait`` seconds.
+            LeaseLost: From the block, which is cancelled if leadership is lost.
+        """
         return AsyncOffice(self._space, name, value, ttl, wait)
 
     def observe(self, name: Text) -> AsyncObservation:
-        """Follow the leader under this name, now and after each change: iterate over it with ``async for``.
+        """Watch the leader of an election.
 
-        Each is the answer of ``leader``: None when nobody leads, and again when the leader proclaims another value.
+        Args:
+            name: Name of the election.
+
+        Returns:
+            An asynchronous iterator that yields the current leader, and then yields again whenever the leader or its
+                proclaimed value changes. Each element is an ``Item``, or None if there is no leader.
         """
         return AsyncObservation(self._space, name)
 
     def register(self, service: Text, address: str, *, metadata: object = None, ttl: int = 10) -> AsyncRegistration:
-        """Let others find this instance of a service: ``async with``."""
+        """Create a registration for service discovery, which takes effect when it is awaited or entered.
+
+        The registration is renewed in the background. If it expires during an outage, the client registers it again.
+
+        Args:
+            service: Name of the service.
+            address: Address at which the instance can be reached.
+            metadata: Any JSON-serializable value.
+            ttl: Seconds after which the instance is removed if this process stops responding.
+
+        Returns:
+            The registration. Leaving its ``async with`` block, or awaiting its ``close`` method, deregisters it.
+
+        Raises:
+            TypeError: If ``metadata`` is not JSON-serializable.
+        """
         return AsyncRegistration(self._space, service, Instance(text(address, "address"), metadata), ttl)
 
     def services(self, service: Text) -> AsyncLiveMapping[Instance]:
-        """Return the instances of a service by address: ``async with``."""
+        """Discover the instances of a service.
+
+        Args:
+            service: Name of the service.
+
+        Returns:
+            A mapping from address to ``Instance`` that a background task keeps up to date. Await the mapping or enter
+                it with ``async with`` before you read it.
+        """
         return AsyncLiveMapping(self._space, encoded(service) + b"/", instance_of, ignore)
 
     @overload
@@ -147,5 +283,19 @@ class AsyncClient(Store):
     def mapping(
         self, prefix: Text, *, load: Callable[[bytes], Any] = bytes.decode, on_change: OnChange[Any] = ignore
     ) -> AsyncLiveMapping[Any]:
-        """Return the values of all keys with this prefix, always current: ``async with``."""
+        """Cache all keys with a prefix in a read-only mapping that a watch keeps up to date.
+
+        Args:
+            prefix: Key prefix. The keys of the mapping do not include it.
+            load: Converts a value from bytes. The default decodes UTF-8. An exception during the initial read
+                propagates. For a later update, the exception is logged and the mapping keeps the previous value.
+            on_change: Called as ``on_change(key, value)`` after each change. The value is None if the key was deleted.
+                It can be an ``async def`` function.
+
+        Returns:
+            The mapping. Await it or enter it with ``async with`` before you read it.
+
+        Raises:
+            TypeError: If ``load`` is an ``async def`` function.
+        """
         return AsyncLiveMapping(self._space, prefix, load, on_change)

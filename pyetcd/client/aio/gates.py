@@ -1,4 +1,4 @@
-"""Let tasks of one event loop use the same lock object one at a time."""
+"""Serialize the asyncio tasks that share a lock object."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from pyetcd.client.core.transport import limit
 
 
 class TaskGate:
-    """Lets one task in."""
+    """A local mutex that admits one task at a time."""
 
     def __init__(self) -> None:
         self._lock = asyncio.Lock()

@@ -1,6 +1,6 @@
-"""Watches, leases, locks and the like for asyncio; attributes and errors are those of the classes in ``sync``.
+"""Watches, leases, locks and other resources for asyncio, with the same attributes and errors as those in ``sync``.
 
-``await`` begins each, ``async with`` begins it and gives it back in the end.
+Awaiting a resource opens it. An ``async with`` statement opens it and closes it on exit.
 """
 
 from __future__ import annotations
@@ -31,7 +31,7 @@ V = TypeVar("V")
 
 
 class AsyncResource:
-    """A resource that begins when it is awaited."""
+    """A resource that is opened when it is awaited."""
 
     _begun = False
     _was_left = False
@@ -62,7 +62,7 @@ class AsyncResource:
 
 
 class AsyncReusable(AsyncResource):
-    """A resource that begins with ``await`` or ``async with``, ends with ``close``, and can then begin again."""
+    """A resource that is opened by ``await`` or ``async with``, and that can be opened again after ``close``."""
 
     _is_open = False
     _within = False
@@ -81,7 +81,7 @@ class AsyncReusable(AsyncResource):
         raise NotImplementedError
 
     async def open(self) -> Self:
-        """Begin, unless it has begun already."""
+        """Open the resource if it is not already open, and return it."""
         self._session.check_process()
         async with self._opening:
             if not self._lives():
@@ -93,7 +93,7 @@ class AsyncReusable(AsyncResource):
         return self.open().__await__()
 
     async def close(self) -> None:
-        """Close the resource and end its work at the server."""
+        """Close the resource and release its state on the server."""
         self._is_open = False
         await self._end()
 
@@ -115,7 +115,10 @@ class AsyncReusable(AsyncResource):
 
 
 class AsyncWatch(AsyncResource):
-    """Changes as they happen, from the moment it is awaited, or iterated over."""
+    """An asynchronous iterator over the changes of watched keys, returned by ``AsyncClient.watch``.
+
+    The watch starts when it is awaited, entered or iterated over.
+    """
 
     def __init__(self, watching: Watching) -> None:
         self._watching = watching
@@ -124,13 +127,22 @@ class AsyncWatch(AsyncResource):
         await self._watching.open()
 
     async def close(self) -> None:
-        """End the watch; an iteration ends."""
+        """Cancel the watch and end any iteration over it."""
         self._watching.close()
 
     async def next(self, timeout: float | None = None) -> Change:
-        """Return the next change, as ``anext(changes)``.
+        """Wait for the next change.
 
-        Raises TimeoutError after so many seconds, and loses no change by it.
+        Args:
+            timeout: Maximum number of seconds to wait, or None to wait indefinitely.
+
+        Returns:
+            The next change.
+
+        Raises:
+            TimeoutError: If no change arrives in time. The watch stays open, and no change is lost.
+            Compacted: If undelivered changes were compacted.
+            ClientClosed: If the watch or the client is closed.
         """
         await self
         change = await self._watching.next(timeout)
@@ -142,7 +154,7 @@ class AsyncWatch(AsyncResource):
         return self
 
     async def __anext__(self) -> Change:
-        """Return the next change, whenever it comes.  Raises EtcdError: Compacted when changes were missed for good."""
+        """Wait for the next change. Raises EtcdError, such as Compacted if undelivered changes were compacted."""
         await self
         change = await self._watching.next()
         if change is None:
@@ -151,10 +163,13 @@ class AsyncWatch(AsyncResource):
 
 
 class AsyncNewLease(Protocol):
-    """A lease that has not begun.  ``async with`` or ``await`` begin it; only then can keys be put with it."""
+    """A lease that has not been granted yet, returned by ``AsyncClient.lease``.
+
+    Await it or enter it with ``async with`` to get an ``AsyncLease``, to which keys can be attached.
+    """
 
     async def open(self) -> AsyncLease:
-        """Begin the lease.  It ends after its seconds, unless it is renewed."""
+        """Grant the lease and return it. The lease expires after its TTL unless it is renewed."""
 
     async def close(self) -> None: ...
     def __await__(self) -> Generator[object, None, AsyncLease]: ...
@@ -163,7 +178,10 @@ class AsyncNewLease(Protocol):
 
 
 class AsyncLease(AsyncReusable):
-    """A lease.  In ``async with`` it is kept alive, and revoked in the end."""
+    """A lease. Keys attached to a lease are deleted when it expires or is revoked.
+
+    An ``async with`` statement keeps the lease alive and revokes it on exit.
+    """
 
     def __init__(self, space: Space, ttl: int) -> None:
         super().__init__(space)
@@ -192,33 +210,42 @@ class AsyncLease(AsyncReusable):
 
     @property
     def lost(self) -> asyncio.Event:
+        """An event that is set when a lease that is being kept alive is lost.
+
+        The lease is lost if no server can be reached in time, if it is revoked externally, or if the client is closed.
+        """
         self._session.check_process()
         return self._lost
 
     @property
     def id(self) -> int:
+        """The lease ID."""
         return self._grant.id
 
     @property
     def ttl(self) -> int:
-        """The seconds it lives without being renewed."""
+        """The granted time to live, in seconds."""
         return self._grant.ttl
 
     @property
     def left(self) -> float:
-        """The seconds until it ends, unless it is renewed."""
+        """The seconds until the lease expires. This is the original name of ``remaining``."""
         return self._grant.left
 
     def keep(self) -> None:
-        """Keep it alive, by a task of its own, until ``close``."""
+        """Renew the lease in the background. This is the original name of ``keep_alive``."""
         self._grant.keep()
 
     async def renew(self) -> None:
-        """Give it its full time again, once.  Raises EtcdError: LeaseLost when it has ended."""
+        """Reset the lease to its full TTL, once.
+
+        Raises:
+            LeaseLost: If the lease has expired or was revoked.
+        """
         await self._grant.renew()
 
     async def close(self) -> None:
-        """End it now, and the keys that go with it."""
+        """Revoke the lease, which deletes its keys. If no server can be reached, the lease expires instead."""
         await super().close()
 
     async def __aenter__(self) -> Self:
@@ -227,27 +254,42 @@ class AsyncLease(AsyncReusable):
 
 
 class AsyncLock:
-    """A lock, held within ``async with`` or from ``acquire`` to ``release``, and as often as needed.
+    """A distributed lock, returned by ``AsyncClient.lock``.
 
-    Tasks that use the same object have it one at a time.  The body of ``async with`` is cancelled when the lock is
-    lost, and LeaseLost is raised there.
+    Use the lock in an ``async with`` statement, or call ``acquire`` and ``release``. The lock can be acquired again
+    after it is released, but it is not reentrant. Tasks that share this object hold the lock one at a time.
+
+    If the lock is lost, the ``async with`` block is cancelled and raises ``LeaseLost``.
     """
 
     def __init__(self, space: Space, name: Text, value: Text, ttl: int, wait: float | None) -> None:
         self._locking = Locking(space, name, value, ttl, TaskGate(), asyncio.Event, self._cancel)
         self._wait = wait
-        self._body: Body | None = None  # of the ``async with`` that has it
+        self._body: Body | None = None  # the ``async with`` block that holds the lock
         self._bodies: dict[asyncio.Task[object] | None, Body] = {}
-        self._taker: asyncio.Task[object] | None = None  # who has awaited it, and may still enter it
+        self._taker: asyncio.Task[object] | None = None  # the task that awaited the lock and may still enter it
 
     @property
     def lost(self) -> asyncio.Event:
+        """An event that is set when the lock is lost.
+
+        The lock is lost if no server can be reached before its lease expires, or if the client is closed.
+        """
         return self._locking.lost
 
     async def acquire(self, blocking: bool = True, timeout: float | None = None) -> bool:
-        """Take the lock; return False when others keep it for ``timeout`` seconds (-1: any number), or after ``close``.
+        """Acquire the lock.
 
-        Without arguments it waits as long as ``wait`` of ``client.lock`` says.
+        Args:
+            blocking: If false, do not wait for another holder.
+            timeout: Maximum number of seconds to wait, or -1 to wait indefinitely. If None, the ``wait`` argument of
+                ``lock`` or ``campaign`` applies.
+
+        Returns:
+            True if the lock was acquired. False if the timeout expired, or if ``close`` interrupted the wait.
+
+        Raises:
+            ValueError: If ``timeout`` is set although ``blocking`` is false, or if it is negative and not -1.
         """
         try:
             await self._locking.take(waiting(blocking, timeout, self._wait))
@@ -257,24 +299,40 @@ class AsyncLock:
         return True
 
     async def release(self) -> None:
-        """Let the next one have it.  Raises NotHeld when it is not held, LeaseLost when it was lost before."""
+        """Release the lock.
+
+        Raises:
+            NotHeld: If the lock is not held.
+            LeaseLost: If the lock was lost before this call.
+        """
         await self._locking.release()
 
     def locked(self) -> bool:
-        """Return whether it is held through this object."""
+        """Return whether this object currently holds the lock."""
         return self._locking.is_held
 
     @property
     def token(self) -> int:
-        """A number greater than that of everybody who held the lock before."""
+        """The fencing token, which is greater than the token of every previous holder.
+
+        Send the token to the protected system, and have that system reject any token lower than the highest it has
+        seen.
+
+        Raises:
+            NotHeld: If the lock has never been acquired.
+        """
         return self._locking.leader.token
 
     def held(self) -> Condition:
-        """Return a condition for ``txn().when(…)``: the lock is still ours."""
+        """Return a condition for ``txn().when(...)`` that is true only while this object holds the lock.
+
+        Raises:
+            NotHeld: If the lock has never been acquired.
+        """
         return self._locking.leader.leads()
 
     async def close(self) -> None:
-        """Let the next one have it, if it is held, and end the waiting of tasks that want it through this object."""
+        """Release the lock if it is held, and interrupt the tasks that are waiting for it through this object."""
         await self._locking.close()
 
     def __await__(self) -> Generator[object, None, Self]:
@@ -293,7 +351,7 @@ class AsyncLock:
         self._taker, self._locking.inside = None, True
         self._body = self._bodies[asyncio.current_task()] = body = Body()
         await body.enter()
-        if self.lost.is_set():  # in this very moment
+        if self.lost.is_set():  # the lock was lost before the block could be cancelled
             body.cancel()
         return self
 
@@ -311,15 +369,26 @@ class AsyncLock:
 
 
 class AsyncOffice(AsyncLock):
-    """A lead, held as a lock is."""
+    """Leadership of an election, returned by ``AsyncClient.campaign``. Acquire and release it like an ``AsyncLock``.
+
+    This class is also exported as ``AsyncLeadership``.
+    """
 
     async def proclaim(self, value: Text) -> None:
-        """Change the value that ``leader`` tells.  Raises EtcdError: LeaseLost when another one leads."""
+        """Change the leader's value without a new election.
+
+        Args:
+            value: Value that ``leader`` and ``observe`` return from now on.
+
+        Raises:
+            NotHeld: If this candidate has never been elected.
+            LeaseLost: If this candidate is no longer the leader.
+        """
         await self._locking.leader.proclaim(value)
 
 
 class AsyncObservation(AsyncResource):
-    """The leader of an election, now and after each change: ``async for``."""
+    """An asynchronous iterator over the leaders of an election, returned by ``AsyncClient.observe``."""
 
     def __init__(self, space: Space, name: Text) -> None:
         self._observing = Observing(space, name)
@@ -328,14 +397,14 @@ class AsyncObservation(AsyncResource):
         await self._observing.open()
 
     async def close(self) -> None:
-        """End the observation."""
+        """Stop watching the election and end any iteration over it."""
         self._observing.close()
 
     def __aiter__(self) -> Self:
         return self
 
     async def __anext__(self) -> Item | None:
-        """Return the next leader, whenever there is one, or None when nobody leads.  Raises EtcdError."""
+        """Wait for the next leader change. Return the leader, or None if there is no leader. Raises EtcdError."""
         await self
         found = await self._observing.next()
         if found is None:
@@ -344,7 +413,7 @@ class AsyncObservation(AsyncResource):
 
 
 class AsyncRegistration(AsyncReusable):
-    """A service's instance that others can find."""
+    """A registered service instance, returned by ``AsyncClient.register``."""
 
     def __init__(self, space: Space, service: Text, instance: Instance, ttl: int) -> None:
         super().__init__(space)
@@ -359,12 +428,15 @@ class AsyncRegistration(AsyncReusable):
         await ended.close()
 
     async def close(self) -> None:
-        """Delete the registration."""
+        """Deregister the instance."""
         await super().close()
 
 
 class AsyncLiveMapping(Readable[V], AsyncReusable):
-    """All keys with one prefix, always current: a mapping that a task keeps up to date."""
+    """A read-only cache of all keys with a prefix, returned by ``AsyncClient.mapping`` and ``AsyncClient.services``.
+
+    A background task keeps the mapping up to date. Reading the mapping before it is opened raises ``NotHeld``.
+    """
 
     def __init__(self, space: Space, prefix: Text, load: Callable[[bytes], V], on_change: OnChange[V]) -> None:
         self._changed = asyncio.Event()
@@ -386,9 +458,17 @@ class AsyncLiveMapping(Readable[V], AsyncReusable):
         self._changed = asyncio.Event()
 
     async def wait_for(self, predicate: Callable[[], bool], timeout: float | None = None) -> bool:
-        """Wait until ``predicate()`` holds, which is asked after each change.
+        """Wait until a condition is true.
 
-        Returns False when that took too many seconds.
+        Args:
+            predicate: Function without arguments. It is called immediately and after each change.
+            timeout: Maximum number of seconds to wait, or None to wait indefinitely.
+
+        Returns:
+            True if the condition is true, or False if the timeout expired.
+
+        Raises:
+            TypeError: If ``predicate`` is an ``async def`` function.
         """
         ordinary(predicate, "the condition")
         self._session.check_process()
@@ -401,5 +481,5 @@ class AsyncLiveMapping(Readable[V], AsyncReusable):
         return True
 
     async def close(self) -> None:
-        """End the updates; the last state stays."""
+        """Stop updating the mapping. The last contents remain readable."""
         await super().close()

@@ -1,4 +1,4 @@
-"""Make calls that wait in the event loop."""
+"""The transport that waits in the asyncio event loop."""
 
 from __future__ import annotations
 
@@ -21,20 +21,20 @@ A = TypeVar("A")
 
 
 class _Answers(Protocol):
-    """A stream of grpcio."""
+    """A grpcio response stream."""
 
     async def read(self) -> object: ...
     def cancel(self) -> bool: ...
 
 
 def is_cancelled() -> bool:
-    """Return whether the present task is cancelled, and not only the call it waited for."""
+    """Return whether the current task was cancelled, as opposed to only the RPC that it awaited."""
     task = asyncio.current_task()
     return task is not None and task.cancelling() > 0
 
 
 class AsyncStream:
-    """The answers to one request.  grpcio ends the whole stream when a ``read`` is cancelled."""
+    """The responses to a streaming request. If a ``read`` is cancelled, grpcio cancels the entire stream."""
 
     def __init__(self, answers: _Answers, target: Target) -> None:
         self._answers, self._target = answers, target
@@ -61,7 +61,7 @@ class AsyncStream:
 
 
 class AsyncTransport:
-    """Makes calls over one connection for each endpoint, opened when it is first used."""
+    """A transport with one connection per endpoint. Each connection is opened on first use."""
 
     def __init__(self, places: Places) -> None:
         self._places = places
@@ -100,9 +100,9 @@ class AsyncTransport:
         task = asyncio.create_task(until_closed(work))
         self._tasks.add(task)
         task.add_done_callback(self._tasks.discard)
-        task.add_done_callback(lambda _: work.close())  # it has not begun if it was cancelled at once
+        task.add_done_callback(lambda _: work.close())  # a task that is cancelled early never starts ``work``
         if self._closed:
-            asyncio.get_running_loop().call_soon(task.cancel)  # after it has begun, as in close
+            asyncio.get_running_loop().call_soon(task.cancel)  # let the task start first, as ``close`` does
         return task
 
     async def share(self, key: Hashable, work: Callable[[], Coroutine[object, object, A]], seconds: float) -> A:
@@ -116,7 +116,7 @@ class AsyncTransport:
         done, _ = await asyncio.wait([task], timeout=limit(seconds))
         if not done:
             raise TimeoutError
-        if task.cancelled():  # by ``close``
+        if task.cancelled():  # cancelled by ``close``
             raise closed()
         result: A = task.result()
         return result
@@ -125,7 +125,7 @@ class AsyncTransport:
         self._tasks.discard(task)
         del self._shared[key]
         if not task.cancelled():
-            task.exception()  # it counts as heard, also when nobody waits any longer
+            task.exception()  # mark the exception as retrieved, even if no caller is still waiting
 
     def now(self) -> float:
         return time.monotonic()
@@ -134,9 +134,9 @@ class AsyncTransport:
         return random()
 
     async def close(self) -> None:
-        """End everything that is under way."""
+        """Cancel all background tasks and close all channels."""
         self._closed = True
-        await asyncio.sleep(0)  # every task has begun, and so can say what its end means
+        await asyncio.sleep(0)  # let every task start, so that its cleanup runs when it is cancelled
         tasks = list(self._tasks)
         for task in tasks:
             task.cancel()
@@ -146,6 +146,6 @@ class AsyncTransport:
 
 
 async def until_closed(work: Coroutine[object, object, None]) -> None:
-    """Do this work; that the client is closed is a good end."""
+    """Run ``work``, and treat ClientClosed as a normal exit."""
     with contextlib.suppress(ClientClosed):
         await work

@@ -1,5 +1,5 @@
-"""Decide what to ask an etcd, what its answers mean and when to ask again: no socket, clock, thread or event loop.
+"""The client logic: building requests, interpreting responses and retrying. It uses no sockets, clocks or threads.
 
-All of it is written with ``async def`` over a ``Transport``.  The transport of ``AsyncClient`` waits in the event loop;
-that of ``Client`` waits where it is called, so that its coroutines run through without ever being suspended.
+The core is written with ``async def`` on top of a ``Transport``, and it does not depend on an event loop. The transport
+of ``AsyncClient`` waits in the event loop. The transport of ``Client`` blocks, so its coroutines are never suspended.
 """

@@ -1,4 +1,4 @@
-"""Check users' arguments where they come in: further down protobuf and grpcio would speak of their own types."""
+"""Validate user arguments early. Errors from protobuf and grpcio would refer to those libraries' own types."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ INT64 = range(-(2**63), 2**63)
 
 
 def whole(value: SupportsIndex, name: str, least: int = INT64.start) -> int:
-    """Return the number that the argument ``name`` is.  Raises TypeError, ValueError."""
+    """Return the argument ``name`` as a 64-bit integer of at least ``least``. Raises TypeError or ValueError."""
     try:
         number = operator.index(value)
     except TypeError:
@@ -25,12 +25,12 @@ def whole(value: SupportsIndex, name: str, least: int = INT64.start) -> int:
 
 
 def past(revision: SupportsIndex | None) -> int:
-    """Return the revision to read at; 0, or None, is the present one.  Raises TypeError, ValueError."""
+    """Return the revision to read at. Both 0 and None select the current revision. Raises TypeError or ValueError."""
     return 0 if revision is None else whole(revision, "revision")
 
 
 def seconds(value: object, name: str) -> float:
-    """Return the time that the argument ``name`` is; None stands for any time.  Raises TypeError, ValueError."""
+    """Return the argument ``name`` in seconds, or infinity for None. Raises TypeError or ValueError."""
     if value is None:
         return inf
     if isinstance(value, bool) or not isinstance(value, Real):
@@ -41,7 +41,7 @@ def seconds(value: object, name: str) -> float:
 
 
 def text(value: str | bytes, name: str) -> str:
-    """Return the text that the argument ``name`` is, which may be secret.  Raises TypeError, ValueError."""
+    """Return the argument ``name`` as a string. Raises TypeError or ValueError, without the possibly secret value."""
     if not isinstance(value, str | bytes):
         raise TypeError(f"{name} is text, not {type(value).__name__}")
     try:

@@ -1,4 +1,4 @@
-"""Check functions that users pass: an ``async def`` only makes a coroutine when it is called, and does nothing yet."""
+"""Validate user callbacks. Calling an ``async def`` function only creates a coroutine and does not run it."""
 
 from __future__ import annotations
 
@@ -11,16 +11,16 @@ F = TypeVar("F", bound=Callable[..., object])
 
 
 def ordinary(function: F, name: str) -> F:
-    """Return the function.  Raises TypeError when it is an ``async def``."""
+    """Return ``function``. Raises TypeError if it is an ``async def`` function."""
     if iscoroutinefunction(function) or iscoroutinefunction(type(function).__call__):
         raise TypeError(f"{name} is an `async def` here, and would never run: it has to be an ordinary function")
     return function
 
 
 def answered(on_change: Callable[[str, A], object]) -> Callable[[str, A], None]:
-    """Wrap a callback for the blocking client, where nothing can be awaited.
+    """Wrap a callback for the synchronous client, which cannot await its result.
 
-    Raises TypeError for an ``async def``, now or when it is called.
+    Raises TypeError for an ``async def`` function. The wrapper raises TypeError if the callback returns an awaitable.
     """
 
     def call(key: str, value: A) -> None:

@@ -1,7 +1,7 @@
-"""Stand in line for a lock or an office, as etcd does itself (docs/protocol/concurrency.md#standing-in-line).
+"""Queue for a lock or an election with etcd's own algorithm (docs/protocol/concurrency.md#standing-in-line).
 
-Everybody in line has a key with a lease under the common name, and the oldest key leads.  So these locks exclude those
-of ``etcdctl lock``, of Go's ``concurrency`` and of etcd's Lock service.
+Each candidate puts a leased key under a shared prefix, and the oldest key holds the lock. These locks are therefore
+mutually exclusive with those of ``etcdctl lock``, Go's ``concurrency`` package and etcd's Lock service.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ from .watching import Watching
 
 
 class Candidate:
-    """One place in the line.  ``on_lost`` is called when the lead is lost with its lease."""
+    """One position in the queue. ``on_lost`` is called if the candidate holds the lock and loses its lease."""
 
     def __init__(self, space: Space, name: Text, value: Text, on_lost: Callable[[], None]) -> None:
         self.key = b""  # without the client's prefix
@@ -36,23 +36,23 @@ class Candidate:
 
     @property
     def leads_now(self) -> bool:
-        """Whether the lead that was won is neither lost nor given back."""
+        """Whether the acquired lock has been neither lost nor released."""
         return not self._closed and not self._grant.lost and self._grant.left > 0
 
     async def open(self, ttl: int, wait: float | None) -> None:
-        """Stand in line until it is our turn; ``wait``: for how many seconds, None for any time.
+        """Wait in the queue for up to ``wait`` seconds, or indefinitely for None, until this candidate is first.
 
-        Raises EtcdError: NotAcquired when the time is over, or after ``close``.
+        Raises EtcdError, such as NotAcquired on a timeout or after ``close``.
         """
         until = None if wait is None else self._session.transport.now() + seconds(wait, "wait")
         while not await self._leads_once(ttl, until):
             pass
         self._grant.on_lost = self._on_lost
-        if self._grant.lost:  # in this very moment
+        if self._grant.lost:  # the lease was lost before the callback was installed
             self._on_lost()
 
     async def _leads_once(self, ttl: int, until: float | None) -> bool:
-        """Stand in line with a new lease; return False when that was lost before our turn."""
+        """Join the queue with a new lease. Return False if the lease is lost before this candidate is first."""
         self._grant = Grant(self._session)
         try:
             await self._grant.open(ttl)
@@ -77,8 +77,8 @@ class Candidate:
             raise NotAcquired("the place in line was given up")
 
     async def close(self) -> None:
-        """Leave the line, or let the next one lead; ``open`` ends then, in whatever thread it waits."""
-        if self._session.is_inherited:  # it is the parent's
+        """Leave the queue or release the lock. This interrupts ``open``, even on another thread."""
+        if self._session.is_inherited:  # the parent process owns this resource
             return
         self._closed = True
         if self._watching is not None:
@@ -86,14 +86,17 @@ class Candidate:
         await self._grant.close()
 
     async def proclaim(self, value: Text) -> None:
-        """Change the value that others see.  Raises EtcdError: LeaseLost when the lead is lost."""
+        """Change the candidate's value.
+
+        Raises EtcdError, such as LeaseLost if the candidate is no longer the leader.
+        """
         put = rpc.PutRequest(key=self._names.full(self.key), value=encoded(value), lease=self._grant.id)
         request = rpc.TxnRequest(compare=[self.leads()(self._names)], success=[rpc.RequestOp(request_put=put)])
         if not (await self._session.call(TXN, request, repeatable=True)).succeeded:
             raise LeaseLost("election: not leader")
 
     async def _enrol(self) -> int:
-        """Put our key, unless an attempt that was cut off has done so; return its age."""
+        """Put the candidate's key, unless an interrupted attempt already did. Return the key's create revision."""
         key = self._names.full(self.key)
         put = rpc.PutRequest(key=key, value=self._value, lease=self._grant.id)
         request = rpc.TxnRequest(
@@ -105,11 +108,11 @@ class Candidate:
         return answer.header.revision if answer.succeeded else answer.responses[0].response_range.kvs[0].create_revision
 
     def leads(self) -> Condition:
-        """Return a condition that holds as long as our key is there, and so the lead is ours."""
+        """Return a condition that holds while the candidate's key exists, which means that it still holds the lock."""
         return create_revision(self.key) == self.token
 
     async def _before(self) -> rpc.RangeResponse | None:
-        """Return the youngest of the older keys; None when we lead.  Raises LeaseLost when our own key is gone."""
+        """Return the key directly ahead in the queue, or None. Raises LeaseLost if this candidate's key was deleted."""
         first, end = self._names.under(self._name)
         older = rpc.RangeRequest(
             key=first, range_end=end, max_create_revision=self.token - 1, limit=1, keys_only=True,
@@ -124,11 +127,11 @@ class Candidate:
         return found if found.kvs else None
 
     async def _gone(self, older: rpc.RangeResponse, until: float | None) -> None:
-        """Wait until this key is deleted, or may have been.  Raises NotAcquired, EtcdError."""
+        """Wait until the given key is deleted, or may have been deleted. Raises NotAcquired or another EtcdError."""
         key, revision = Range(older.kvs[0].key), older.header.revision
         self._watching = watching = Watching(self._space, key, after=revision, until=until)
         try:
-            self._check_open()  # ``close`` may have seen the one before
+            self._check_open()  # a concurrent ``close`` may have closed only the previous watch
             while change := await watching.next():
                 if change.deleted:
                     return

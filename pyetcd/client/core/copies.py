@@ -1,4 +1,4 @@
-"""Keep a copy of all keys with one prefix that follows their changes."""
+"""A cache of all keys with a prefix, kept up to date by a watch."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ from .watching import Watching
 
 V = TypeVar("V")
 OnChange = Callable[[str, V | None], object]
-LONGEST = 10.0  # seconds between two attempts to go on after a refusal
+LONGEST = 10.0  # maximum backoff in seconds after the server rejects a request
 
 
 def ignore(key: str, value: object) -> None:
@@ -31,15 +31,15 @@ log = logging.getLogger("pyetcd.client")
 
 
 class Foreign(ValueError):
-    """Raised by ``load`` for a value of another kind, without which the copy goes on."""
+    """Raised by ``load`` for a value of an unrelated kind. The cache skips the value."""
 
 
 class Copy(Generic[V]):
-    """A copy of all keys with one prefix.
+    """A cache of all keys with a prefix.
 
-    ``data`` has the values that ``load`` makes, by key without the prefix; it is replaced, never changed.  ``changed``
-    is called after each replacement, ``on_change`` for each key: with None when it was deleted.  Its result is awaited,
-    if it can be.
+    ``data`` maps each key, without the prefix, to the result of ``load``. The dictionary is replaced and never
+    modified. ``changed`` is called after each replacement. ``on_change`` is called for each changed key, with None for
+    a deletion, and its result is awaited if it is awaitable.
     """
 
     def __init__(
@@ -53,14 +53,14 @@ class Copy(Generic[V]):
         self.data: dict[str, V] = {}
         self._space, self._prefix = space, encoded(prefix)
         self._load, self._on_change, self._changed = load, on_change, changed
-        self._revisions: dict[str, int] = {}  # by key: when it was last put
+        self._revisions: dict[str, int] = {}  # the mod revision of each key
         self._watching: Watching | None = None
         self._task: Task | None = None
         self._closed = False
         self._retries = pauses(space.session.transport.chance, LONGEST)
 
     async def open(self) -> None:
-        """Read everything.  Raises EtcdError, and whatever ``load`` raises."""
+        """Read all keys. Raises EtcdError, or any exception from ``load``."""
         found, revision = await self._read()
         for key, item in found.items():
             try:
@@ -71,17 +71,17 @@ class Copy(Generic[V]):
         self._watch(revision)
 
     def follow(self) -> None:
-        """Follow the changes since then in the background."""
+        """Apply the changes since ``open`` in the background."""
         self._task = self._space.session.transport.start(self._follow())
 
     def present(self) -> dict[str, V]:
-        """Return the latest state.  Raises ClientClosed in a forked child, where it would never change again."""
+        """Return the latest contents. Raises ClientClosed in a forked child, where the cache is never updated."""
         self._space.session.check_process()
         return self.data
 
     async def close(self) -> None:
-        """Stop following; the last state stays."""
-        if self._space.session.is_inherited:  # it is the parent's
+        """Stop updating the cache. The last contents remain readable."""
+        if self._space.session.is_inherited:  # the parent process owns this resource
             return
         self._closed = True
         if self._watching is not None:
@@ -91,11 +91,11 @@ class Copy(Generic[V]):
 
     def _watch(self, revision: int) -> None:
         self._watching = Watching(self._space, self._space.names.under(self._prefix), after=revision)
-        if self._closed:  # from another thread, which saw the one before
+        if self._closed:  # another thread called ``close`` and closed only the previous watch
             self._watching.close()
 
     async def _read(self) -> tuple[dict[str, Item], int]:
-        """Return the items by key, and their revision."""
+        """Return the items by key, and the revision at which they were read."""
         pages = Pages(self._space, self._prefix)
         found = {}
         while page := await pages.next_page():
@@ -106,7 +106,7 @@ class Copy(Generic[V]):
         return encoded(item.key)[len(self._prefix) :].decode("utf-8", "surrogateescape")
 
     async def _follow(self) -> None:
-        """Follow the changes until ``close``."""
+        """Apply changes until ``close`` is called."""
         assert self._watching is not None
         while True:
             try:
@@ -120,7 +120,7 @@ class Copy(Generic[V]):
                 await self._space.session.transport.pause(next(self._retries))
 
     async def _read_again(self) -> None:
-        """Read everything after a gap: whatever is different now has changed."""
+        """Reread all keys after missed changes were compacted, and apply the differences as changes."""
         try:
             found, revision = await self._read()
         except errors.EtcdError as error:
@@ -133,7 +133,7 @@ class Copy(Generic[V]):
         self._watch(revision)
 
     async def _take(self, changes: Iterable[tuple[str, Item]]) -> None:
-        """Take all of these changes at once; then tell of them."""
+        """Apply the changes atomically, and then call the callbacks."""
         self._retries = pauses(self._space.session.transport.chance, LONGEST)
         data = dict(self.data)
         told: list[tuple[str, V | None]] = []
@@ -146,7 +146,7 @@ class Copy(Generic[V]):
             self._revisions[key] = item.mod_revision
             try:
                 data[key] = self._load(item.value)
-            except Exception as error:  # the last good value stays
+            except Exception as error:  # keep the last valid value
                 log.warning("%s: revision %d cannot be used: %s", item.key, item.mod_revision, error)
                 continue
             told.append((key, data[key]))
@@ -165,9 +165,9 @@ class Copy(Generic[V]):
 
 
 class Readable(Mapping[str, V]):
-    """A copy as a mapping.  One read (``items()``, ``dict(…)``) sees whole revisions only."""
+    """A read-only mapping view of a cache. A single read, such as ``items()``, never sees part of a revision."""
 
-    _copy: Copy[V] | None = None  # the latest one
+    _copy: Copy[V] | None = None  # the most recently opened cache
 
     @property
     def _data(self) -> dict[str, V]:

@@ -1,4 +1,4 @@
-"""Decide for a failed call which error the user gets, and whether another attempt is safe."""
+"""Classify a failed request: choose the exception to raise, and decide whether a retry is safe."""
 
 from __future__ import annotations
 
@@ -13,28 +13,29 @@ from .transport import CANCELLED, DEADLINE_EXCEEDED, UNAVAILABLE, CallFailed, No
 class Unanswered(errors.Unavailable):
     """A write was sent, but no response arrived. The write may or may not have been applied.
 
-    This is a subclass of ``Unavailable``. Catch it first if you retry on ``Unavailable``.
+    This is a subclass of ``Unavailable``. Catch it first if you retry on ``Unavailable``. This class is also exported
+    as ``OutcomeUnknown``.
     """
 
 
 class ClientClosed(errors.EtcdError):
-    """The client was closed before or while this was asked."""
+    """The client or the resource was closed before or during the request, or it belongs to the parent process."""
 
 
 class LeaseLost(errors.LeaseNotFound):
-    """The lease has ended, and with it the lock, the office or the registration that stood on it."""
+    """The lease has expired or was revoked, so the lock, leadership or registration that depended on it is lost."""
 
 
 class NotHeld(errors.EtcdError, RuntimeError):
-    """The object to be used or given back is not held: it has not begun, or it has ended."""
+    """The lock, lease or mapping cannot be used, because it has not been acquired yet or was already released."""
 
 
 class NotAcquired(errors.EtcdError):
-    """Others held the lock or the office for as long as the caller wanted to wait."""
+    """The lock or leadership was not acquired within the allowed time, or ``close`` interrupted the wait."""
 
 
 class Next(Enum):
-    """The ways to go on after a failed call."""
+    """The action to take after a failed request."""
 
     RAISE = "another attempt would end in the same way, or do the same twice"
     LOG_IN = "nothing was done, because the login has run out"
@@ -72,12 +73,12 @@ KNOWN: dict[str, type[errors.EtcdError]] = {
     "etcdserver: the state on disk is damaged, restore this member from a snapshot": errors.DamagedState,
     "etcdserver: fenced: this member mirrors another cluster, which takes the writes": errors.Fenced,
 }
-"""Errors with a class of their own, by the server's text; the others are plain EtcdError."""
+"""Exception classes by server message. Any other message becomes a plain EtcdError."""
 SIMILAR: dict[str, type[errors.EtcdError]] = {
-    "grpc: received message larger than max": errors.RequestTooLarge,  # so large that etcd itself never sees it
+    "grpc: received message larger than max": errors.RequestTooLarge,  # gRPC rejects the request before etcd sees it
     "auth: authentication failed, password was given for no password user": errors.AuthFailed,
 }
-"""Texts of other origin that begin so, and mean the same to a user."""
+"""Prefixes of messages from other components that mean the same to the user as a message in KNOWN."""
 LOGIN_RAN_OUT = "etcdserver: invalid auth token"
 LOGIN_ENDED = {errors.InvalidAuthToken, errors.AuthOldRevision, errors.UserEmpty}
 NOTHING_DONE = (
@@ -88,11 +89,11 @@ NOTHING_DONE = (
     "raft proposal dropped",
 )
 NO_ANSWER = (CANCELLED, DEADLINE_EXCEEDED, UNAVAILABLE)
-WRAPPED = re.compile(r"^rpc error: code = \w+ desc = ")  # around the reasons of refused watches
+WRAPPED = re.compile(r"^rpc error: code = \w+ desc = ")  # etcd wraps the reason for a rejected watch in this
 
 
 def judge(failure: CallFailed, repeatable: bool) -> Next:
-    """Return how to go on after a failure.  ``repeatable``: doing the call twice is the same as once."""
+    """Return the action to take after ``failure``. ``repeatable`` is true if the request is idempotent."""
     if KNOWN.get(failure.text) in LOGIN_ENDED:
         return Next.LOG_IN
     if isinstance(failure, NotSent) or failure.text in NOTHING_DONE:
@@ -101,12 +102,12 @@ def judge(failure: CallFailed, repeatable: bool) -> Next:
 
 
 def may_be_done(failure: CallFailed) -> bool:
-    """Return whether the server may have done the call, although it did not say so."""
+    """Return whether the server may have applied the request without acknowledging it."""
     return failure.code in NO_ANSWER and judge(failure, repeatable=False) is Next.RAISE
 
 
 def error_of(failure: CallFailed, writes: bool = False) -> errors.EtcdError:
-    """Return the error for the user, with the server's own text.  ``writes``: the call would change something."""
+    """Return the exception for the user, with the server's message. ``writes`` is true for a write request."""
     known = KNOWN.get(failure.text) or _similar(failure.text)
     if failure.code not in NO_ANSWER:
         return (known or errors.EtcdError)(failure.text)
@@ -120,5 +121,5 @@ def _similar(text: str) -> type[errors.EtcdError] | None:
 
 
 def refusal(reason: str) -> CallFailed:
-    """Return the reason for which a watch was refused as if it were the end of a call."""
+    """Convert the reason for a rejected watch to a CallFailed, so that it is handled like a failed request."""
     return CallFailed(0, WRAPPED.sub("", reason))

@@ -1,4 +1,4 @@
-"""Have a lease granted, keep it alive in the background, and notice when it is lost."""
+"""Grant a lease, keep it alive in the background, and detect its loss."""
 
 from __future__ import annotations
 
@@ -16,21 +16,21 @@ from .outages import pauses
 from .session import Session
 from .transport import Task
 
-SHORTEST = 0.2  # seconds to renew one that has hardly any time left
-PATIENCE = 2.0  # seconds to revoke a lease: it ends without that, too
+SHORTEST = 0.2  # minimum timeout in seconds for renewing a lease that has almost expired
+PATIENCE = 2.0  # timeout in seconds for revoking a lease, which otherwise expires
 
 
 def begun(grant: Grant | None) -> Grant:
-    """Return a lease that has begun.  Raises NotHeld where there is none yet."""
+    """Return ``grant``. Raises NotHeld if the lease has not been granted yet."""
     if grant is None:
         raise NotHeld("this lease has not begun: enter it with `with` or `async with`, or call `open`")
     return grant
 
 
 class Grant:
-    """One lease.  ``on_lost`` is called when a lease that is kept has ended, or the client that kept it.
+    """One lease. ``on_lost`` is called if a lease that is being kept alive is lost, or if its client is closed.
 
-    Its time is counted from before a renewal is sent, so that it is over here before it is over at the server.
+    The TTL is counted from before a renewal is sent, so the lease expires locally before it expires on the server.
     """
 
     def __init__(self, session: Session, on_lost: Callable[[], None] = lambda: None) -> None:
@@ -43,7 +43,7 @@ class Grant:
         self._task: Task | None = None
 
     async def open(self, ttl: int, *, patient: bool = False) -> None:
-        """Have the lease granted; the server may give more seconds than asked for.  Raises EtcdError."""
+        """Grant the lease. The server may grant a longer TTL than requested. Raises EtcdError."""
         asked = self._session.transport.now()
         request = rpc.LeaseGrantRequest(TTL=whole(ttl, "ttl"))
         answer = await self._session.call(GRANT, request, patient=patient)
@@ -51,13 +51,13 @@ class Grant:
 
     @property
     def left(self) -> float:
-        """The seconds until it ends, if it is not renewed; 0 when it has ended."""
+        """The seconds until the lease expires unless it is renewed, or 0 if it has ended."""
         return max(0.0, self._ends - self._session.transport.now())
 
     async def renew(self, within: float | None = None) -> None:
-        """Give it its full time again.  Raises EtcdError: LeaseLost when it has ended.
+        """Reset the lease to its full TTL. Raises EtcdError, such as LeaseLost if the lease no longer exists.
 
-        ``within``: so many seconds; then it is one of many that are renewed in the background.
+        ``within`` sets a timeout in seconds and marks the renewal as a background request.
         """
         asked = self._session.transport.now()
         request = rpc.LeaseKeepAliveRequest(ID=self.id)
@@ -67,24 +67,24 @@ class Grant:
         self._ends = asked + answer.TTL
 
     def keep(self) -> None:
-        """Renew it in the background, three times as often as needed."""
+        """Renew the lease in the background, each time a third of its remaining TTL has passed."""
         if self._task is None:
             self._task = self._session.transport.start(self.keeping())
 
     async def keeping(self) -> None:
-        """Renew it until it is lost."""
+        """Renew the lease until it is lost."""
         try:
             with suppress(errors.LeaseNotFound, ClientClosed):
                 while self.left:
                     await self._rest(self.left / 3)
                     await self._renew_in_time()
             self._ends = 0.0
-        finally:  # also when the client is closed, which cancels this
+        finally:  # also runs when closing the client cancels this task
             self.lost = True
             self.on_lost()
 
     async def _rest(self, seconds: float) -> None:
-        """Pause until a renewal is due.  In a test the lease may have ended before."""
+        """Sleep until the next renewal is due. Return early if a test has expired the lease."""
         while seconds > 0 and self.id not in ended.ids:
             step = min(seconds, ended.look_seconds)
             await self._session.transport.pause(step)
@@ -92,7 +92,7 @@ class Grant:
         ended.ids.discard(self.id)
 
     async def _renew_in_time(self) -> None:
-        """Try again as long as it lives, whatever was refused or got lost.  Raises LeaseNotFound, ClientClosed."""
+        """Retry the renewal after any other error until the lease expires. Raises LeaseNotFound or ClientClosed."""
         transport = self._session.transport
         for pause in pauses(transport.chance):
             try:
@@ -105,8 +105,8 @@ class Grant:
                 await transport.pause(min(pause, self.left / 2))
 
     async def close(self) -> None:
-        """End it now, and all keys that go with it.  Where no server can be reached, it ends by itself."""
-        if self._session.is_inherited:  # it is the parent's
+        """Revoke the lease, which deletes its keys. If no server can be reached, the lease expires instead."""
+        if self._session.is_inherited:  # the parent process owns this resource
             return
         self.on_lost = lambda: None
         if self._task is not None:

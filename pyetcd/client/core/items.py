@@ -1,4 +1,4 @@
-"""Items as users see them, and their changes."""
+"""The key-value items and change events that the client returns."""
 
 from __future__ import annotations
 
@@ -12,68 +12,85 @@ from .names import Names
 
 @dataclass(frozen=True, slots=True)
 class Item:
-    """A key with its value, as of one revision."""
+    """A key and its value at one revision.
+
+    Attributes:
+        key: The key, without the client's prefix. Bytes that are not valid UTF-8 appear as surrogate escapes.
+        value: The value.
+        create_revision: The revision at which the key was created.
+        mod_revision: The revision at which the key was last modified.
+    """
 
     key: str
     value: bytes
     version: int
-    """The number of puts since it was created; 0 for a deleted key."""
+    """The number of puts since the key was created, or 0 for a deleted key."""
     create_revision: int
     mod_revision: int
     lease: int
-    """The id of the lease it goes with; 0 for none."""
+    """The ID of the attached lease, or 0 if there is none."""
 
     @property
     def text(self) -> str:
-        """The value as UTF-8 text."""
+        """The value decoded as UTF-8."""
         return self.value.decode()
 
     def json(self) -> object:
-        """Return the value read as JSON.  Raises ValueError."""
+        """Return the value parsed as JSON.
+
+        Raises:
+            ValueError: If the value is not valid JSON.
+        """
         return json.loads(self.value)
 
 
 @dataclass(frozen=True, slots=True)
 class Change:
-    """One put or deletion."""
+    """A put or a deletion that a watch delivered."""
 
     item: Item
-    """The new state; of a deleted key only ``key`` and ``mod_revision``."""
+    """The key after the change. For a deletion, only ``key`` and ``mod_revision`` are set."""
     before: Item | None = None
-    """The state before, where the watch was told to ask for it and it is known."""
+    """The key before the change, if the watch has ``previous=True`` and the previous item is available."""
 
     @property
     def deleted(self) -> bool:
+        """Whether the change deleted the key."""
         return self.item.version == 0
 
     @property
     def created(self) -> bool:
+        """Whether the change created the key."""
         return self.item.version == 1
 
     @property
     def key(self) -> str:
+        """The key that changed."""
         return self.item.key
 
     @property
     def value(self) -> bytes:
+        """The new value, which is empty for a deletion."""
         return self.item.value
 
     @property
     def text(self) -> str:
+        """The new value decoded as UTF-8."""
         return self.item.text
 
     @property
     def revision(self) -> int:
+        """The revision of the change."""
         return self.item.mod_revision
 
 
 def item_of(pair: kv.KeyValue, names: Names) -> Item:
-    """Return a stored pair as the user sees it."""
+    """Convert a protobuf KeyValue to an Item."""
     key = names.short(pair.key)
     return Item(key, pair.value, pair.version, pair.create_revision, pair.mod_revision, pair.lease)
 
 
 def change_of(event: kv.Event, names: Names) -> Change:
-    """Return an event as the user sees it."""
+    """Convert a protobuf Event to a Change."""
     before = item_of(event.prev_kv, names) if event.HasField("prev_kv") else None
     return Change(item_of(event.kv, names), before)

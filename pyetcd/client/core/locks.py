@@ -1,4 +1,4 @@
-"""Take a lock or an office again and again, by one thread or task at a time."""
+"""A reusable lock or leadership that one thread or task holds at a time."""
 
 from __future__ import annotations
 
@@ -14,16 +14,16 @@ from .session import Space
 
 
 class Event(Protocol):
-    """An event of ``threading`` or of ``asyncio``."""
+    """A ``threading.Event`` or an ``asyncio.Event``."""
 
     def set(self) -> object: ...
 
 
 class Gate(Protocol):
-    """Lets one thread or task of this process in; the others wait here and not at the server."""
+    """A local mutex. Other threads or tasks of this process wait for it instead of queueing on the server."""
 
     async def enter(self, within: float | None) -> bool:
-        """Wait for admission; return False when it took too many seconds; None: any number."""
+        """Acquire the mutex. Return False after ``within`` seconds, or wait indefinitely if ``within`` is None."""
 
     def leave(self) -> None: ...
 
@@ -33,7 +33,7 @@ NEVER_TAKEN = "this lock was never taken: enter it with `with` or `async with`, 
 
 
 def waiting(blocking: bool, timeout: float | None, usual: float | None) -> float | None:
-    """Return how long ``acquire`` waits: its arguments are those of ``threading.Lock``.  Raises ValueError."""
+    """Return the timeout for ``acquire``, whose arguments match those of ``threading.Lock``. Raises ValueError."""
     if not blocking and timeout is not None and timeout != -1:
         raise ValueError("there is no timeout without blocking")
     if timeout is not None and timeout < 0 and timeout != -1:
@@ -44,10 +44,10 @@ def waiting(blocking: bool, timeout: float | None, usual: float | None) -> float
 
 
 class Locking(Generic[E]):
-    """A lock that can be taken again and again.
+    """A lock that can be acquired repeatedly.
 
-    ``lost`` is set when the lock is lost while it is held, and replaced when it is taken again.  ``on_lost`` is called
-    after that.
+    If the lock is lost while it is held, the ``lost`` event is set and then ``on_lost`` is called. The event is
+    replaced when the lock is acquired again.
     """
 
     def __init__(
@@ -63,23 +63,23 @@ class Locking(Generic[E]):
         self._lost = new_event()
         self._space, self._name, self._value, self._ttl = space, name, value, whole(ttl, "ttl")
         self._gate, self._new_event, self._on_lost = gate, new_event, on_lost
-        self._standing: Candidate | None = None  # in line, at this moment
-        self._latest: Candidate | None = None  # that has led
+        self._standing: Candidate | None = None  # the candidate that is currently waiting
+        self._latest: Candidate | None = None  # the last candidate that acquired the lock
         self.is_taken = False
-        self.inside = False  # whether a ``with`` has it, and gives it back itself
+        self.inside = False  # whether a ``with`` block holds the lock and will release it
         self._closings = 0
         self._is_new = True
 
     @property
     def leader(self) -> Candidate:
-        """The candidate that holds it, or held it last.  Raises NotHeld."""
+        """The candidate that holds the lock or held it last. Raises NotHeld."""
         self._space.session.check_process()
         if self._latest is None:
             raise NotHeld(NEVER_TAKEN)
         return self._latest
 
     def check_taken(self) -> None:
-        """Raise NotHeld when nobody has ever held it."""
+        """Raise NotHeld if the lock has never been acquired."""
         if self._latest is None:
             raise NotHeld(NEVER_TAKEN)
 
@@ -90,12 +90,12 @@ class Locking(Generic[E]):
 
     @property
     def is_held(self) -> bool:
-        """Whether it was taken through this object, and is neither given back nor lost."""
+        """Whether this object acquired the lock and has neither released nor lost it."""
         self._space.session.check_process()
         return self.is_taken and self._latest is not None and self._latest.leads_now
 
     async def take(self, wait: float | None, *, inside: bool = False) -> None:
-        """Take the lock.  Raises EtcdError: NotAcquired after so many seconds, or when it was given up by ``close``."""
+        """Acquire the lock. Raises EtcdError, such as NotAcquired after ``wait`` seconds or after ``close``."""
         self._is_new = False
         self._space.session.check_process()
         now, closings = self._space.session.transport.now, self._closings
@@ -126,7 +126,7 @@ class Locking(Generic[E]):
             self._standing = None
 
     async def give_back(self) -> None:
-        """Let the next one have it, if it is held."""
+        """Release the lock if it is held."""
         if self._latest is None or not self.is_taken:
             return
         self.is_taken = self.inside = False
@@ -136,7 +136,7 @@ class Locking(Generic[E]):
             self._gate.leave()
 
     async def release(self) -> None:
-        """Let the next one have it.  Raises NotHeld when nobody holds it, LeaseLost when it was lost before."""
+        """Release the lock. Raises NotHeld if it is not held, or LeaseLost if it was already lost."""
         leader = self.leader
         if not self.is_taken:
             raise NotHeld("this lock is not held")
@@ -146,7 +146,7 @@ class Locking(Generic[E]):
             raise LeaseLost("the lock was lost before it was released")
 
     async def close(self) -> None:
-        """Give it back, and end the waiting of everybody who waits for it through this object."""
+        """Release the lock, and interrupt every caller that is waiting for it through this object."""
         if self._is_new:
             warn(NEVER_TAKEN, RuntimeWarning, stacklevel=4)
         self._closings += 1
@@ -155,4 +155,4 @@ class Locking(Generic[E]):
         if not self.inside:
             await self.give_back()
         elif self._latest is not None:
-            await self._latest.close()  # its ``with`` does the rest
+            await self._latest.close()  # the ``with`` block releases the local mutex on exit

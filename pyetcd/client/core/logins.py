@@ -1,4 +1,4 @@
-"""Log a client in once for all calls that need it, and again when the login has run out."""
+"""Obtain one auth token for all requests of a client, and replace the token when it expires."""
 
 from __future__ import annotations
 
@@ -16,22 +16,22 @@ from .transport import DEADLINE_EXCEEDED, CallFailed, NotSent, Target, Transport
 
 @dataclass(frozen=True, slots=True)
 class Login:
-    """A user and the password."""
+    """A user name and password."""
 
     user: str
     password: str
 
 
 def login_of(user: str | None, password: str | None) -> Login | None:
-    """Return a login; None where there is no user.  Raises TypeError, ValueError."""
+    """Return the credentials, or None if there is no user. Raises TypeError or ValueError."""
     return Login(text(user, "user"), text(password or "", "password")) if user else None
 
 
 class Tokens:
-    """The token that calls bring along; "" where no login is needed.
+    """Provides the auth token for requests. The token is "" if no authentication is needed.
 
-    A login costs the server some 50 ms of CPU, so calls that need one at the same time wait for the same one.  When it
-    fails, all of them hear of it, and the next call tries again.  ``timeout``: seconds one login may take.
+    Authentication costs the server about 50 ms of CPU time, so concurrent requests share one attempt. If the attempt
+    fails, all of those requests fail, and the next request tries again. ``timeout`` limits each attempt, in seconds.
     """
 
     def __init__(self, transport: Transport, login: Login | None, timeout: float) -> None:
@@ -43,7 +43,7 @@ class Tokens:
         return self._login is not None
 
     async def token(self, endpoint: str, seconds: float, refused: str | None) -> str:
-        """Return the present token, or wait so many seconds for a login that replaces the refused one.
+        """Return the current token, or wait up to ``seconds`` for a new token that replaces ``refused``.
 
         Raises CallFailed.
         """
@@ -60,7 +60,7 @@ class Tokens:
 
     async def _log_in(self, login: Login, endpoint: str, refused: str | None) -> str:
         token = self._token
-        if token is None or token == refused:  # otherwise another login has ended in this moment
+        if token is None or token == refused:  # otherwise a concurrent attempt has just replaced the token
             token = self._token = await self._authenticate(login, Target(endpoint, "", self._timeout))
         return token
 
@@ -71,6 +71,6 @@ class Tokens:
         except CallFailed as failure:
             if KNOWN.get(failure.text) is errors.AuthNotEnabled:
                 return ""
-            if failure.code in NO_ANSWER:  # what the user asked for has not been sent
+            if failure.code in NO_ANSWER:  # the user's own request has not been sent yet
                 raise NotSent(failure.code, failure.text) from None
             raise

@@ -1,4 +1,4 @@
-"""List the calls this client makes: path, and the class of the answer."""
+"""The RPCs that the client uses, with their paths and response types."""
 
 from __future__ import annotations
 
@@ -11,13 +11,13 @@ A = TypeVar("A")
 
 
 class Message(Protocol):
-    """A request."""
+    """A protobuf request."""
 
     def SerializeToString(self) -> bytes: ...
 
 
 class Method(NamedTuple, Generic[A]):
-    """One call of etcd.  ``repeatable``: doing it twice is the same as once.  All others change keys."""
+    """One etcd RPC. ``repeatable`` is true if the RPC is safe to retry, and false if it modifies keys."""
 
     path: str
     read: Callable[[bytes], A]
@@ -30,7 +30,7 @@ DELETE = Method("/etcdserverpb.KV/DeleteRange", rpc.DeleteRangeResponse.FromStri
 TXN = Method("/etcdserverpb.KV/Txn", rpc.TxnResponse.FromString, False)
 READING_TXN = Method(TXN.path, TXN.read)
 WATCH = Method("/etcdserverpb.Watch/Watch", rpc.WatchResponse.FromString)
-GRANT = Method("/etcdserverpb.Lease/LeaseGrant", rpc.LeaseGrantResponse.FromString)  # one too many ends by itself
+GRANT = Method("/etcdserverpb.Lease/LeaseGrant", rpc.LeaseGrantResponse.FromString)  # a duplicate lease just expires
 REVOKE = Method("/etcdserverpb.Lease/LeaseRevoke", rpc.LeaseRevokeResponse.FromString)
 KEEP_ALIVE = Method("/etcdserverpb.Lease/LeaseKeepAlive", rpc.LeaseKeepAliveResponse.FromString)
 AUTHENTICATE = Method("/etcdserverpb.Auth/Authenticate", rpc.AuthenticateResponse.FromString)

@@ -1,4 +1,4 @@
-"""Translate keys between users and the cluster: text or bytes, under the client's prefix."""
+"""Encode and decode keys, and add or remove the client's prefix."""
 
 from __future__ import annotations
 
@@ -8,13 +8,13 @@ from typing import NamedTuple
 from pyetcd import errors
 
 Text = str | bytes | bytearray | memoryview
-LAST = b"\0"  # as the end of a range: no end
+LAST = b"\0"  # as a range end, this means that the range has no upper bound
 
 
 def encoded(text: Text) -> bytes:
-    """Return text as UTF-8, and anything like bytes as it is.  Keys that are no UTF-8 come back as they were, too.
+    """Return a string as UTF-8, or a bytes-like object as bytes. Keys that are not valid UTF-8 round-trip unchanged.
 
-    Raises TypeError, UnicodeEncodeError.
+    Raises TypeError or UnicodeEncodeError.
     """
     if isinstance(text, bytes):
         return text
@@ -37,7 +37,7 @@ def _copied(given: object) -> bytes:
 
 
 def one_key(key: Text | None) -> bytes:
-    """Return the key as bytes; empty where none is given, which etcd refuses."""
+    """Return the key as bytes. None becomes an empty key, which etcd rejects."""
     return b"" if key is None else encoded(key)
 
 
@@ -49,29 +49,29 @@ class Range(NamedTuple):
 
 
 class Names:
-    """The keys of one client: all under ``prefix``, which its user never sees."""
+    """The namespace of one client. Every key is stored under ``prefix``, which is hidden from the user."""
 
     def __init__(self, prefix: Text) -> None:
         self.prefix = encoded(prefix)
 
     def full(self, key: Text) -> bytes:
-        """Return the key in the cluster.  Raises EmptyKey."""
+        """Return the key with the client's prefix. Raises EmptyKey."""
         given = one_key(key)
         if not given:
             raise errors.EmptyKey("etcdserver: key is not provided")
         return self.prefix + given
 
     def short(self, key: bytes) -> str:
-        """Return the key as the user knows it."""
+        """Return the key without the client's prefix."""
         return key[len(self.prefix) :].decode("utf-8", "surrogateescape")
 
     def under(self, prefix: Text) -> Range:
-        """Return the range of all keys that begin so; "": all of this client's."""
+        """Return the range of all keys with ``prefix``. An empty prefix selects the entire namespace."""
         first = self.prefix + encoded(prefix)
         return Range(first or b"\0", after_all(first))
 
     def asked(self, key: Text, exact: bool) -> Range:
-        """Return the range of this one key, or of all that begin so."""
+        """Return the range of exactly ``key``, or of all keys that have ``key`` as a prefix."""
         return Range(self.full(key)) if exact else self.under(key)
 
 

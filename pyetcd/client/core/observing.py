@@ -1,4 +1,4 @@
-"""Follow an election: its leader, and each change of that."""
+"""Watch the leader of an election."""
 
 from __future__ import annotations
 
@@ -12,7 +12,10 @@ from .watching import Watching
 
 
 class Observing:
-    """The leader now, and after each change of the leader or of its proclaimed value; None where nobody leads."""
+    """Reports the current leader, and then each change of the leader or its value.
+
+    None means that there is no leader.
+    """
 
     def __init__(self, space: Space, name: Text) -> None:
         self._space, self._prefix = space, encoded(name) + b"/"
@@ -23,17 +26,17 @@ class Observing:
         self._closed = False
 
     async def open(self) -> None:
-        """Begin: no change after this is missed.  Raises EtcdError."""
+        """Read the current leader. No later change is missed. Raises EtcdError."""
         self._told = await self._read()
 
     def close(self) -> None:
-        """End it, also while ``next`` waits."""
+        """Stop watching, and interrupt a waiting ``next``."""
         self._closed = True
         if self._watching is not None:
             self._watching.close()
 
     async def next(self) -> tuple[Item | None] | None:
-        """Return the next leader after ``open``, in a tuple; None after ``close``.  Raises EtcdError."""
+        """Return the next leader in a one-element tuple, or None after ``close``. Raises EtcdError."""
         if self._is_first and not self._closed:
             self._is_first = False
             return (self._told,)
@@ -47,12 +50,12 @@ class Observing:
                 return (leader,)
 
     async def _changed(self, watching: Watching) -> Item | None:
-        """Return the leader after the next change, of whatever candidate."""
+        """Wait for a change to any candidate, and then return the leader."""
         try:
             change = await watching.next()
         except errors.Compacted:
             return await self._read()
-        if change is None:  # the client may be closed, too
+        if change is None:  # the watch or the entire client was closed
             self._closed = True
             return None
         self._candidates.pop(change.key, None)
@@ -66,7 +69,7 @@ class Observing:
         while page := await pages.next_page():
             self._candidates.update({item.key: item for item in page})
         self._watching = Watching(self._space, self._space.names.under(self._prefix), after=pages.revision)
-        if self._closed:  # from another thread, which saw the one before
+        if self._closed:  # another thread called ``close`` and closed only the previous watch
             self._watching.close()
         return self._leader()
 

@@ -1,4 +1,4 @@
-"""Make one attempt for all calls of a client while no member answers, with growing pauses between attempts."""
+"""Shared retry backoff. While no member responds, one probe runs on behalf of all requests of a client."""
 
 from __future__ import annotations
 
@@ -11,9 +11,9 @@ FIRST, LONGEST = 0.1, 1.0  # seconds
 
 
 def pauses(chance: Callable[[], float], longest: float = LONGEST) -> Iterator[float]:
-    """Return the seconds between attempts.
+    """Yield exponentially growing delays in seconds.
 
-    ``chance`` keeps clients that fail together from coming back together.
+    ``chance`` adds jitter, so that clients that fail together do not retry together.
     """
     pause = FIRST
     while True:
@@ -22,22 +22,22 @@ def pauses(chance: Callable[[], float], longest: float = LONGEST) -> Iterator[fl
 
 
 class Outage:
-    """A time in which no member answers.  ``answers``: asks the members, and says whether one can be used."""
+    """A period in which no member responds. ``answers`` probes the members and returns whether any is usable."""
 
     def __init__(self, transport: Transport, answers: Callable[[], Awaitable[bool]]) -> None:
-        self.lasts = False  # from the first attempt that failed at every member to the next one that succeeds
+        self.lasts = False  # true from a failure on every member until the next success
         self._transport, self._answers = transport, answers
-        self._wanted = 0.0  # until when at least one call waits
+        self._wanted = 0.0  # the latest deadline of any waiting request
 
     async def over(self, until: float) -> None:
-        """Wait until a member answers, and not longer than ``until``."""
+        """Wait until a member responds or the deadline ``until`` passes."""
         self.lasts = True
         self._wanted = max(self._wanted, until)
         with suppress(TimeoutError):
             await self._transport.share("outage", self._ask, max(0.0, until - self._transport.now()))
 
     async def _ask(self) -> None:
-        """Ask until a member answers, or no call waits for that any longer."""
+        """Probe the members until one responds or no request is waiting."""
         for pause in pauses(self._transport.chance):
             left = self._wanted - self._transport.now()
             if left <= 0:

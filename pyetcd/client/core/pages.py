@@ -1,4 +1,4 @@
-"""Read many items: their order, and the pages they come in."""
+"""Sorted and paginated range reads."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ Order = Literal[
     "key", "version", "create_revision", "mod_revision", "value",
     "-key", "-version", "-create_revision", "-mod_revision", "-value",
 ]  # fmt: skip
-"""The field that items are sorted by; with a minus the greatest comes first."""
+"""The field to sort by. A leading minus sign sorts in descending order."""
 FIRST_PAGE, LARGEST_PAGE = 100, 5000  # keys
 PAGE_BYTES = 1 << 20
 TARGETS = {
@@ -29,11 +29,11 @@ TARGETS = {
     "mod_revision": rpc.RangeRequest.MOD,
     "value": rpc.RangeRequest.VALUE,
 }
-AT_ONCE = ("version", "value")  # etcd cannot be asked for those behind a certain one
+AT_ONCE = ("version", "value")  # etcd cannot resume after a given version or value, so these are not paginated
 
 
 class Selection(NamedTuple):
-    """The items of a range that are asked for, and their order.  ``limit``: how many at most, None for all."""
+    """The sort order and limit of a range read. A ``limit`` of None selects all items."""
 
     limit: int | None = None
     order: Order = "key"
@@ -47,22 +47,22 @@ class Selection(NamedTuple):
         return self.order.startswith("-")
 
     def request(self, names: Names, prefix: Text) -> rpc.RangeRequest:
-        """Return the request for a prefix.  Raises TypeError, ValueError."""
+        """Return the Range request for a prefix. Raises TypeError or ValueError."""
         if self.order not in get_args(Order):
             raise ValueError(f"order is one of {', '.join(get_args(Order))}, not {self.order!r}")
         key, end = names.under(prefix)
         limit = 0 if self.limit is None else whole(self.limit, "limit", least=1)
         request = rpc.RangeRequest(key=key, range_end=end, limit=limit)
-        if self.order != "key":  # that is the order without sorting, too
+        if self.order != "key":  # etcd returns keys in ascending order by default
             request.sort_target = TARGETS[self.field]
             request.sort_order = rpc.RangeRequest.DESCEND if self.is_descending else rpc.RangeRequest.ASCEND
         return request
 
 
 class Pages:
-    """Items of a range in order, all of one revision.
+    """Reads the items of a range in order, all at the same revision.
 
-    The size of a page follows that of the items, so that neither many small ones nor some large ones take long.
+    The page size adapts to the size of the items, so that both many small items and a few large items are read quickly.
     """
 
     def __init__(
@@ -71,7 +71,7 @@ class Pages:
         prefix: Text,
         revision: int = 0,
         keys_only: bool = False,
-        selection: Selection = Selection(),  # noqa: B008 - it cannot be changed
+        selection: Selection = Selection(),  # noqa: B008  # Selection is immutable
     ) -> None:
         self.revision = past(revision)
         self._session, self._names = space
@@ -83,9 +83,9 @@ class Pages:
         self._more = True
 
     async def next_page(self) -> list[Item]:
-        """Return the next items; none when there are no more.
+        """Return the next page, or an empty list at the end.
 
-        Raises EtcdError: Compacted, when that revision is gone meanwhile.
+        Raises EtcdError, such as Compacted if the revision was compacted during the read.
         """
         pairs: Sequence[kv.KeyValue] = ()
         while self._more and not pairs:
@@ -98,7 +98,7 @@ class Pages:
         return [item_of(pair, self._names) for pair in pairs]
 
     def _taken(self, answer: rpc.RangeResponse) -> Sequence[kv.KeyValue]:
-        """Return the answer without the items that the next one will have, too."""
+        """Return the items of a response, except those that the next response will repeat."""
         pairs: Sequence[kv.KeyValue] = answer.kvs
         self._more = answer.more and len(pairs) < self._left
         if self._more:
@@ -108,9 +108,9 @@ class Pages:
         return pairs
 
     def _go_on_behind(self, pairs: Sequence[kv.KeyValue]) -> Sequence[kv.KeyValue]:
-        """Ask for the next items.
+        """Set up the request for the next page, and return the items to keep from this page.
 
-        Those that share the last revision may be cut in two: they come again, as a whole.
+        The page boundary can split the items that share the last revision, so the next page reads all of them again.
         """
         last, field, is_descending = pairs[-1], self._selection.field, self._selection.is_descending
         if field == "key":

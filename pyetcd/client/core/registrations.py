@@ -1,6 +1,6 @@
-"""Register instances of services: where each can be reached, as long as it lives.
+"""Register the address of a service instance for as long as its process runs.
 
-Keys and values are those of Go's ``naming/endpoints``, so that gRPC clients in Go find these services, and are found.
+The keys and values have the format of Go's ``naming/endpoints``, so Go and Python programs can discover each other.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ from .outages import pauses
 from .session import Space
 from .transport import Task
 
-LONGEST = 10.0  # seconds between two attempts to put it again
+LONGEST = 10.0  # maximum backoff in seconds between attempts to register again
 
 
 @dataclass(frozen=True, slots=True)
@@ -29,14 +29,15 @@ class Instance:
 
     address: str
     metadata: object = None
-    """Anything that JSON can say."""
+    """Any JSON-serializable value that was registered with the instance."""
 
     def stored(self) -> bytes:
+        """Return the JSON value that is stored in etcd for this instance."""
         return json.dumps({"Op": 0, "Addr": self.address, "Metadata": self.metadata}).encode()
 
 
 def instance_of(value: bytes) -> Instance:
-    """Read a stored instance.  Raises Foreign for a value that no etcd client takes for one."""
+    """Parse a stored instance. Raises Foreign for a value that no etcd client would recognize as an instance."""
     try:
         fields = json.loads(value)
     except ValueError:
@@ -47,7 +48,7 @@ def instance_of(value: bytes) -> Instance:
 
 
 class Registered:
-    """A key that is there as long as this process is; when its lease is lost in an outage, it is put again."""
+    """A key that exists while this process runs. If its lease expires during an outage, the key is put again."""
 
     def __init__(self, space: Space, service: Text, instance: Instance, ttl: int) -> None:
         self._session, self._value, self._ttl = space.session, instance.stored(), ttl
@@ -62,8 +63,8 @@ class Registered:
         self._task = self._session.transport.start(self._stay())
 
     async def close(self) -> None:
-        """Delete the key."""
-        if self._session.is_inherited:  # it is the parent's
+        """Delete the key by revoking its lease."""
+        if self._session.is_inherited:  # the parent process owns this resource
             return
         self._closed = True
         if self._task is not None:
@@ -75,17 +76,17 @@ class Registered:
         self._grant = grant = Grant(self._session)
         try:
             await grant.open(self._ttl, patient=patient)
-            if self._closed:  # which may have come too early to see this lease
+            if self._closed:  # ``close`` may have run before this lease was granted
                 raise ClientClosed("the registration is closed")
             request = rpc.PutRequest(key=self._key, value=self._value, lease=grant.id)
             await self._session.call(PUT, request, repeatable=True)
         except BaseException:
             self._grant = Grant(self._session)
-            await grant.close()  # the key may be there all the same
+            await grant.close()  # the put may have been applied despite the error
             raise
 
     async def _stay(self) -> None:
-        """Keep the key there until ``close``, which may come from another thread at any moment."""
+        """Keep the key registered until ``close``, which another thread may call at any time."""
         transport = self._session.transport
         retries = pauses(transport.chance, LONGEST)
         while True:

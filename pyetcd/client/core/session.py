@@ -1,4 +1,4 @@
-"""Call one cluster behind several endpoints: choose one, log in, and try again."""
+"""Send requests to a cluster with several endpoints. Handles endpoint selection, authentication and retries."""
 
 from __future__ import annotations
 
@@ -16,15 +16,15 @@ from .outages import Outage
 from .transport import DEADLINE_EXCEEDED, UNAVAILABLE, CallFailed, NotSent, Stream, Target, Transport
 
 A = TypeVar("A")
-PAUSE = 0.1  # seconds: what an attempt needs at least
-PATIENCE = 5.0  # seconds for a member to say that it is there
+PAUSE = 0.1  # minimum time for one attempt, in seconds
+PATIENCE = 5.0  # timeout in seconds for probing a member
 ANY_KEY = rpc.RangeRequest(key=b"\0", limit=1, keys_only=True).SerializeToString()
 
 
 class Session:
-    """Calls that survive the loss of a member and the end of a login.
+    """Sends requests, with failover between members and renewal of expired auth tokens.
 
-    ``timeout``: seconds one call may take, with all its attempts.
+    ``timeout`` limits each request, including all retries, in seconds.
     """
 
     def __init__(self, transport: Transport, endpoints: Sequence[str], login: Login | None, timeout: float) -> None:
@@ -43,16 +43,16 @@ class Session:
 
     @property
     def logs_in(self) -> bool:
-        """Whether there is a user."""
+        """Whether the client has credentials."""
         return self._tokens.has_user
 
     @property
     def is_inherited(self) -> bool:
-        """Whether this is a child of the process that has the connections."""
+        """Whether this process is a forked child of the process that owns the connections."""
         return os.getpid() != self._process
 
     def check_process(self) -> None:
-        """Raise ClientClosed in a forked child, whose copy of the client hears and keeps nothing."""
+        """Raise ClientClosed in a forked child, where the client receives no responses and renews no leases."""
         if self.is_inherited:
             raise ClientClosed("this client belongs to the parent process: make another one after the fork")
 
@@ -65,10 +65,10 @@ class Session:
         within: float | None = None,
         patient: bool = False,
     ) -> A:
-        """Return the answer, ``within`` so many seconds instead of the usual ones.  Raises EtcdError.
+        """Send a unary request and return the response. Raises EtcdError.
 
-        ``repeatable``: this request is, although the method is not.  ``patient``: nobody waits for it, so that in an
-        outage it leaves the attempts to others.
+        ``repeatable`` marks this request as safe to retry even if its method is not. ``within`` overrides the timeout,
+        in seconds. ``patient`` marks a background request, which waits for the shared probe during an outage.
         """
         body = request.SerializeToString()
 
@@ -82,9 +82,9 @@ class Session:
     async def open(
         self, method: Method[A], request: Message, accept: Callable[[A], None], *, until: float | None = None
     ) -> Stream:
-        """Return a stream whose first answer was accepted, and that ends at ``until``.  Raises EtcdError.
+        """Open a stream that ends at the deadline ``until``. Raises EtcdError.
 
-        ``accept`` raises CallFailed where another attempt may help.
+        ``accept`` checks the first response. It raises CallFailed if a retry might help.
         """
         body = request.SerializeToString()
         usual = self.transport.now() + self.timeout
@@ -102,7 +102,7 @@ class Session:
         return await self._attempts(attempt, True, usual if until is None else min(usual, until), patient=True)
 
     async def _first(self, stream: Stream, target: Target) -> bytes:
-        """Return the first answer, within the attempt's time: a frozen member would never give one.
+        """Return the first response within the attempt's timeout, because an unresponsive member never sends one.
 
         Raises CallFailed.
         """
@@ -136,7 +136,7 @@ class Session:
     ) -> A:
         """Return the result of the first successful attempt.
 
-        Raises EtcdError: Unanswered if one of the attempts may have written.
+        Raises EtcdError, which is Unanswered if any attempt may have applied a write.
         """
         self.check_process()
         tried = 0
@@ -161,21 +161,21 @@ class Session:
                 if self.transport.now() + PAUSE > end:
                     raise error_of(unsure or failure, writes) from None
             if tried > 1 and tried % len(self.endpoints) == 0:
-                await self._outage.over(end - PAUSE / 2)  # then there is a last attempt
+                await self._outage.over(end - PAUSE / 2)  # leave time for one last attempt
 
     async def _answered_again(self, end: float) -> None:
-        """Leave the attempts to one call for all.  Raises Unavailable when they were in vain until then."""
+        """Wait for the shared probe. Raises Unavailable if no member has responded by ``end``."""
         await self._outage.over(end)
         if self._outage.lasts:
             raise error_of(NotSent(UNAVAILABLE, f"{self.endpoint} cannot be reached"))
 
     async def _is_answered(self) -> bool:
-        """Return whether one of the members can be used; it is the next one to be asked."""
+        """Return whether any member is usable, and select that member as the current endpoint."""
         for _ in self.endpoints:
             endpoint = self.endpoint
             try:
                 await self.transport.call(Target(endpoint, "", min(PATIENCE, self.timeout)), RANGE.path, ANY_KEY)
-            except CallFailed as failure:  # also the refusal of a call without a login is an answer
+            except CallFailed as failure:  # rejecting the unauthenticated probe also counts as a response
                 if judge(failure, repeatable=True) is Next.GO_ON:
                     self._leave(endpoint)
                     continue
@@ -183,12 +183,12 @@ class Session:
         return False
 
     def _share(self, end: float, repeatable: bool) -> float:
-        """Return the seconds for one attempt: where another member may be asked, time is left for it."""
+        """Return the timeout for one attempt. If failover is possible, reserve time for another member."""
         left = max(end - self.transport.now(), PAUSE)
         return left / 2 if repeatable and len(self.endpoints) > 1 else left
 
     def _learn(self, failure: CallFailed, endpoint: str, repeatable: bool) -> Next:
-        """Prepare for the next attempt, and return what it needs.  Raises EtcdError when there is none."""
+        """Prepare the next attempt and return the action that it needs. Raises EtcdError if there is no retry."""
         following = judge(failure, repeatable)
         if following is Next.LOG_IN and self.logs_in:
             return following
@@ -199,13 +199,13 @@ class Session:
         return following
 
     def _leave(self, endpoint: str) -> None:
-        """Use the next endpoint, unless another call has moved on already."""
+        """Switch to the next endpoint, unless another request has already switched."""
         if self.endpoint == endpoint:
             self._current = (self._current + 1) % len(self.endpoints)
 
 
 class Space(NamedTuple):
-    """The reach of one client: a cluster, and the keys under its prefix."""
+    """The scope of one client: a session with a cluster, and a key namespace."""
 
     session: Session
     names: Names

@@ -1,4 +1,4 @@
-"""Read and write keys: the calls that are one question and one answer."""
+"""The key-value operations that use unary requests."""
 
 from __future__ import annotations
 
@@ -21,28 +21,64 @@ V = TypeVar("V", str, bytes, str | None, bytes | None)
 
 
 class Store:
-    """The keys of one client.  Every method raises EtcdError."""
+    """The key-value operations of one client. Every method can raise EtcdError."""
 
     def __init__(self, space: Space) -> None:
         self._space = space
         self._session, self._names = space
 
     async def get(self, key: Text, *, revision: int = 0) -> Item | None:
-        """Return the key's item, now or at an earlier revision; None when there is none."""
+        """Read one key.
+
+        Args:
+            key: Key to read.
+            revision: Revision to read at, or 0 for the current revision.
+
+        Returns:
+            The key's item, or None if the key does not exist.
+
+        Raises:
+            Compacted: If ``revision`` has been compacted.
+            FutureRevision: If ``revision`` does not exist yet.
+        """
         request = rpc.RangeRequest(key=self._names.full(key), revision=past(revision))
         found = (await self._session.call(RANGE, request)).kvs
         return item_of(found[0], self._names) if found else None
 
     async def count(self, prefix: Text = "", *, revision: int = 0) -> int:
-        """Return how many keys have this prefix, now or at an earlier revision."""
+        """Count the keys with a prefix.
+
+        Args:
+            prefix: Key prefix. An empty prefix selects all keys in the client's namespace.
+            revision: Revision to count at, or 0 for the current revision.
+
+        Returns:
+            The number of keys.
+
+        Raises:
+            Compacted: If ``revision`` has been compacted.
+            FutureRevision: If ``revision`` does not exist yet.
+        """
         request = counting(self._names, prefix)
         request.revision = past(revision)
         return (await self._session.call(RANGE, request)).count
 
     async def put(self, key: Text, value: Text, *, lease: LeaseOrId = None, ttl: int | None = None) -> int:
-        """Store the value; return the revision.  With a lease, the key ends when the lease does.
+        """Create or overwrite a key.
 
-        ``ttl``: the key ends by itself after so many seconds.
+        Args:
+            key: Key to write.
+            value: Value to store.
+            lease: Lease or lease ID to attach. The key is deleted when the lease expires or is revoked.
+            ttl: Seconds after which the key expires. The client grants a separate lease for the key.
+
+        Returns:
+            The revision of the write.
+
+        Raises:
+            ValueError: If both ``lease`` and ``ttl`` are set, or if ``ttl`` is less than 1.
+            LeaseNotFound: If the lease has expired or does not exist.
+            OutcomeUnknown: If the request was sent and no response arrived.
         """
         put = rpc.PutRequest(key=self._names.full(key), value=encoded(value), lease=lease_id(lease))
 
@@ -52,10 +88,7 @@ class Store:
         return await self._write(put, ttl, write)
 
     async def put_new(self, key: Text, value: Text, *, lease: LeaseOrId = None, ttl: int | None = None) -> bool:
-        """Store the value unless there is such a key; return False when there is one, which stays as it is.
-
-        ``lease`` and ``ttl`` are those of ``put``.
-        """
+        """Create a key if it does not exist. This is the original name of ``put_if_absent``."""
         request = exchange(self._names.full(key), encoded(value), 0)
         request.ClearField("failure")
         put = request.success[0].request_put
@@ -67,7 +100,10 @@ class Store:
         return await self._write(put, ttl, write)
 
     async def _write(self, put: rpc.PutRequest, ttl: int | None, write: Callable[[float | None], Awaitable[A]]) -> A:
-        """Return the result of ``write`` within the time of one call; false: the key was not written."""
+        """Call ``write``, first granting a lease if ``ttl`` is set. Both steps share one request timeout.
+
+        A false result means that the key was not written.
+        """
         if ttl is None:
             return await write(None)
         if put.lease:
@@ -79,7 +115,7 @@ class Store:
         put.lease = grant.id
         try:
             written = await write(end - now())
-        except errors.Unavailable:  # the key may be there; if it is not, the lease ends by itself
+        except errors.Unavailable:  # the key may have been written, and an unused lease just expires
             raise
         except errors.EtcdError:
             await grant.close()
@@ -89,11 +125,21 @@ class Store:
         return written
 
     async def delete(self, key: Text) -> bool:
-        """Delete the key; return False when there was none."""
+        """Delete one key.
+
+        Args:
+            key: Key to delete.
+
+        Returns:
+            True if the key was deleted, or False if it did not exist.
+
+        Raises:
+            OutcomeUnknown: If the request was sent and no response arrived.
+        """
         return bool(await self._delete(Range(self._names.full(key))))
 
     async def delete_all(self, prefix: Text) -> int:
-        """Delete all keys with this prefix ("": all of this client's); return how many there were."""
+        """Delete all keys with a prefix. This is the original name of ``delete_prefix``."""
         return await self._delete(self._names.under(prefix))
 
     async def _delete(self, keys: Range) -> int:
@@ -101,10 +147,21 @@ class Store:
         return (await self._session.call(DELETE, request)).deleted
 
     async def change(self, key: Text, function: Callable[[bytes | None], V | Awaitable[V]]) -> V:
-        """Store the result of ``function`` for the present value, and return it; no other client's write is lost.
+        """Update a key with a compare-and-swap loop, so that no concurrent write is lost.
 
-        ``function`` gets None when there is no such key.  It is called again when the key has changed meanwhile.  When
-        it returns None, everything stays as it is.  The key keeps its lease.
+        The key keeps its lease.
+
+        Args:
+            key: Key to update.
+            function: Receives the current value, or None if the key does not exist. It returns the new value, or None
+                to leave the key unchanged. It is called again if another client modifies the key first. It can be an
+                ``async def`` function.
+
+        Returns:
+            The last result of ``function``.
+
+        Raises:
+            OutcomeUnknown: If the write was sent and no response arrived.
         """
         full = self._names.full(key)
         present = (await self._session.call(RANGE, rpc.RangeRequest(key=full))).kvs
@@ -120,12 +177,22 @@ class Store:
             present = answer.responses[0].response_range.kvs
 
     async def revision(self) -> int:
-        """Return the store's present revision: everything that was acknowledged before is at or before it."""
+        """Return the current revision of the store.
+
+        Every write that was acknowledged before this call has this revision or an earlier revision.
+        """
         request = rpc.RangeRequest(key=self._names.under("").key, keys_only=True)
         return (await self._session.call(RANGE, request)).header.revision
 
     async def leader(self, name: Text) -> Item | None:
-        """Return the leader with the proclaimed value; None when nobody leads."""
+        """Look up the current leader of an election.
+
+        Args:
+            name: Name of the election.
+
+        Returns:
+            The leader's item, whose value is the proclaimed value, or None if there is no leader.
+        """
         first, end = self._names.under(encoded(name) + b"/")
         oldest = rpc.RangeRequest(
             key=first, range_end=end, limit=1,
@@ -136,14 +203,18 @@ class Store:
 
 
 async def commit(space: Space, draft: RequestDraft) -> Outcome:
-    """Carry a transaction out."""
+    """Execute a transaction."""
     request = draft.request(space.names)
     answer = await space.session.call(READING_TXN if only_reads(request) else TXN, request)
     return outcome_of(answer, space.names)
 
 
 def exchange(key: bytes, value: bytes, revision: int) -> rpc.TxnRequest:
-    """Put the value if the key's last change is that of ``revision`` (0: if there is none), else read it."""
+    """Build a compare-and-swap that puts the value if the key's mod revision is ``revision``, and otherwise reads the
+    key.
+
+    A ``revision`` of 0 requires that the key does not exist.
+    """
     same = rpc.Compare(key=key, target=rpc.Compare.MOD, result=rpc.Compare.EQUAL, mod_revision=revision)
     put = rpc.PutRequest(key=key, value=value, ignore_lease=bool(revision))
     return rpc.TxnRequest(

@@ -1,6 +1,8 @@
-"""Write transactions: conditions, and operations for when they hold or not.
+"""Build transactions from conditions and operations.
 
-client.txn().when(version("a") == 0).then(put("a", "1")).otherwise(get("a")).commit()
+For example:
+
+    client.txn().when(version("a") == 0).then(put("a", "1")).otherwise(get("a")).commit()
 """
 
 from __future__ import annotations
@@ -20,7 +22,7 @@ from .pages import Order, Selection
 
 
 class HasLease(Protocol):
-    """A lease that has begun."""
+    """A lease that has been granted."""
 
     @property
     def id(self) -> int: ...
@@ -32,10 +34,13 @@ LeaseOrId = HasLease | int | None
 
 
 def lease_id(lease: LeaseOrId) -> int:
-    """Return a lease's id, 0 for none.  Raises NotHeld when it has not begun, LeaseLost when it has ended."""
+    """Return the lease ID, or 0 for None.
+
+    Raises NotHeld if the lease is not granted yet, or LeaseLost if it has ended.
+    """
     if lease is None or not hasattr(lease, "id"):
         return 0 if lease is None else whole(lease, "the id of a lease")
-    if not getattr(lease, "left", True):  # a program may have a class of its own
+    if not getattr(lease, "left", True):  # an application's own lease class may not have ``left``
         raise LeaseLost(f"lease {lease.id:x} has ended: this key would end at once, or not at all")
     return lease.id
 
@@ -46,7 +51,7 @@ Condition = Callable[[Names], rpc.Compare]
 
 
 class Field:
-    """One number or the value of a key, to be compared with ``==``, ``!=``, ``<`` or ``>``."""
+    """The value, version or revision of a key. Compare it with ``==``, ``!=``, ``<`` or ``>`` to get a condition."""
 
     def __init__(self, key: Text, target: rpc.Compare.CompareTarget, field: str) -> None:
         self._key, self._target, self._field = one_key(key), target, field
@@ -79,22 +84,50 @@ class Field:
 
 
 def version(key: Text) -> Field:
-    """Compare the number of puts since the key was created; 0: there is no such key."""
+    """Select a key's version for a transaction condition, as in ``version("a") == 0``.
+
+    Args:
+        key: Key to compare.
+
+    Returns:
+        A field to compare with an integer. It is the number of puts since the key was created, or 0 for a missing key.
+    """
     return Field(key, rpc.Compare.VERSION, "version")
 
 
 def create_revision(key: Text) -> Field:
-    """Compare the revision that created the key; 0: there is no such key."""
+    """Select the revision that created a key, for a transaction condition.
+
+    Args:
+        key: Key to compare.
+
+    Returns:
+        A field to compare with an integer. It is 0 for a missing key.
+    """
     return Field(key, rpc.Compare.CREATE, "create_revision")
 
 
 def mod_revision(key: Text) -> Field:
-    """Compare the revision of the last put; 0: there is no such key."""
+    """Select the revision that last modified a key, for a transaction condition.
+
+    Args:
+        key: Key to compare.
+
+    Returns:
+        A field to compare with an integer. It is 0 for a missing key.
+    """
     return Field(key, rpc.Compare.MOD, "mod_revision")
 
 
 def value(key: Text) -> Field:
-    """Compare the value.  Where there is no such key, no comparison holds."""
+    """Select a key's value for a transaction condition, as in ``value("a") == "1"``.
+
+    Args:
+        key: Key to compare.
+
+    Returns:
+        A field to compare with a string or bytes. For a missing key, every comparison is false, including ``!=``.
+    """
     return Field(key, rpc.Compare.VALUE, "value")
 
 
@@ -104,32 +137,71 @@ Operation = Callable[[Names], rpc.RequestOp]
 
 
 def get(key: Text) -> Operation:
-    """Read one key."""
+    """Create a transaction operation that reads one key.
+
+    Args:
+        key: Key to read.
+
+    Returns:
+        An operation whose result is in ``Result.item``.
+    """
     given = one_key(key)
     return lambda names: rpc.RequestOp(request_range=rpc.RangeRequest(key=names.full(given)))
 
 
 def items(prefix: Text, *, limit: int | None = None, order: Order = "key") -> Operation:
-    """Read all keys with this prefix, or so many at most, in one answer; ``order`` is that of ``Client.items``."""
+    """Create a transaction operation that reads all keys with a prefix, in a single response.
+
+    Args:
+        prefix: Key prefix.
+        limit: Maximum number of items (at least 1), or None for no limit.
+        order: Sort order, as for ``Client.items``.
+
+    Returns:
+        An operation whose result is in ``Result.items``.
+
+    Raises:
+        ValueError: If ``limit`` or ``order`` is invalid.
+    """
     given, selection = encoded(prefix), Selection(limit, order)
-    selection.request(Names(""), given)  # what is wrong with it is said here
+    selection.request(Names(""), given)  # validate the arguments now instead of at commit
     return lambda names: rpc.RequestOp(request_range=selection.request(names, given))
 
 
 def count(prefix: Text) -> Operation:
-    """Count the keys with this prefix."""
+    """Create a transaction operation that counts the keys with a prefix.
+
+    Args:
+        prefix: Key prefix.
+
+    Returns:
+        An operation whose result is in ``Result.count``.
+    """
     given = encoded(prefix)
     return lambda names: rpc.RequestOp(request_range=counting(names, given))
 
 
 def counting(names: Names, prefix: Text) -> rpc.RangeRequest:
-    """Return a request for a number alone."""
+    """Return a Range request that only counts the keys with ``prefix``."""
     first, end = names.under(prefix)
     return rpc.RangeRequest(key=first, range_end=end, count_only=True)
 
 
 def put(key: Text, value: Text, *, lease: LeaseOrId = None) -> Operation:
-    """Write one key."""
+    """Create a transaction operation that writes one key.
+
+    Args:
+        key: Key to write.
+        value: Value to store.
+        lease: Lease or lease ID to attach.
+
+    Returns:
+        An operation for ``then`` or ``otherwise``.
+
+    Raises:
+        NotHeld: If the lease has not been granted yet.
+        LeaseLost: If the lease has expired or was revoked.
+    """
     given, stored, id_ = one_key(key), encoded(value), lease_id(lease)
 
     def operation(names: Names) -> rpc.RequestOp:
@@ -139,13 +211,23 @@ def put(key: Text, value: Text, *, lease: LeaseOrId = None) -> Operation:
 
 
 def delete(key: Text) -> Operation:
-    """Delete one key."""
+    """Create a transaction operation that deletes one key.
+
+    Args:
+        key: Key to delete.
+
+    Returns:
+        An operation whose result is in ``Result.deleted``.
+    """
     given = one_key(key)
     return lambda names: rpc.RequestOp(request_delete_range=rpc.DeleteRangeRequest(key=names.full(given)))
 
 
 def delete_all(prefix: Text) -> Operation:
-    """Delete all keys with this prefix."""
+    """Create a transaction operation that deletes all keys with a prefix.
+
+    This is the original name of ``delete_prefix``.
+    """
     given = encoded(prefix)
 
     def operation(names: Names) -> rpc.RequestOp:
@@ -155,36 +237,36 @@ def delete_all(prefix: Text) -> Operation:
     return operation
 
 
-# -- the whole ------------------------------------------------------------------------------------------------------
+# -- transactions and their results ---------------------------------------------------------------------------------
 
 
 @dataclass(frozen=True, slots=True)
 class Result:
-    """The answer of one operation."""
+    """The result of one operation in a transaction."""
 
     items: tuple[Item, ...] = ()
     """The items that ``get`` or ``items`` read."""
     deleted: int = 0
-    """The number of keys that ``delete`` or ``delete_all`` deleted."""
+    """The number of keys that ``delete`` or ``delete_prefix`` deleted."""
     count: int = 0
-    """The number of keys that ``count`` found, or ``items`` without its limit."""
+    """The number of keys that ``count`` or ``items`` matched, regardless of any limit."""
 
     @property
     def item(self) -> Item | None:
-        """The item that ``get`` read; None when there is no such key."""
+        """The item that ``get`` read, or None if the key does not exist."""
         return self.items[0] if self.items else None
 
 
 @dataclass(frozen=True, slots=True)
 class Outcome:
-    """The result of a transaction."""
+    """The result of a transaction. It is true if the transaction's conditions held."""
 
     succeeded: bool
-    """True when all conditions held, so that ``then`` was done and not ``otherwise``."""
+    """True if all conditions held and the ``then`` operations ran. False if the ``otherwise`` operations ran."""
     revision: int
-    """The store's revision after it."""
+    """The revision of the store after the transaction."""
     results: tuple[Result, ...]
-    """One result for each operation that was done, in their order."""
+    """One result for each executed operation, in order."""
 
     def __bool__(self) -> bool:
         return self.succeeded
@@ -195,7 +277,7 @@ OPERATION = "an operation is made by the functions get, items, count, put, delet
 
 
 def callables(given: Sequence[F], sentence: str) -> Sequence[F]:
-    """Return the arguments.  Raises TypeError where one is no function, such as the result of ``client.put``."""
+    """Return ``given``. Raises TypeError if an element is not callable, such as the result of ``client.put``."""
     for each in given:
         if not callable(each):
             raise TypeError(f"{sentence}, and not {short(each)}")
@@ -203,7 +285,7 @@ def callables(given: Sequence[F], sentence: str) -> Sequence[F]:
 
 
 class RequestDraft:
-    """A transaction that is still being written.  All of it is done at one revision."""
+    """A transaction that is being built. All of its operations are applied at one revision."""
 
     def __init__(self) -> None:
         self._when: list[Condition] = []
@@ -211,22 +293,53 @@ class RequestDraft:
         self._otherwise: list[Operation] = []
 
     def when(self, *conditions: Condition) -> Self:
-        """Add conditions, all of which have to hold; without any, ``then`` is done."""
+        """Add conditions, all of which must hold. A transaction without conditions always runs ``then``.
+
+        Args:
+            *conditions: Comparisons of ``value``, ``version``, ``create_revision`` or ``mod_revision``.
+
+        Returns:
+            This transaction.
+
+        Raises:
+            TypeError: If an argument is not a condition.
+        """
         self._when += callables(conditions, "a condition is made by version, value, create_revision or mod_revision")
         return self
 
     def then(self, *operations: Operation) -> Self:
-        """Add operations for when they hold."""
+        """Add operations that run if all conditions hold.
+
+        Args:
+            *operations: Results of ``get``, ``items``, ``count``, ``put``, ``delete`` or ``delete_prefix`` from
+                ``pyetcd.client``.
+
+        Returns:
+            This transaction.
+
+        Raises:
+            TypeError: If an argument is not an operation.
+        """
         self._then += callables(operations, OPERATION)
         return self
 
     def otherwise(self, *operations: Operation) -> Self:
-        """Add operations for when one of them does not."""
+        """Add operations that run if any condition does not hold.
+
+        Args:
+            *operations: Operations, as for ``then``.
+
+        Returns:
+            This transaction.
+
+        Raises:
+            TypeError: If an argument is not an operation.
+        """
         self._otherwise += callables(operations, OPERATION)
         return self
 
     def request(self, names: Names) -> rpc.TxnRequest:
-        """Return the request.  Raises EmptyKey."""
+        """Build the protobuf request that ``commit`` sends. Raises EmptyKey."""
 
         def made(operations: Iterable[Operation]) -> list[rpc.RequestOp]:
             return [operation(names) for operation in operations]
@@ -236,12 +349,12 @@ class RequestDraft:
 
 
 def only_reads(request: rpc.TxnRequest) -> bool:
-    """Return whether doing it twice is the same as once."""
+    """Return whether the transaction only reads, which makes it safe to retry."""
     return all(operation.HasField("request_range") for operation in [*request.success, *request.failure])
 
 
 def outcome_of(response: rpc.TxnResponse, names: Names) -> Outcome:
-    """Return the answer as the user sees it."""
+    """Convert a protobuf TxnResponse to an Outcome."""
     results = tuple(_result_of(each, names) for each in response.responses)
     return Outcome(response.succeeded, response.header.revision, results)
 

@@ -1,4 +1,4 @@
-"""Declare everything the core needs from outside: calls, streams, the time."""
+"""The interface through which the core sends requests, opens streams and reads the time."""
 
 from __future__ import annotations
 
@@ -8,16 +8,16 @@ from typing import Protocol, TypeVar
 
 A = TypeVar("A")
 CANCELLED, UNKNOWN, DEADLINE_EXCEEDED, UNIMPLEMENTED, UNAVAILABLE = 1, 2, 4, 12, 14
-LONGEST = 1e9  # seconds: threads and grpcio cannot count much further
+LONGEST = 1e9  # approximately the longest timeout, in seconds, that threading and grpcio support
 
 
 def limit(seconds: float | None) -> float | None:
-    """Return a time as libraries take it: None for any number of seconds."""
+    """Return a timeout in the form that libraries accept, where None means no limit."""
     return None if seconds is None or seconds > LONGEST else seconds
 
 
 class CallFailed(Exception):
-    """A call ended with this status.  The core catches it; users see an EtcdError."""
+    """A request failed with a gRPC status. The core catches this exception and raises an EtcdError instead."""
 
     def __init__(self, code: int, text: str) -> None:
         super().__init__(text)
@@ -31,7 +31,7 @@ class NotSent(CallFailed):
 
 @dataclass(frozen=True, slots=True)
 class Target:
-    """The address of a call, its token, and how many seconds it may take (None: any number)."""
+    """The endpoint, auth token and timeout of one attempt. The timeout is in seconds, or None for no limit."""
 
     endpoint: str
     token: str
@@ -39,44 +39,43 @@ class Target:
 
 
 class Stream(Protocol):
-    """The answers to one request."""
+    """The responses to a streaming request."""
 
     async def read(self) -> bytes:
-        """Return the next answer.  Raises CallFailed, at the end of the stream, too."""
+        """Return the next response. Raises CallFailed on an error and at the end of the stream."""
 
     def cancel(self) -> None:
-        """End the stream; a ``read`` that waits raises CallFailed."""
+        """Cancel the stream. A waiting ``read`` raises CallFailed."""
 
 
 class Task(Protocol):
-    """Work in the background."""
+    """A background task."""
 
     def cancel(self) -> object:
-        """End it where it waits; a call that is under way may be finished first."""
+        """Cancel the task at its next wait. A request that is in flight may finish first."""
 
 
 class Transport(Protocol):
-    """Makes calls to any endpoint, as bytes."""
+    """Sends serialized requests to any endpoint."""
 
     async def call(self, target: Target, path: str, request: bytes) -> bytes:
-        """Return the answer to a unary call.  Raises CallFailed."""
+        """Return the response to a unary request. Raises CallFailed."""
 
     async def open(self, target: Target, path: str, request: bytes) -> Stream: ...
 
     async def pause(self, seconds: float) -> None: ...
 
     def start(self, work: Coroutine[object, object, None]) -> Task:
-        """Do this work in the background, until it ends, is cancelled, or the client is closed."""
+        """Run ``work`` in the background until it finishes or is cancelled, or until the client is closed."""
 
     async def share(self, key: Hashable, work: Callable[[], Coroutine[object, object, A]], seconds: float) -> A:
-        """Return the result of the work under this key, which begins here unless it is under way.
+        """Wait up to ``seconds`` for the work identified by ``key``, and start it if it is not already running.
 
-        It goes on when a caller is cancelled or has waited long enough.  Raises TimeoutError, and the errors of the
-        work.
+        The work continues if a caller is cancelled or times out. Raises TimeoutError, or any exception from the work.
         """
 
     def now(self) -> float:
-        """Return seconds on a clock that is never set."""
+        """Return the time in seconds on a monotonic clock."""
 
     def chance(self) -> float:
         """Return a random number from 0 to 1."""

@@ -1,4 +1,4 @@
-"""Watch on where a connection, a member or a login has ended."""
+"""A watch that resumes after a lost connection, a failed member or an expired auth token."""
 
 from __future__ import annotations
 
@@ -18,9 +18,10 @@ from .transport import CallFailed, Stream
 
 
 class Watching:
-    """The changes of a range, each once and in order, from the revision after ``after`` (None: from now on).
+    """Delivers each change in a key range exactly once and in order.
 
-    ``until``: when to give up, on the transport's clock.
+    The watch starts after revision ``after``, or now if ``after`` is None. ``until`` is a deadline on the transport's
+    clock.
     """
 
     def __init__(
@@ -34,31 +35,31 @@ class Watching:
     ) -> None:
         self._session, self._names = space
         self._keys, self._previous, self._until = keys, bool(previous), until
-        # The first revision that was not seen yet; 0: the next one.
+        # The first revision that has not been delivered yet. 0 means the store's next revision.
         self._next = 0 if after is None else whole(whole(after, "after") + 1, "after")
         self._stream: Stream | None = None
         self._unread: deque[Change] = deque()
         self._closed = False
-        self._may_be_login = False  # releases before 3.5.5 say "permission denied" of a login that has run out
-        self._in_background = False  # whether changes are read there, since a call would not wait for any time
+        self._may_be_login = False  # before 3.5.5, etcd reports an expired token as "permission denied"
+        self._in_background = False  # whether a background task reads, because a caller has set a timeout
 
     async def open(self) -> None:
-        """Begin: no change after this is missed.  Raises EtcdError."""
+        """Create the watch on the server. No later change is missed. Raises EtcdError."""
         self._may_be_login = self._session.logs_in
         self._stream = await self._session.open(WATCH, self._request(), self._accept, until=self._until)
         if self._closed:
             self._stream.cancel()
 
     def close(self) -> None:
-        """End it, also while ``next`` waits."""
+        """Cancel the watch, and interrupt a waiting ``next``."""
         self._closed = True
         if self._stream is not None:
             self._stream.cancel()
 
     async def next(self, timeout: float | None = None) -> Change | None:
-        """Return the next change; None after ``close`` or when the time is over.  Raises EtcdError, such as Compacted.
+        """Return the next change, or None after ``close`` or the deadline. Raises EtcdError, such as Compacted.
 
-        Raises TimeoutError after ``timeout`` seconds; a change that comes later is there for the next call.
+        Raises TimeoutError after ``timeout`` seconds. A change that arrives later is kept for the next call.
         """
         self._in_background |= timeout is not None
         until = self._session.transport.now() + seconds(timeout, "timeout")
@@ -69,7 +70,7 @@ class Watching:
                 return None
 
     async def _more(self, until: float) -> bool:
-        """Wait for changes; return False when none will come.  Raises TimeoutError, EtcdError."""
+        """Wait for changes. Return False if the watch has ended. Raises TimeoutError or EtcdError."""
         if not self._in_background:
             return await self._fetch()
         transport = self._session.transport
@@ -84,13 +85,13 @@ class Watching:
         return bool(changes)
 
     async def batch(self) -> list[Change]:
-        """Return the changes of one or more whole revisions; otherwise like ``next``."""
+        """Return the changes of one or more complete revisions, or an empty list if the watch has ended."""
         while not self._over():
             try:
                 if changes := await self._read():
                     return changes
             except errors.Unavailable:
-                continue  # every member was tried for some seconds
+                continue  # every member was already retried for several seconds
             except ClientClosed:
                 break
         return []
@@ -99,7 +100,7 @@ class Watching:
         return self._closed or (self._until is not None and self._session.transport.now() >= self._until)
 
     async def _read(self) -> list[Change]:
-        """Return the changes of one answer; none when the connection was lost.  Raises EtcdError."""
+        """Return the changes of one response, or an empty list if the connection was lost. Raises EtcdError."""
         if self._stream is None:
             await self.open()
         assert self._stream is not None
@@ -119,13 +120,13 @@ class Watching:
         return rpc.WatchRequest(create_request=create)
 
     def _accept(self, answer: rpc.WatchResponse) -> None:
-        """Check the first answer.  Raises CallFailed, Compacted."""
+        """Check the first response. Raises CallFailed or Compacted."""
         if answer.canceled:
             raise compacted(answer) if answer.compact_revision else self._refusal(answer.cancel_reason)
         self._next = self._next or answer.header.revision + 1
 
     def _refusal(self, reason: str) -> CallFailed:
-        """Blame the login at first, so that it is renewed, and then believe the server's reason."""
+        """Treat the first "permission denied" as an expired token, so that it is renewed. Then trust the server."""
         failure = refusal(reason)
         if self._may_be_login and KNOWN.get(failure.text) is errors.PermissionDenied:
             self._may_be_login = False
@@ -133,19 +134,19 @@ class Watching:
         return failure
 
     def _changes(self, answer: rpc.WatchResponse) -> list[Change]:
-        """Return the changes of any later answer.  Raises EtcdError."""
+        """Return the changes of a response after the first. Raises EtcdError."""
         if answer.canceled:
             self._stream = None
             raise compacted(answer) if answer.compact_revision else error_of(refusal(answer.cancel_reason))
         if answer.events:
             self._next = answer.events[-1].kv.mod_revision + 1
-        else:  # nothing up to there concerns us: no reason to ask for it again, when it may be compacted
+        else:  # a progress notification: resume after its revision, because older revisions may be compacted
             self._next = max(self._next, answer.header.revision + 1)
         return [change_of(event, self._names) for event in answer.events]
 
 
 def compacted(answer: rpc.WatchResponse) -> errors.Compacted:
-    """Return the error for changes that were missed and are gone.  The text is that of every other call."""
+    """Return the error for missed changes that were compacted, with the same message as for other requests."""
     error = errors.Compacted("etcdserver: mvcc: required revision has been compacted")
     error.revision = answer.compact_revision
     return error

@@ -1,1 +1,1 @@
-"""The client that waits where it is called."""
+"""The synchronous client."""

@@ -1,4 +1,4 @@
-"""The client for ordinary code: every method waits for its answer."""
+"""The synchronous client. Every method blocks until the response arrives."""
 
 from __future__ import annotations
 
@@ -27,30 +27,55 @@ L = TypeVar("L")
 
 
 def each_of(pages: Pages) -> Iterator[Item]:
-    """Return items as they are read, page by page."""
+    """Yield items as they are read, one page at a time."""
     while page := run(pages.next_page()):
         yield from page
 
 
 class Txn(RequestDraft):
-    """A transaction, to be carried out by ``commit``."""
+    """A transaction builder. Add conditions and operations, and then call ``commit``."""
 
     def __init__(self, space: Space) -> None:
         super().__init__()
         self._space = space
 
     def commit(self) -> Outcome:
-        """Carry the transaction out.  Raises EtcdError."""
+        """Execute the transaction atomically.
+
+        Returns:
+            The outcome, which is true if all conditions held. It contains one result for each executed operation.
+
+        Raises:
+            DuplicateKey: If the transaction would modify a key twice.
+            TooManyOps: If the transaction exceeds the server's ``--max-txn-ops``.
+            OutcomeUnknown: If the transaction contains a write and no response arrived.
+        """
         return run(commit(self._space, self))
 
 
 class Client:
-    """A client of one etcd cluster, for any thread.
+    """A synchronous, thread-safe client for one etcd cluster.
 
-    ``endpoints``: ``host:port`` or URLs, several in a list or with commas between them; one that fails is left for the
-    next.  ``prefix`` stands before every key, and nothing outside it can be seen or changed.  ``timeout``: seconds a
-    call may take, with everything that is tried again; None for any time.  Every method raises EtcdError with the
-    server's own text; Unanswered says that a write may have been done or not.
+    The client connects on first use. Use it in a ``with`` statement, or call ``close``. After a fork, create a new
+    client in the child process.
+
+    Keys and values can be ``str`` or bytes-like objects. Strings are encoded as UTF-8.
+
+    Every request can raise ``EtcdError``, which carries the server's message. ``Unavailable`` means that no member
+    served the request in time. Its subclass ``OutcomeUnknown`` means that a write may or may not have been applied.
+
+    Args:
+        endpoints: ``host:port`` addresses or URLs, as a list or a comma-separated string. If an endpoint fails, the
+            client fails over to the next endpoint.
+        user: User name, if authentication is enabled. The client renews expired auth tokens automatically.
+        password: Password of ``user``.
+        tls: TLS settings. If set, all endpoints use TLS, including ``http://`` URLs.
+        prefix: Namespace that is prepended to every key. The client cannot read or modify keys outside it.
+        timeout: Maximum number of seconds for each request, including retries, or None for no limit.
+
+    Raises:
+        TypeError: If an argument has the wrong type.
+        ValueError: If an endpoint, a certificate or the timeout is invalid.
     """
 
     def __init__(
@@ -72,8 +97,12 @@ class Client:
         self._store = Store(self._space)
 
     def close(self) -> None:
-        """End the connections, and with them everything that is under way."""
-        if not self._space.session.is_inherited:  # from the parent, who needs the connections
+        """Close the connections and stop all requests, watches and lease renewals.
+
+        Later requests raise ``ClientClosed``. Leases and locks that are still open are not revoked. They expire after
+        their TTL.
+        """
+        if not self._space.session.is_inherited:  # after a fork, the parent still needs the connections
             self._transport.close()
 
     def __enter__(self) -> Self:
@@ -83,7 +112,19 @@ class Client:
         self.close()
 
     def get(self, key: Text, *, revision: int = 0) -> Item | None:
-        """Return the key's item, now or at an earlier revision; None when there is none."""
+        """Read one key.
+
+        Args:
+            key: Key to read.
+            revision: Revision to read at, or 0 for the current revision.
+
+        Returns:
+            The key's item, or None if the key does not exist.
+
+        Raises:
+            Compacted: If ``revision`` has been compacted.
+            FutureRevision: If ``revision`` does not exist yet.
+        """
         return run(self._store.get(key, revision=revision))
 
     def items(
@@ -95,101 +136,244 @@ class Client:
         limit: int | None = None,
         order: Order = "key",
     ) -> Iterator[Item]:
-        """Return all items with this prefix, all of one revision, however many there are; ``limit``: so many at most.
+        """Iterate over all keys with a prefix.
 
-        ``order``: "key", "value", "version", "create_revision" or "mod_revision"; "-version" begins with the greatest.
-        Raises Compacted when that revision is gone before the last of them is read.
+        The items are fetched in pages during the iteration, and all pages are read at the same revision. Sorting by
+        value or by version fetches all items in one response.
+
+        Args:
+            prefix: Key prefix. An empty prefix selects all keys in the client's namespace.
+            revision: Revision to read at, or 0 for the current revision.
+            keys_only: If true, the values are not fetched, and each item has an empty value.
+            limit: Maximum number of items (at least 1), or None for no limit.
+            order: Field to sort by: "key", "value", "version", "create_revision" or "mod_revision". A leading minus
+                sign, as in "-version", sorts in descending order.
+
+        Returns:
+            An iterator over the items.
+
+        Raises:
+            ValueError: If ``limit`` or ``order`` is invalid.
+            Compacted: During the iteration, if the revision is compacted before the last page is read.
+            FutureRevision: During the iteration, if ``revision`` does not exist yet.
         """
         return each_of(Pages(self._space, prefix, revision, keys_only, Selection(limit, order)))
 
     def count(self, prefix: Text = "", *, revision: int = 0) -> int:
-        """Return how many keys have this prefix, now or at an earlier revision."""
+        """Count the keys with a prefix.
+
+        Args:
+            prefix: Key prefix. An empty prefix selects all keys in the client's namespace.
+            revision: Revision to count at, or 0 for the current revision.
+
+        Returns:
+            The number of keys.
+
+        Raises:
+            Compacted: If ``revision`` has been compacted.
+            FutureRevision: If ``revision`` does not exist yet.
+        """
         return run(self._store.count(prefix, revision=revision))
 
     def put(self, key: Text, value: Text, *, lease: LeaseOrId = None, ttl: int | None = None) -> int:
-        """Store the value; return the revision.  With a lease, the key ends when the lease does.
+        """Create or overwrite a key.
 
-        ``ttl``: the key ends by itself after so many seconds.
+        Args:
+            key: Key to write.
+            value: Value to store.
+            lease: Lease or lease ID to attach. The key is deleted when the lease expires or is revoked.
+            ttl: Seconds after which the key expires. The client grants a separate lease for the key.
+
+        Returns:
+            The revision of the write.
+
+        Raises:
+            ValueError: If both ``lease`` and ``ttl`` are set, or if ``ttl`` is less than 1.
+            LeaseNotFound: If the lease has expired or does not exist.
+            OutcomeUnknown: If the request was sent and no response arrived.
         """
         return run(self._store.put(key, value, lease=lease, ttl=ttl))
 
     def put_new(self, key: Text, value: Text, *, lease: LeaseOrId = None, ttl: int | None = None) -> bool:
-        """Store the value unless there is such a key; return False when there is one, which stays as it is.
-
-        ``lease`` and ``ttl`` are those of ``put``.
-        """
+        """Create a key if it does not exist. This is the original name of ``put_if_absent``."""
         return run(self._store.put_new(key, value, lease=lease, ttl=ttl))
 
     def delete(self, key: Text) -> bool:
-        """Delete the key; return False when there was none."""
+        """Delete one key.
+
+        Args:
+            key: Key to delete.
+
+        Returns:
+            True if the key was deleted, or False if it did not exist.
+
+        Raises:
+            OutcomeUnknown: If the request was sent and no response arrived.
+        """
         return run(self._store.delete(key))
 
     def delete_all(self, prefix: Text) -> int:
-        """Delete all keys with this prefix ("": all of this client's); return how many there were."""
+        """Delete all keys with a prefix. This is the original name of ``delete_prefix``."""
         return run(self._store.delete_all(prefix))
 
     def txn(self) -> Txn:
-        """Begin a transaction: ``txn().when(…).then(…).otherwise(…).commit()``."""
+        """Start building a transaction.
+
+        Returns:
+            A builder. Use it as ``client.txn().when(...).then(...).otherwise(...).commit()``.
+        """
         return Txn(self._space)
 
     def change(self, key: Text, function: Callable[[bytes | None], V]) -> V:
-        """Store the result of ``function`` for the present value, and return it; no other client's write is lost.
+        """Update a key with a compare-and-swap loop, so that no concurrent write is lost.
 
-        ``function`` gets None when there is no such key.  It is called again when the key has changed meanwhile.  When
-        it returns None, everything stays as it is.  The key keeps its lease.
+        The key keeps its lease.
+
+        Args:
+            key: Key to update.
+            function: Receives the current value, or None if the key does not exist. It returns the new value, or None
+                to leave the key unchanged. It is called again if another client modifies the key first.
+
+        Returns:
+            The last result of ``function``.
+
+        Raises:
+            TypeError: If ``function`` is an ``async def`` function.
+            OutcomeUnknown: If the write was sent and no response arrived.
         """
         return run(self._store.change(key, ordinary(function, "function")))
 
     def revision(self) -> int:
-        """Return the store's present revision: everything that was acknowledged before is at or before it."""
+        """Return the current revision of the store.
+
+        Every write that was acknowledged before this call has this revision or an earlier revision.
+        """
         return run(self._store.revision())
 
-    # -- what is held -----------------------------------------------------------------------------------------------
+    # -- watches, leases, locks and service discovery ---------------------------------------------------------------
 
     def watch(self, prefix: Text, *, after: int | None = None, exact: bool = False, previous: bool = False) -> Watch:
-        """Watch all keys with this prefix, from now on or from the revision after ``after``: iterate over the changes.
+        """Watch all keys with a prefix.
 
-        ``exact``: watch this one key.  ``previous``: each change has the item before it, too.  It goes on by itself
-        after lost connections; Compacted says that changes were missed and are gone, and its ``revision`` what is left.
+        The watch resumes automatically after a lost connection, without losing or repeating changes.
+
+        Args:
+            prefix: Key prefix, or the key itself if ``exact`` is true.
+            after: Deliver the changes after this revision. If None, deliver the changes from now on.
+            exact: If true, watch a single key.
+            previous: If true, each change includes the key's previous item as ``Change.before``.
+
+        Returns:
+            An iterator over the changes. Use it in a ``with`` statement, or call its ``close`` method.
+
+        Raises:
+            Compacted: Here or during the iteration, if undelivered changes were compacted. The error's ``revision`` is
+                the oldest revision that is still available.
         """
         return Watch(Watching(self._space, self._space.names.asked(prefix, exact), after=after, previous=previous))
 
     def lease(self, ttl: int) -> Lease:
-        """Return a lease of so many seconds.  In ``with`` it is kept alive, and revoked in the end."""
+        """Grant a lease.
+
+        Args:
+            ttl: Time to live, in seconds. The server can grant a longer TTL.
+
+        Returns:
+            The lease. A ``with`` statement keeps the lease alive and revokes it on exit. Otherwise, the lease expires
+                unless you call ``renew`` or ``keep_alive``.
+
+        Raises:
+            LeaseTTLTooLarge: If ``ttl`` exceeds the server's maximum.
+        """
         return Lease(self._space, ttl)
 
     def lock(self, name: Text, *, ttl: int = 10, wait: float | None = None) -> Lock:
-        """Hold a lock, also against ``etcdctl lock`` and Go's clients; use it in ``with``.
+        """Create a distributed lock, without acquiring it.
 
-        ``ttl``: seconds after which others get it when this process is gone.  ``wait``: seconds to wait for it at most,
-        then NotAcquired is raised; 0: do not wait.
+        The lock is mutually exclusive with ``etcdctl lock`` and with the Go client's locks of the same name.
+
+        Args:
+            name: Name of the lock.
+            ttl: Seconds after which the lock is released if this process stops responding.
+            wait: Maximum number of seconds to wait for the lock, 0 to fail immediately, or None to wait indefinitely.
+
+        Returns:
+            The lock. Use it in a ``with`` statement, or call ``acquire`` and ``release``.
+
+        Raises:
+            NotAcquired: On entering the block, if the lock is not acquired within ``wait`` seconds.
         """
         return Lock(self._space, name, "", ttl, wait)
 
     def campaign(self, name: Text, value: Text, *, ttl: int = 10, wait: float | None = None) -> Office:
-        """Lead, once nobody else does under this name.  ``value`` is the one that ``leader`` tells."""
+        """Create a candidate for a leader election.
+
+        Args:
+            name: Name of the election.
+            value: Value that ``leader`` and ``observe`` return while this client is the leader.
+            ttl: Seconds after which leadership is lost if this process stops responding.
+            wait: Maximum number of seconds to wait, or None to wait indefinitely.
+
+        Returns:
+            A ``Leadership``. Entering it in a ``with`` statement waits until this client is elected, and leaving the
+                block resigns.
+
+        Raises:
+            NotAcquired: On entering the block, if this client is not elected within ``wait`` seconds.
+        """
         return Office(self._space, name, value, ttl, wait)
 
     def leader(self, name: Text) -> Item | None:
-        """Return the leader with the proclaimed value; None when nobody leads."""
+        """Look up the current leader of an election.
+
+        Args:
+            name: Name of the election.
+
+        Returns:
+            The leader's item, whose value is the proclaimed value, or None if there is no leader.
+        """
         return run(self._store.leader(name))
 
     def observe(self, name: Text) -> Observation:
-        """Follow the leader under this name, now and after each change: iterate over it.
+        """Watch the leader of an election.
 
-        Each is the answer of ``leader``: None when nobody leads, and again when the leader proclaims another value.
+        Args:
+            name: Name of the election.
+
+        Returns:
+            An iterator that yields the current leader, and then yields again whenever the leader or its proclaimed
+                value changes. Each element is an ``Item``, or None if there is no leader.
         """
         return Observation(self._space, name)
 
     def register(self, service: Text, address: str, *, metadata: object = None, ttl: int = 10) -> Registration:
-        """Let others find this instance of a service until it is closed, or this process is gone for ``ttl`` seconds.
+        """Register a service instance for service discovery.
 
-        ``metadata``: anything that JSON can say.
+        The registration is renewed in the background. If it expires during an outage, the client registers it again.
+
+        Args:
+            service: Name of the service.
+            address: Address at which the instance can be reached.
+            metadata: Any JSON-serializable value.
+            ttl: Seconds after which the instance is removed if this process stops responding.
+
+        Returns:
+            The registration. Use it in a ``with`` statement, or call its ``close`` method to deregister.
+
+        Raises:
+            TypeError: If ``metadata`` is not JSON-serializable.
         """
         return Registration(self._space, service, Instance(text(address, "address"), metadata), ttl)
 
     def services(self, service: Text) -> LiveMapping[Instance]:
-        """Return the instances of a service by address, always current."""
+        """Discover the instances of a service.
+
+        Args:
+            service: Name of the service.
+
+        Returns:
+            A mapping from address to ``Instance`` that a background thread keeps up to date.
+        """
         return LiveMapping(self._space, encoded(service) + b"/", instance_of, ignore)
 
     @overload
@@ -201,9 +385,19 @@ class Client:
     def mapping(
         self, prefix: Text, *, load: Callable[[bytes], Any] = bytes.decode, on_change: OnChange[Any] = ignore
     ) -> LiveMapping[Any]:
-        """Return the values of all keys with this prefix, by the rest of the key: a mapping that is always current.
+        """Cache all keys with a prefix in a read-only mapping that a watch keeps up to date.
 
-        ``load`` makes them of bytes (otherwise they are text).  A later value that it refuses is logged, and the one
-        before stays.  ``on_change(key, value)`` is called in another thread, with None when the key was deleted.
+        Args:
+            prefix: Key prefix. The keys of the mapping do not include it.
+            load: Converts a value from bytes. The default decodes UTF-8. An exception during the initial read
+                propagates. For a later update, the exception is logged and the mapping keeps the previous value.
+            on_change: Called as ``on_change(key, value)`` on a background thread after each change. The value is None
+                if the key was deleted.
+
+        Returns:
+            The mapping. Use it in a ``with`` statement, or call its ``close`` method.
+
+        Raises:
+            TypeError: If ``load`` or ``on_change`` is an ``async def`` function.
         """
         return LiveMapping(self._space, prefix, load, on_change)

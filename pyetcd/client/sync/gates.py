@@ -1,4 +1,4 @@
-"""Let threads of one process use the same lock object one at a time."""
+"""Serialize the threads that share a lock object."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ import threading
 
 
 class ThreadGate:
-    """Lets one thread in."""
+    """A local mutex that admits one thread at a time."""
 
     def __init__(self) -> None:
         self._lock = threading.Lock()

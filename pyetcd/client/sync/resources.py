@@ -1,4 +1,4 @@
-"""Watches, leases, locks, offices, registrations and live copies, each of which is given back in the end."""
+"""Synchronous watches, leases, locks, elections, registrations and live mappings. Each is a context manager."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ V = TypeVar("V")
 
 
 class Resource:
-    """A resource that ``with`` gives back in the end."""
+    """A resource that is closed when its ``with`` block exits."""
 
     _was_left = False
 
@@ -45,14 +45,14 @@ class Resource:
 
 
 class Reusable(Resource):
-    """A resource that begins with ``open`` or ``with``, ends with ``close``, and can then begin again."""
+    """A resource that is opened by ``open`` or ``with``, and that can be opened again after ``close``."""
 
     _is_open = False
 
     def __init__(self, space: Space) -> None:
         self._session = space.session
         self._opening = threading.Lock()
-        self._within = threading.Lock()  # held by the ``with`` it is in
+        self._within = threading.Lock()  # held while a ``with`` block uses this resource
 
     def _lives(self) -> bool:
         return self._is_open
@@ -64,7 +64,7 @@ class Reusable(Resource):
         raise NotImplementedError
 
     def open(self) -> Self:
-        """Begin, unless it has begun already."""
+        """Open the resource if it is not already open, and return it."""
         self._session.check_process()
         with self._opening:
             if not self._lives():
@@ -73,7 +73,7 @@ class Reusable(Resource):
         return self
 
     def close(self) -> None:
-        """Close the resource and end its work at the server."""
+        """Close the resource and release its state on the server."""
         self._is_open = False
         self._end()
 
@@ -94,20 +94,32 @@ class Reusable(Resource):
 
 
 class Watch(Resource):
-    """Changes as they happen: iterate over it.  ``close``, from any thread, ends the iteration."""
+    """An iterator over the changes of watched keys, returned by ``Client.watch``.
+
+    Calling ``close`` from any thread ends the iteration.
+    """
 
     def __init__(self, watching: Watching) -> None:
         self._watching = watching
         run(watching.open())
 
     def close(self) -> None:
-        """End the watch."""
+        """Cancel the watch and end any iteration over it."""
         self._watching.close()
 
     def next(self, timeout: float | None = None) -> Change:
-        """Return the next change, as ``next(changes)``.
+        """Wait for the next change.
 
-        Raises TimeoutError after so many seconds, and loses no change by it.
+        Args:
+            timeout: Maximum number of seconds to wait, or None to wait indefinitely.
+
+        Returns:
+            The next change.
+
+        Raises:
+            TimeoutError: If no change arrives in time. The watch stays open, and no change is lost.
+            Compacted: If undelivered changes were compacted.
+            ClientClosed: If the watch or the client is closed.
         """
         change = run(self._watching.next(timeout))
         if change is None:
@@ -118,7 +130,7 @@ class Watch(Resource):
         return self
 
     def __next__(self) -> Change:
-        """Return the next change, whenever it comes.  Raises EtcdError: Compacted when changes were missed for good."""
+        """Wait for the next change. Raises EtcdError, such as Compacted if undelivered changes were compacted."""
         change = run(self._watching.next())
         if change is None:
             raise StopIteration
@@ -126,9 +138,10 @@ class Watch(Resource):
 
 
 class Lease(Reusable):
-    """A lease: keys that are put with it end when it does.  In ``with`` it is kept alive, and revoked in the end.
+    """A lease, returned by ``Client.lease``. Keys attached to a lease are deleted when it expires or is revoked.
 
-    It begins when it is made, and again in each later ``with``.
+    The lease is granted when this object is created. A ``with`` statement keeps the lease alive and revokes it on exit.
+    Each later ``with`` statement grants a new lease.
     """
 
     def __init__(self, space: Space, ttl: int) -> None:
@@ -159,37 +172,42 @@ class Lease(Reusable):
 
     @property
     def lost(self) -> threading.Event:
-        """An event, set when a lease that is kept alive has ended.
+        """An event that is set when a lease that is being kept alive is lost.
 
-        Then no server could be reached in time, it was revoked, or the client was closed.
+        The lease is lost if no server can be reached in time, if it is revoked externally, or if the client is closed.
         """
         self._session.check_process()
         return self._lost
 
     @property
     def id(self) -> int:
+        """The lease ID."""
         return self._grant.id
 
     @property
     def ttl(self) -> int:
-        """The seconds it lives without being renewed."""
+        """The granted time to live, in seconds."""
         return self._grant.ttl
 
     @property
     def left(self) -> float:
-        """The seconds until it ends, unless it is renewed."""
+        """The seconds until the lease expires. This is the original name of ``remaining``."""
         return self._grant.left
 
     def keep(self) -> None:
-        """Keep it alive, by a thread of its own, until ``close``."""
+        """Renew the lease in the background. This is the original name of ``keep_alive``."""
         self._grant.keep()
 
     def renew(self) -> None:
-        """Give it its full time again, once.  Raises EtcdError: LeaseLost when it has ended."""
+        """Reset the lease to its full TTL, once.
+
+        Raises:
+            LeaseLost: If the lease has expired or was revoked.
+        """
         run(self._grant.renew())
 
     def close(self) -> None:
-        """End it now, and the keys that go with it."""
+        """Revoke the lease, which deletes its keys. If no server can be reached, the lease expires instead."""
         super().close()
 
     def __enter__(self) -> Self:
@@ -198,9 +216,10 @@ class Lease(Reusable):
 
 
 class Lock(Resource):
-    """A lock, held within ``with`` or from ``acquire`` to ``release``, and as often as needed.
+    """A distributed lock, returned by ``Client.lock``.
 
-    Threads that use the same object have it one at a time.
+    Use the lock in a ``with`` statement, or call ``acquire`` and ``release``. The lock can be acquired again after it
+    is released, but it is not reentrant. Threads that share this object hold the lock one at a time.
     """
 
     def __init__(self, space: Space, name: Text, value: Text, ttl: int, wait: float | None) -> None:
@@ -209,18 +228,29 @@ class Lock(Resource):
 
     @property
     def lost(self) -> threading.Event:
-        """An event, set when the lock is lost.
+        """An event that is set when the lock is lost.
 
-        Then no server could be reached for as long as its lease lives, or the client was closed.  Raises NotHeld before
-        it is taken for the first time.
+        The lock is lost if no server can be reached before its lease expires, or if the client is closed.
+
+        Raises:
+            NotHeld: If the lock has never been acquired.
         """
         self._locking.check_taken()
         return self._locking.lost
 
     def acquire(self, blocking: bool = True, timeout: float | None = None) -> bool:
-        """Take the lock; return False when others keep it for ``timeout`` seconds (-1: any number), or after ``close``.
+        """Acquire the lock.
 
-        Without arguments it waits as long as ``wait`` of ``client.lock`` says.
+        Args:
+            blocking: If false, do not wait for another holder.
+            timeout: Maximum number of seconds to wait, or -1 to wait indefinitely. If None, the ``wait`` argument of
+                ``lock`` or ``campaign`` applies.
+
+        Returns:
+            True if the lock was acquired. False if the timeout expired, or if ``close`` interrupted the wait.
+
+        Raises:
+            ValueError: If ``timeout`` is set although ``blocking`` is false, or if it is negative and not -1.
         """
         try:
             run(self._locking.take(waiting(blocking, timeout, self._wait)))
@@ -229,24 +259,40 @@ class Lock(Resource):
         return True
 
     def release(self) -> None:
-        """Let the next one have it.  Raises NotHeld when it is not held, LeaseLost when it was lost before."""
+        """Release the lock.
+
+        Raises:
+            NotHeld: If the lock is not held.
+            LeaseLost: If the lock was lost before this call.
+        """
         run(self._locking.release())
 
     def locked(self) -> bool:
-        """Return whether it is held through this object."""
+        """Return whether this object currently holds the lock."""
         return self._locking.is_held
 
     @property
     def token(self) -> int:
-        """A number greater than that of everybody who held it before: a locked resource can refuse smaller ones."""
+        """The fencing token, which is greater than the token of every previous holder.
+
+        Send the token to the protected system, and have that system reject any token lower than the highest it has
+        seen.
+
+        Raises:
+            NotHeld: If the lock has never been acquired.
+        """
         return self._locking.leader.token
 
     def held(self) -> Condition:
-        """Return a condition for ``txn().when(…)``: the lock is still ours."""
+        """Return a condition for ``txn().when(...)`` that is true only while this object holds the lock.
+
+        Raises:
+            NotHeld: If the lock has never been acquired.
+        """
         return self._locking.leader.leads()
 
     def close(self) -> None:
-        """Let the next one have it, if it is held, and end the waiting of threads that want it through this object."""
+        """Release the lock if it is held, and interrupt the threads that are waiting for it through this object."""
         run(self._locking.close())
 
     def __enter__(self) -> Self:
@@ -258,29 +304,43 @@ class Lock(Resource):
 
 
 class Office(Lock):
-    """A lead, held as a lock is."""
+    """Leadership of an election, returned by ``Client.campaign``. Acquire and release it like a ``Lock``.
+
+    This class is also exported as ``Leadership``.
+    """
 
     def proclaim(self, value: Text) -> None:
-        """Change the value that ``leader`` tells.  Raises EtcdError: LeaseLost when another one leads."""
+        """Change the leader's value without a new election.
+
+        Args:
+            value: Value that ``leader`` and ``observe`` return from now on.
+
+        Raises:
+            NotHeld: If this candidate has never been elected.
+            LeaseLost: If this candidate is no longer the leader.
+        """
         run(self._locking.leader.proclaim(value))
 
 
 class Observation(Resource):
-    """The leader of an election, now and after each change: iterate over it.  ``close``, from any thread, ends that."""
+    """An iterator over the leaders of an election, returned by ``Client.observe``.
+
+    Calling ``close`` from any thread ends the iteration.
+    """
 
     def __init__(self, space: Space, name: Text) -> None:
         self._observing = Observing(space, name)
         run(self._observing.open())
 
     def close(self) -> None:
-        """End the observation."""
+        """Stop watching the election and end any iteration over it."""
         self._observing.close()
 
     def __iter__(self) -> Self:
         return self
 
     def __next__(self) -> Item | None:
-        """Return the next leader, whenever there is one, or None when nobody leads.  Raises EtcdError."""
+        """Wait for the next leader change. Return the leader, or None if there is no leader. Raises EtcdError."""
         found = run(self._observing.next())
         if found is None:
             raise StopIteration
@@ -288,7 +348,7 @@ class Observation(Resource):
 
 
 class Registration(Reusable):
-    """A service's instance that others can find."""
+    """A registered service instance, returned by ``Client.register``."""
 
     def __init__(self, space: Space, service: Text, instance: Instance, ttl: int) -> None:
         super().__init__(space)
@@ -304,14 +364,14 @@ class Registration(Reusable):
         run(ended.close())
 
     def close(self) -> None:
-        """Delete the registration."""
+        """Deregister the instance."""
         super().close()
 
 
 class LiveMapping(Readable[V], Reusable):
-    """All keys with one prefix, always current: a mapping that a thread keeps up to date.
+    """A read-only cache of all keys with a prefix, returned by ``Client.mapping`` and ``Client.services``.
 
-    One read (``items()``, ``dict(…)``) sees whole revisions only.
+    A background thread keeps the mapping up to date. A single read, such as ``items()``, never sees part of a revision.
     """
 
     def __init__(self, space: Space, prefix: Text, load: Callable[[bytes], V], on_change: OnChange[V]) -> None:
@@ -335,9 +395,17 @@ class LiveMapping(Readable[V], Reusable):
             self._changed.notify_all()
 
     def wait_for(self, predicate: Callable[[], bool], timeout: float | None = None) -> bool:
-        """Wait until ``predicate()`` holds, which is asked after each change.
+        """Wait until a condition is true.
 
-        Returns False when that took too many seconds.
+        Args:
+            predicate: Function without arguments. It is called immediately and after each change.
+            timeout: Maximum number of seconds to wait, or None to wait indefinitely.
+
+        Returns:
+            True if the condition is true, or False if the timeout expired.
+
+        Raises:
+            TypeError: If ``predicate`` is an ``async def`` function.
         """
         ordinary(predicate, "the condition")
         self._session.check_process()
@@ -345,5 +413,5 @@ class LiveMapping(Readable[V], Reusable):
             return self._changed.wait_for(predicate, timeout)
 
     def close(self) -> None:
-        """End the updates; the last state stays."""
+        """Stop updating the mapping. The last contents remain readable."""
         super().close()

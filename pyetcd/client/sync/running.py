@@ -1,4 +1,4 @@
-"""Run the core's coroutines where nothing else runs."""
+"""Run the core's coroutines without an event loop."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ T = TypeVar("T")
 
 
 def run(steps: Awaitable[T]) -> T:
-    """Return the coroutine's result.  On a transport that waits by itself it is never suspended."""
+    """Return the coroutine's result. The synchronous transport blocks, so the coroutine is never suspended."""
     try:
         next(steps.__await__())
     except StopIteration as end:

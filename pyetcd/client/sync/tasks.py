@@ -1,4 +1,4 @@
-"""Do work in the background: one thread for each lease, lock or mapping that is kept up to date."""
+"""Background tasks of the synchronous client. Each renewed lease, lock or live mapping has one thread."""
 
 from __future__ import annotations
 
@@ -11,15 +11,15 @@ from pyetcd.client.core.failures import ClientClosed
 
 from .running import run
 
-_present = threading.local()  # .task: the one whose thread this is
+_present = threading.local()  # the ``task`` attribute is the SyncTask of the current thread
 
 
 class Cancelled(BaseException):
-    """The task of this thread was cancelled while it paused."""
+    """Raised in a task's thread when the task is cancelled during ``pause``."""
 
 
 class SyncTask:
-    """A coroutine of the core in a thread of its own."""
+    """Runs a core coroutine on its own thread."""
 
     def __init__(self, work: Coroutine[object, object, None]) -> None:
         self.cancelled = threading.Event()
@@ -28,7 +28,7 @@ class SyncTask:
         self._thread.start()
 
     def cancel(self) -> None:
-        """End the task at its next pause."""
+        """Stop the task at its next call to ``pause``."""
         self.cancelled.set()
 
     def is_alive(self) -> bool:
@@ -45,7 +45,7 @@ class SyncTask:
 
 
 def pause(seconds: float) -> None:
-    """Wait; in a task, until it is cancelled.  Raises Cancelled."""
+    """Sleep for ``seconds``. Inside a task, raises Cancelled as soon as the task is cancelled."""
     task: SyncTask | None = getattr(_present, "task", None)
     if task is None:
         time.sleep(seconds)

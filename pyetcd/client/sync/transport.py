@@ -1,4 +1,4 @@
-"""Make calls that wait in the calling thread."""
+"""The transport that blocks the calling thread."""
 
 from __future__ import annotations
 
@@ -18,18 +18,18 @@ from pyetcd.client.core.transport import LONGEST, UNAVAILABLE, CallFailed, Targe
 from .tasks import Cancelled, SyncTask, pause
 
 A = TypeVar("A")
-JOIN_SECONDS = 1.0  # for a task that is in the middle of something when the client is closed
+JOIN_SECONDS = 1.0  # how long ``close`` waits for each busy task
 
 
 class _Answers(Protocol):
-    """A stream of grpcio."""
+    """A grpcio response stream."""
 
     def __next__(self) -> bytes: ...
     def cancel(self) -> bool: ...
 
 
 class SyncStream:
-    """The answers to one request.  ``cancel`` may come from another thread."""
+    """The responses to a streaming request. Another thread may call ``cancel``."""
 
     def __init__(self, answers: _Answers, target: Target) -> None:
         self._answers, self._target = answers, target
@@ -47,7 +47,7 @@ class SyncStream:
 
 
 class SyncTransport:
-    """Makes calls from any thread over one connection for each endpoint, opened when it is first used."""
+    """A thread-safe transport with one connection per endpoint. Each connection is opened on first use."""
 
     def __init__(self, places: Places) -> None:
         self._places = places
@@ -56,7 +56,7 @@ class SyncTransport:
         self._tasks: list[SyncTask] = []
         self._shared: dict[Hashable, Future[Any]] = {}
         self._closed = False
-        self._lock = threading.RLock()  # around every change of the connections, the tasks and what is shared
+        self._lock = threading.RLock()  # guards the channels, the tasks and the shared work
 
     def _channel(self, endpoint: str) -> grpc.Channel:
         with self._lock:
@@ -76,14 +76,14 @@ class SyncTransport:
             if self._closed:
                 raise closed() from None
             raise failure_of(error, target) from None
-        except ValueError:  # what grpcio says of a closed connection
+        except ValueError:  # grpcio raises this for a closed channel
             raise closed() from None
 
     async def open(self, target: Target, path: str, request: bytes) -> SyncStream:
         method = self._channel(target.endpoint).unary_stream(path)
         try:
             return SyncStream(method(request, timeout=limit(target.timeout), metadata=metadata(target)), target)
-        except ValueError:  # as above
+        except ValueError:  # grpcio raises this for a closed channel
             raise closed() from None
 
     async def pause(self, seconds: float) -> None:
@@ -113,7 +113,7 @@ class SyncTransport:
         done: Callable[[], None]
         try:
             done = partial(result.set_result, await work)
-        except Cancelled:  # by ``close``
+        except Cancelled:  # cancelled by ``close``
             done = partial(result.set_exception, closed())
         except BaseException as error:
             done = partial(result.set_exception, error)
@@ -128,7 +128,7 @@ class SyncTransport:
         return random()
 
     def close(self) -> None:
-        """End everything that is under way."""
+        """Cancel all background tasks and close all channels."""
         with self._lock:
             self._closed = True
             tasks, channels = self._tasks, list(self._channels.values())
