@@ -1,4 +1,4 @@
-"""An etcd for tests that need one: inside their own process, or in a process of its own."""
+"""etcd servers for tests, either inside the test process or as a subprocess (docs/guides/testing/pytest.md)."""
 
 from pyetcd.launch.etcd_process import EtcdProcess
 from pyetcd.launch.kube_apiserver import KubeAPIServer

@@ -1,4 +1,4 @@
-"""The common part of every etcd of the kit: it is used in ``with``, and knows what its clients need."""
+"""The base class of the test servers, which provides the context managers and preconfigured clients."""
 
 from __future__ import annotations
 
@@ -9,14 +9,17 @@ from typing import TYPE_CHECKING, Any, Self
 
 from pyetcd.testing.tls_files import TLSFiles
 
-if TYPE_CHECKING:  # grpcio takes a while, and most tests bring a client of their own
+if TYPE_CHECKING:  # grpcio is slow to import, and most tests use their own client
     from pyetcd.client import AsyncClient, Client
 
 
 class AnyEtcd:
-    """An etcd at ``url``; clients that it made are closed with it.
+    """A test server at ``url``. Closing the server also closes the clients that ``client`` returned.
 
-    ``prefix``: of all keys that tests may use; not empty where others use the same etcd.
+    Attributes:
+        password: Password of the ``root`` user, or "" if authentication is disabled.
+        prefix: Prefix of all keys that the test may use. It is empty unless the server is shared with others.
+        tls_files: The files that clients need for TLS, or None if TLS is disabled.
     """
 
     password = ""
@@ -29,7 +32,7 @@ class AnyEtcd:
 
     @property
     def url(self) -> str:
-        """``http://host:port``, or several with commas between them."""
+        """The client URL as ``http://host:port``, or a comma-separated list of URLs."""
         raise NotImplementedError
 
     def start(self) -> Self:
@@ -39,11 +42,15 @@ class AnyEtcd:
         raise NotImplementedError
 
     def close(self) -> None:
-        """Leave nothing of it, unless this is a child of the process it belongs to: that goes on with it."""
+        """Close the clients, stop the server and delete its temporary files.
+
+        In a forked child process this does nothing, because the parent still uses the server.
+        """
         if os.getpid() == self._process:
             self.end()
 
     def end(self) -> None:
+        """Release all resources, even in a forked child process. Tests normally call ``close`` instead."""
         self.close_clients()
         self.stop()
 
@@ -60,18 +67,35 @@ class AnyEtcd:
         await asyncio.to_thread(self.close)
 
     def client(self, prefix: str = "", timeout: float = 5.0) -> Client:
-        """Return a client that is let in; its keys lie under ``prefix``."""
+        """Create a client with the server's address, credentials and TLS settings.
+
+        Args:
+            prefix: Namespace that the client prepends to every key.
+            timeout: Maximum number of seconds for each request.
+
+        Returns:
+            A client that is closed together with the server.
+        """
         from pyetcd.client import Client
 
         return self._clients.enter_context(Client(**self._options(prefix, timeout)))
 
     def async_client(self, prefix: str = "", timeout: float = 5.0) -> AsyncClient:
-        """Return such a client for ``async with``."""
+        """Create an asyncio client with the server's address, credentials and TLS settings.
+
+        Args:
+            prefix: Namespace that the client prepends to every key.
+            timeout: Maximum number of seconds for each request.
+
+        Returns:
+            A client that you must close, for example with ``async with``.
+        """
         from pyetcd.client import AsyncClient
 
         return AsyncClient(**self._options(prefix, timeout))
 
     def close_clients(self) -> None:
+        """Close all clients that ``client`` returned."""
         self._clients.close()
 
     def _options(self, prefix: str, timeout: float) -> dict[str, Any]:

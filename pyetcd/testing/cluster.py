@@ -1,4 +1,4 @@
-"""Several members inside the process of their tests, as one cluster."""
+"""A multi-node cluster inside the test process."""
 
 from __future__ import annotations
 
@@ -17,13 +17,27 @@ POLL_SECONDS = 0.005
 
 
 class EtcdCluster(AnyEtcd):
-    """A cluster on 127.0.0.1; each of ``members`` is an Etcd that can be stopped, started and have faults.
+    """A multi-node cluster on 127.0.0.1 that runs inside the test process. It requires the Raft extension.
+
+    The data is stored in a temporary directory, which ``close`` deletes. For example:
 
         with EtcdCluster(3) as cluster:
             cluster.leader.stop()
             cluster.client().put("a", "1")
 
-    Their data is on disk, in a folder that goes with the cluster.  The other arguments are those of Etcd, for each.
+    Args:
+        size: Number of members.
+        release: etcd version to emulate: "3.5", "3.6" or "3.7".
+        tls: If true, the members serve clients over TLS, and ``tls_files`` has the files for clients.
+        password: If set, authentication is enabled and this is the password of the ``root`` user.
+        flags: Additional etcd flags for every member.
+
+    Attributes:
+        members: One ``Etcd`` for each member. Use it to stop or start the member, or to inject faults.
+
+    Raises:
+        UsageError: If a flag is unknown or malformed.
+        ConfigError: If etcd would reject the configuration.
     """
 
     def __init__(
@@ -53,17 +67,21 @@ class EtcdCluster(AnyEtcd):
 
     @property
     def url(self) -> str:
-        """The URLs of all members, with commas between them."""
+        """The client URLs of all members, separated by commas."""
         return ",".join(member.url for member in self.members)
 
     @property
     def endpoints(self) -> list[str]:
-        """``host:port`` of each member."""
+        """The ``host:port`` client address of each member."""
         return [member.endpoint for member in self.members]
 
     @property
     def leader(self) -> Etcd:
-        """The member that leads; during an election the one that will have won.  Raises NotReady without a majority."""
+        """The member that is the leader. During an election, reading this property waits for the result.
+
+        Raises:
+            NotReady: If no leader is elected within 30 seconds, for example because there is no quorum.
+        """
         deadline = time.monotonic() + READY_SECONDS
         while time.monotonic() < deadline:
             leader = max(self.members, key=lambda member: member.leading_term)
@@ -73,18 +91,29 @@ class EtcdCluster(AnyEtcd):
         raise NotReady(f"no member was elected within {READY_SECONDS:g} s")
 
     def advance(self, seconds: float) -> None:
-        """Put the time of every member that runs forward; see ``Etcd.advance``."""
+        """Advance the clock of every running member. See ``Etcd.advance``.
+
+        Args:
+            seconds: Number of seconds to skip.
+        """
         running = [member for member in self.members if member.is_running]
         ended = [lease for member in running for lease in member.move_time(seconds)]
         for member in running:
             member.tell_ended(ended)
 
-    # -- its life ----------------------------------------------------------------------------------------------------
+    # -- lifecycle ---------------------------------------------------------------------------------------------------
 
     def start(self) -> Self:
-        """Start every member; they serve when this returns.  Raises NotReady."""
+        """Start every member, and wait until all members serve clients.
+
+        Returns:
+            This cluster.
+
+        Raises:
+            NotReady: If a member fails to start. All members are then stopped.
+        """
         try:
-            for member in self.members:  # one asks those before it, and would wait for members that do not answer yet
+            for member in self.members:  # in order, because a new member queries the earlier members and waits for them
                 member.launch()
             for member in self.members:
                 member.wait_until_ready()
@@ -95,7 +124,7 @@ class EtcdCluster(AnyEtcd):
         return self
 
     def stop(self) -> None:
-        """Stop those that run, the leader last: it would wait for another to take over."""
+        """Stop all running members. The leader stops last, because it would otherwise wait to transfer leadership."""
         for member in sorted(self.members, key=lambda member: member.leading_term):
             member.stop()
 

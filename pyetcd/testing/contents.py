@@ -1,4 +1,4 @@
-"""Keys for a server to begin with, from a file."""
+"""Read the seed data of a test server from a file."""
 
 from __future__ import annotations
 
@@ -10,18 +10,19 @@ from typing import Any
 
 from pyetcd.golang.yaml import Word, YamlSyntax, parse_as_written
 
-NUMBER = re.compile(r"-?(?:0|[1-9][0-9]*)(?:\.[0-9]+)?(?:[eE][-+]?[0-9]+)?")  # of JSON: 0123 and 12:30 are text
+# JSON syntax, so 0123 and 12:30 are strings.
+NUMBER = re.compile(r"-?(?:0|[1-9][0-9]*)(?:\.[0-9]+)?(?:[eE][-+]?[0-9]+)?")
 WORDS = {
     **{word: word.lower() for word in ("true", "True", "TRUE", "false", "False", "FALSE", "null", "Null", "NULL")},
     **dict.fromkeys(("", "~"), "null"),
 }
-"""Words that YAML 1.2 takes for more than text, beside numbers."""
+"""The plain scalars, other than numbers, that YAML 1.2 does not treat as strings."""
 
 
 def read_contents(path: Path) -> Iterator[tuple[bytes, bytes]]:
-    """Yield keys and values of a YAML or JSON file with one mapping.  ValueError when it has anything else.
+    """Yield the keys and values of a YAML or JSON file. Raises ValueError if the file does not contain a mapping.
 
-    What is written as text, a number or a word is stored as it is written, lists and mappings as JSON.
+    Scalars are stored exactly as they are written. Lists and mappings are stored as JSON.
     """
     for found in _documents(path):
         if not isinstance(found, dict):
@@ -31,7 +32,7 @@ def read_contents(path: Path) -> Iterator[tuple[bytes, bytes]]:
 
 
 def _documents(path: Path) -> list[Any]:
-    """Return the documents with anything in them; at least one."""
+    """Return the documents that are not empty, or ``[None]`` if all are empty."""
     try:
         found = parse_as_written(path.read_bytes())
     except YamlSyntax as problem:
@@ -44,7 +45,7 @@ def _bytes(text: str | bytes) -> bytes:
 
 
 def _json(value: object) -> str:
-    """Return JSON as json.dumps writes it, but that numbers stay as they were written.  Raises ValueError."""
+    """Format ``value`` like json.dumps, but keep numbers as they were written. Raises ValueError."""
     if isinstance(value, dict):
         return "{" + ", ".join(f"{json.dumps(name)}: {_json(each)}" for name, each in value.items()) + "}"
     if isinstance(value, list):

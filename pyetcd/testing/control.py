@@ -1,4 +1,4 @@
-"""An embedded etcd that tests in other languages control over HTTP (docs/guides/testing/other-languages.md)."""
+"""The HTTP control API for test suites in other languages (docs/guides/testing/other-languages.md)."""
 
 from __future__ import annotations
 
@@ -18,12 +18,13 @@ from pyetcd.testing.faults.faults import Lasting
 
 FAULT = "/faults/"
 BODY_BYTES = 1 << 20
-PRIVATE_NAMES = (".localhost", ".internal", ".test")  # which no web site can have: containers find this machine by one
-ACCESS = LocalPort((*PRIVATE_NAMES, socket.gethostname(), ""))  # programs of HTTP/1.0 name no host, browsers always do
+# No public website can have these domains, and containers use them to reach the host.
+PRIVATE_NAMES = (".localhost", ".internal", ".test")
+ACCESS = LocalPort((*PRIVATE_NAMES, socket.gethostname(), ""))  # HTTP/1.0 clients omit Host, but browsers never do
 
 
 def error_named(name: str) -> errors.EtcdError:
-    """Return an error of pyetcd.errors.  ValueError when there is none of that name."""
+    """Return an instance of the named exception in pyetcd.errors. Raises ValueError for an unknown name."""
     kind = getattr(errors, name, None)
     if not (isinstance(kind, type) and issubclass(kind, errors.EtcdError)):
         raise ValueError(f"{name} is no error of pyetcd.errors")
@@ -36,11 +37,11 @@ FROM_TEXT: Mapping[str, Callable[[str], object]] = {
     "seed": int,
     "error": error_named,
 }
-"""Readers of arguments, by name; any other argument is text."""
+"""Parsers by argument name. All other arguments are strings."""
 
 
 class Control:
-    """An etcd, and what can be done to it by name; ``make`` gives another one for the same address."""
+    """A test server with its actions and faults, addressed by path. ``make`` creates a server on the same address."""
 
     def __init__(self, make: Callable[[], Etcd]) -> None:
         self._make = make
@@ -53,9 +54,9 @@ class Control:
         return {"url": self.etcd.url, "running": running, "waiting_calls": waiting, "faults": list(self._lasting)}
 
     def begin(self, path: str, arguments: Mapping[str, str]) -> None:
-        """Do something, or begin a fault.
+        """Run an action or inject a fault.
 
-        Raises LookupError for a path that does not exist, and ValueError or TypeError for wrong arguments.
+        Raises LookupError for an unknown path, and ValueError or TypeError for invalid arguments.
         """
         work = self._faults()[path] if path.startswith(FAULT) else self._actions()[path]
         given = signature(work).bind(**{name: FROM_TEXT.get(name, str)(text) for name, text in arguments.items()})
@@ -65,7 +66,7 @@ class Control:
             self._lasting[path] = done
 
     def end(self, path: str) -> None:
-        """End a fault that lasts; "/faults/" ends all of them.  Raises LookupError for a path that does not exist."""
+        """End an active fault, or all faults for the path "/faults/". Raises LookupError for an unknown path."""
         if path not in (FAULT, *self.paths()):
             raise LookupError
         for name in [name for name in self._lasting if path in (FAULT, name)]:
@@ -75,7 +76,7 @@ class Control:
         return [*self._actions(), *self._faults()]
 
     def reset(self) -> None:
-        """Put a new etcd in the place of this one, without keys and without faults."""
+        """Replace the server with a new server that has no keys and no faults."""
         self.etcd.close()
         self._lasting.clear()
         self.etcd = self._make().start()
@@ -97,19 +98,19 @@ class Control:
 
 
 class ControlRequest(BaseHTTPRequestHandler):
-    """GET tells how it is, POST does something or begins a fault, DELETE ends it.
+    """Handles the control API. GET returns the state, POST runs an action or injects a fault, and DELETE ends a fault.
 
-    Arguments are in the query or in the body, as of a form.
+    Arguments are form-encoded, in the query string or in the body.
     """
 
-    timeout = 2.0  # seconds: one connection is served after the other, and browsers open some that they do not use
+    timeout = 2.0  # seconds; connections are served one at a time, and browsers open some that stay idle
 
     def __init__(self, control: Control, *connection: Any) -> None:
         self._control = control
         super().__init__(*connection)
 
     def do_GET(self) -> None:
-        """Change nothing: images and links of other sites make such requests, too."""
+        """Return the state. GET must not change anything, because images and links on other sites also send it."""
         self._do(lambda body: None)
 
     def do_POST(self) -> None:
@@ -121,7 +122,7 @@ class ControlRequest(BaseHTTPRequestHandler):
 
     def _do(self, work: Callable[[str], object]) -> None:
         try:
-            body = self._body()  # before any answer: a connection that ends with something unread loses it
+            body = self._body()  # read first, because closing a connection with unread data loses the response
             if refusal := ACCESS.refusal(self.headers):
                 self._answer(refusal.status, {"error": refusal.reason})
                 return
@@ -136,7 +137,7 @@ class ControlRequest(BaseHTTPRequestHandler):
             self._answer(200, self._control.state())
 
     def _body(self) -> str:
-        """Return the request's body.  Raises ValueError when it is too large, or no text."""
+        """Return the request body. Raises ValueError if it is too large or is not valid UTF-8."""
         size = int(self.headers.get("Content-Length", 0))
         if not 0 <= size <= BODY_BYTES:
             raise ValueError(f"arguments of {size} bytes are not taken")
@@ -151,4 +152,4 @@ class ControlRequest(BaseHTTPRequestHandler):
         self.wfile.write(body)
 
     def log_message(self, format: str, *arguments: Any) -> None:
-        """Write nothing: a test that fails says so itself."""
+        """Disable the request log. A failing test reports its own error."""

@@ -1,4 +1,4 @@
-"""An etcd that was there before the tests and stays when they are over."""
+"""Run tests against an existing server, which the tests neither start nor stop."""
 
 from __future__ import annotations
 
@@ -11,9 +11,10 @@ from pyetcd.testing.any_etcd import AnyEtcd
 
 
 class ExistingEtcd(AnyEtcd):
-    """``Etcd`` at an address of your own: a test has all keys under ``prefix``, and they go with it.
+    """A substitute for ``Etcd`` that uses an existing server. Each test gets a ``prefix``, whose keys ``close``
+    deletes.
 
-    ``refused``: called with the name of what only an etcd of the test's own can do.
+    ``refused`` is called with the name of any attribute that requires an embedded server.
     """
 
     def __init__(self, url: str, refused: Callable[[str], NoReturn]) -> None:
@@ -28,7 +29,7 @@ class ExistingEtcd(AnyEtcd):
 
     @property
     def endpoint(self) -> str:
-        """``host:port``."""
+        """The client address as ``host:port``."""
         return urlsplit(self._url).netloc
 
     def __getattr__(self, name: str) -> Any:
@@ -37,7 +38,7 @@ class ExistingEtcd(AnyEtcd):
         self._refused(name)
 
     def __enter__(self) -> Self:
-        """Begin nothing: it runs."""
+        """Return this object. The server is already running."""
         return self
 
     def start(self) -> Self:
@@ -47,7 +48,7 @@ class ExistingEtcd(AnyEtcd):
         self._refused("stop")
 
     def end(self) -> None:
-        """Delete the keys of the test; the etcd goes on."""
+        """Delete the test's keys. The server keeps running."""
         try:
             self.client().delete_all("")
         finally:

@@ -1,7 +1,7 @@
-"""A child that the application forks takes nothing of the servers in its parent's process.
+"""Keep a forked child process from holding the file descriptors of its parent's embedded servers.
 
-A fork copies every descriptor.  As long as the child has one, the port that the parent has closed takes connections, a
-connection that was cut stays open, and a data directory is locked.
+A fork copies every descriptor. While the child holds a copy, a port that the parent has closed still accepts
+connections, a reset connection stays open, and a data directory stays locked.
 """
 
 from __future__ import annotations
@@ -26,12 +26,12 @@ class Forkable(Protocol):
     """A server that runs in this process."""
 
     def leave_to_parent(self) -> Config:
-        """Leave the server to the parent, in a child, and return what it was started with."""
+        """Detach from the server in a forked child, and return the server's configuration."""
 
 
 running: WeakSet[Forkable] = WeakSet()
 _one_fork = Lock()
-_pipe: list[int] = []  # of the fork under way: ends when the child has let go of everything
+_pipe: list[int] = []  # during a fork, the child closes this pipe after it has released the descriptors
 
 
 def _before() -> None:
@@ -41,11 +41,11 @@ def _before() -> None:
 
 
 def _in_parent() -> None:
-    """Wait for the child: what is closed from now on is closed."""
+    """Wait until the child has released its copies, so that closing a descriptor takes effect from now on."""
     try:
         if _pipe:
             os.close(_pipe.pop())
-            child = select.poll()  # select() knows the first 1024 descriptors only
+            child = select.poll()  # select() supports only the first 1024 descriptors
             child.register(_pipe[0])
             child.poll(PATIENCE_MILLISECONDS)
             os.close(_pipe.pop())
@@ -65,10 +65,11 @@ def _in_child() -> None:
 
 
 def _let_go(configs: list[Config]) -> None:
-    """Put /dev/null in the place of what is the servers'.
+    """Replace the servers' descriptors with /dev/null.
 
-    Closing would give the numbers away, and objects that still know them would close what has them next.  Nor can those
-    take anything from the event loop's list of descriptors, which parent and child share.
+    Closing the descriptors would free their numbers, and stale objects could then close an unrelated file that reuses a
+    number. The replacement also keeps those objects from removing entries from the event loop's descriptor set, which
+    the parent and the child share.
     """
     nothing = os.open(os.devnull, os.O_RDWR)
     for descriptor in list(_held_by(configs)):
@@ -80,7 +81,7 @@ def _held_by(configs: list[Config]) -> Iterator[int]:
     """Return the descriptors of the servers' sockets, and of files in their data directories."""
     ports, files = _Ports(configs), {each for config in configs for each in _files(config)}
     for descriptor in map(int, os.listdir("/dev/fd")):
-        with suppress(OSError):  # of the list itself, which is closed
+        with suppress(OSError):  # the descriptor that listed /dev/fd is already closed
             found = os.fstat(descriptor)
             if ports.have(descriptor) if stat.S_ISSOCK(found.st_mode) else (found.st_dev, found.st_ino) in files:
                 yield descriptor
@@ -95,7 +96,7 @@ def _files(config: Config) -> Iterator[tuple[int, int]]:
 
 
 class _Ports:
-    """Knows the sockets of servers by their ports: no other connection gets one on which somebody listens."""
+    """Recognizes the servers' sockets by port. The kernel never assigns a listening port to another connection."""
 
     def __init__(self, configs: list[Config]) -> None:
         peers = [url for config in configs for url in config.listen_peer_urls]
@@ -108,7 +109,7 @@ class _Ports:
         self._of_members = {url.port for url in peers}
 
     def have(self, descriptor: int) -> bool:
-        """Tell a socket that listens or was accepted, or by which one member has called another."""
+        """Return whether a socket is a listener, an accepted connection, or a connection between members."""
         it = socket.socket(fileno=descriptor)
         try:
             if _port(it.getsockname()) in self._own:

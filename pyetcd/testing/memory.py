@@ -1,4 +1,4 @@
-"""The memory of a member between its starts: all that a disk would have kept."""
+"""In-memory storage that keeps a member's data across restarts, as a disk would."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ from pyetcd.storage.worker import Done
 
 
 class KeptWal(MemoryWal):
-    """A log that has what a start needs: the hard state, and the entries that may not be applied yet."""
+    """An in-memory WAL with what a restart needs: the hard state, and the entries that may not be applied yet."""
 
     def __init__(self) -> None:
         super().__init__()
@@ -26,7 +26,7 @@ class KeptWal(MemoryWal):
         self.entries: list[Entry] = []
 
     def save(self, ready: Ready, done: Done) -> bool:
-        """Keep new entries; those of a new leader replace those of an old one."""
+        """Append entries. Entries from a new leader replace conflicting entries from an earlier leader."""
         if ready.entries:
             first = ready.entries[0].index
             self.entries = [entry for entry in self.entries if entry.index < first] + ready.entries
@@ -34,12 +34,12 @@ class KeptWal(MemoryWal):
         return super().save(ready, done)
 
     def forget(self, applied: int) -> None:
-        """Forget the entries up to ``applied``, which are in the state."""
+        """Discard the entries up to ``applied``, whose changes are already in the database."""
         self.entries = [entry for entry in self.entries if entry.index > applied]
 
 
 class ForgettingCheckpoints(NoCheckpoints):
-    """Keeps a log short."""
+    """Discards applied entries to keep the in-memory WAL short."""
 
     def __init__(self, wal: KeptWal) -> None:
         super().__init__()
@@ -50,7 +50,7 @@ class ForgettingCheckpoints(NoCheckpoints):
 
 
 class MemoryDisk:
-    """The disk of one member; ``load`` is what server.build() wants."""
+    """The simulated disk of one member. Pass ``load`` to the server's ``build`` function."""
 
     def __init__(self) -> None:
         self.wal = KeptWal()
@@ -58,7 +58,7 @@ class MemoryDisk:
         self._identity: tuple[int, int] | None = None
 
     def load(self, config: Config, log: Logger, loop: ServerLoop) -> LoadedState:
-        """Return a new member at first, then the same one again.  Raises ConfigError."""
+        """Create the member on the first call, and reload it on later calls. Raises ConfigError."""
         storage = self._storage(loop.soon)
         if self._identity is None:
             own_id, cluster_id, members = first_members(config)

@@ -1,4 +1,4 @@
-"""The requests of a test kit to its own server: entries in the log, as root makes them, without a connection."""
+"""Internal requests from ``pyetcd.testing`` to its own server. They are proposed as root and bypass the network."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ ROOT = "root"
 
 
 async def propose(parts: MemberParts, field: str, request: Message) -> ApplyResult:
-    """Return the outcome of ``request``; ``field`` is its name in InternalRaftRequest.  Raises EtcdError."""
+    """Propose ``request`` and return its result. ``field`` is its name in InternalRaftRequest. Raises EtcdError."""
     done: asyncio.Future[ApplyResult] = asyncio.get_running_loop().create_future()
 
     def answered(result: Result) -> None:
@@ -39,7 +39,7 @@ async def put_all(parts: MemberParts, items: Iterable[tuple[bytes, bytes]]) -> N
 
 
 async def demand_password(parts: MemberParts, password: str) -> None:
-    """Turn authentication on, with a user ``root``; nothing happens when it is on."""
+    """Create the ``root`` user and enable authentication, unless authentication is already enabled."""
     if parts.member.auth.enabled:
         return
     record = hash_password(password.encode(), LEAST_COST, os.urandom(SALT_BYTES))

@@ -1,4 +1,4 @@
-"""The server's log lines in Python's own logging, where pytest shows those of a test that failed."""
+"""Send the server log to Python's ``logging`` module, so that pytest shows it for a failed test."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from typing import Any
 from pyetcd.operations.logs.logger import Fields, Level, Logger
 
 NAME = "pyetcd"
-logging.getLogger(NAME).addHandler(logging.NullHandler())  # else warnings appear where no logging was set up
+logging.getLogger(NAME).addHandler(logging.NullHandler())  # otherwise warnings print when logging is not configured
 _LEVELS = {
     Level.DEBUG: logging.DEBUG,
     Level.INFO: logging.INFO,
@@ -19,7 +19,7 @@ _LEVELS = {
 
 
 class PythonLog(Logger):
-    """Writes what the logger ``pyetcd`` lets through when the server starts: warnings, if nothing else was set."""
+    """Logs at the level that the ``pyetcd`` logger has when this object is created, which defaults to WARNING."""
 
     __slots__ = ("_target",)
 

@@ -1,4 +1,4 @@
-"""The configuration of an embedded server: etcd's flags, with what suits tests where none is given."""
+"""The configuration of an embedded server: etcd's flags, with defaults that suit tests."""
 
 from __future__ import annotations
 
@@ -11,27 +11,27 @@ from pyetcd.operations.config.validate import check_settings
 from pyetcd.operations.logs.logger import Logger, LogOutput
 
 QUICK = ("--unsafe-no-fsync", "--bcrypt-cost=4")
-"""Flags for speed: no power cut can be tried here, and no password is worth a tenth of a second."""
+"""Flags for speed. Embedded servers cannot simulate power loss, and test passwords do not need a 100 ms hash."""
 OWN_NAMES = ("localhost", "127.0.0.1", "host.docker.internal", "host.containers.internal")
 
 
 def config_of(flags: Sequence[str]) -> Config:
-    """Return the configuration of these flags; of two with one name the last counts.
+    """Build the configuration from ``flags``. If a flag is repeated, the last value applies.
 
-    Raises ConfigError, UsageError.
+    Raises ConfigError or UsageError.
     """
     settings = parse_command_line((*QUICK, *flags))
-    check_settings(settings, Logger(LogOutput([])))  # advice for production
+    check_settings(settings, Logger(LogOutput([])))  # discard the warnings, which are meant for production
     return build_config(settings)
 
 
 def client_flags(url: str) -> list[str]:
-    """Return the flags that say where clients find the member."""
+    """Return the flags that set the member's client URL."""
     return [f"--listen-client-urls={url}", f"--advertise-client-urls={url}"]
 
 
 def peer_flags(name: str, peers: Mapping[str, str]) -> list[str]:
-    """Return the flags of the member ``name``; ``peers``: each member's name and URL for the others."""
+    """Return the cluster flags of the member ``name``. ``peers`` maps each member's name to its peer URL."""
     return [
         f"--name={name}",
         f"--listen-peer-urls={peers[name]}",
@@ -41,9 +41,9 @@ def peer_flags(name: str, peers: Mapping[str, str]) -> list[str]:
 
 
 def closed_to_web_sites(port: int, flags: Sequence[str]) -> list[str]:
-    """Return flags that keep pages in a browser from reading what is in the etcd, as etcd's own defaults do not.
+    """Return flags that prevent websites from reading the server's data through a browser, which etcd's defaults allow.
 
-    Who chooses in ``flags`` where it listens knows by which names it is called.
+    If ``flags`` sets the listen URLs, the host names are not restricted, because only the user knows which names apply.
     """
     cors = f"--cors=http://127.0.0.1:{port}"
     if any(flag.lstrip("-").startswith("listen-client-urls") for flag in flags):

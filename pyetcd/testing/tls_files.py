@@ -1,4 +1,4 @@
-"""The certificates of ``Etcd(tls=True)``: made once per process, gone with it."""
+"""The certificates for ``Etcd(tls=True)``. They are generated once per process and deleted when it exits."""
 
 from __future__ import annotations
 
@@ -13,7 +13,13 @@ CLIENT_NAME = "root"
 
 
 class TLSFiles(NamedTuple):
-    """Paths of PEM files for clients.  With authentication on, the certificate is that of the user ``root``."""
+    """Paths of the PEM files that clients need.
+
+    Attributes:
+        ca: CA certificate that verifies the server.
+        cert: Client certificate. If authentication is enabled, it identifies the ``root`` user.
+        key: Private key of the client certificate.
+    """
 
     ca: str
     cert: str
@@ -36,7 +42,7 @@ def client_files() -> TLSFiles:
 
 
 def server_flags(*, asks_clients: bool) -> list[str]:
-    """Return the server's TLS flags; ``asks_clients``: only those with a certificate are let in."""
+    """Return the server's TLS flags. If ``asks_clients`` is true, the server requires a client certificate."""
     pair, client = _made()
     flags = [f"--cert-file={pair.cert}", f"--key-file={pair.key}"]
     return [*flags, f"--trusted-ca-file={client.ca}"] if asks_clients else flags

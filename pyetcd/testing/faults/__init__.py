@@ -1,1 +1,1 @@
-"""The faults of a real cluster, made to happen to the clients of a test (docs/guides/testing/pytest.md#faults)."""
+"""Fault injection that shows a test's clients the failures of a real cluster (docs/guides/testing/pytest.md#faults)."""

@@ -1,4 +1,4 @@
-"""Stands before every RPC of a server and lets it in, unless a fault waits for it."""
+"""An interceptor that passes each RPC through, unless a fault is scheduled for it."""
 
 from __future__ import annotations
 
@@ -15,21 +15,24 @@ Act = Callable[[Start, Call, tuple[bytes, ...]], Any]
 
 
 class Planned(NamedTuple):
-    """A fault for the next call of ``method`` ("Put"), or of any when that is empty."""
+    """A fault for the next request to ``method``, such as "Put". An empty ``method`` matches any request."""
 
     method: str
     act: Act
 
 
 class CallGate:
-    """A gate before all calls, where each planned fault happens to one.  ``chance``: asked for those without one."""
+    """Applies each planned fault to one request.
+
+    ``chance`` can choose a fault for requests that have no planned fault.
+    """
 
     def __init__(self) -> None:
         self.planned: list[Planned] = []
         self.chance: Callable[[str], Act | None] | None = None
 
     def intercept(self, method: Method, start: Start) -> Start:
-        """Ask the gate before each call of ``method``."""
+        """Wrap the handler of ``method`` so that each request is checked for a fault."""
         return partial(self._start, method.path.rpartition(b"/")[2].decode(), start)
 
     def _start(self, name: str, start: Start, call: Call, *message: bytes) -> Any:
@@ -45,7 +48,7 @@ class CallGate:
 
 
 def refuse(error: EtcdError) -> Act:
-    """Answer with ``error`` and do nothing."""
+    """Return a fault that fails the request with ``error`` without executing it."""
 
     def act(start: Start, call: Call, message: tuple[bytes, ...]) -> None:
         fail(call, error)
@@ -54,7 +57,9 @@ def refuse(error: EtcdError) -> Act:
 
 
 def lose_answer(cut: Callable[[], object]) -> Act:
-    """Do what was asked, and ``cut`` the connection when the answer is ready."""
+    """Return a fault that executes the request, and calls ``cut`` to reset the connection before the response
+    is sent.
+    """
 
     def act(start: Start, call: Call, message: tuple[bytes, ...]) -> Any:
         call.observed = _Cutter(call.observed, cut)
@@ -64,7 +69,7 @@ def lose_answer(cut: Callable[[], object]) -> Act:
 
 
 class _Cutter:
-    """Implements Observed: nothing that is written after ``ended`` gets out."""
+    """Implements Observed. Nothing that is written after ``ended`` reaches the client."""
 
     def __init__(self, before: Observed | None, cut: Callable[[], object]) -> None:
         self._before = before

@@ -1,4 +1,4 @@
-"""``etcd.faults``: one method for everything that can happen to the clients of a cluster."""
+"""``etcd.faults``: one method for each failure that the clients of a cluster can experience."""
 
 from __future__ import annotations
 
@@ -19,13 +19,13 @@ Work = Callable[[EmbeddedMember], Coroutine[Any, Any, object]]
 
 
 class Run(Protocol):
-    """A way to have work done on the loop of the running server, and to wait for it."""
+    """Runs work on the event loop of the running server and waits for the result."""
 
     def __call__(self, work: Work) -> object: ...
 
 
 class Lasting:
-    """A fault that goes on until ``end``, or the end of a ``with`` block."""
+    """An active fault. It lasts until ``end()`` is called or its ``with`` block exits."""
 
     def __init__(self, end: Callable[[], object]) -> None:
         self.end = end
@@ -37,79 +37,126 @@ class Lasting:
 
 
 class Faults:
-    """The faults, each of which begins when its method is called; clients get what official etcd gives them then.
+    """Fault injection for a running server, available as ``Etcd.faults``.
 
-    ``method`` is the name of an RPC, like "Put"; without one the next call of any kind is meant.
+    Each fault starts when its method is called. Clients get the same errors as from upstream etcd in that situation.
+    Every method raises ``RuntimeError`` if the server is not running.
     """
 
     def __init__(self, run: Run) -> None:
         self._run = run
 
-    # -- that last ---------------------------------------------------------------------------------------------------
+    # -- faults that last until they are ended -----------------------------------------------------------------------
 
     def no_leader(self) -> Lasting:
-        """Let reads and writes wait, until their time is up (7 s, or ``etcd.advance(7)``).
+        """Simulate the loss of the leader.
 
-        Clients that ask for a leader hear ``etcdserver: no leader`` at once, their watches after 2.5 s.  A member of a
-        cluster is cut off from the others, which go on without it.
+        Reads and writes block until the request timeout of 7 seconds, which ``etcd.advance(7)`` skips. Clients that
+        require a leader get ``etcdserver: no leader`` immediately, and their watches get it after 2.5 seconds. A member
+        of a multi-node cluster is partitioned from the other members, which continue without it.
+
+        Returns:
+            The active fault. Use it in a ``with`` statement, or call its ``end`` method.
         """
         self._run(leadership.lose)
         return Lasting(lambda: self._run(leadership.elect))
 
     def slow_disk(self, seconds: float) -> Lasting:
-        """Let each write to the disk take that much longer; above 7 s it is ``etcdserver: request timed out``."""
+        """Delay every write to the WAL.
+
+        Args:
+            seconds: Additional time for each write. Above 7 seconds, writes fail with ``etcdserver: request timed
+                out``.
+
+        Returns:
+            The active fault. Use it in a ``with`` statement, or call its ``end`` method.
+        """
         self._run(partial(_set_delay, seconds))
         return Lasting(lambda: self._run(partial(_set_delay, 0.0)))
 
     def full_disk(self) -> Lasting:
-        """Use up the quota: writes get ``etcdserver: mvcc: database space exceeded``, reads and deletes go on."""
+        """Simulate an exceeded storage quota by raising the NOSPACE alarm.
+
+        Puts fail with ``etcdserver: mvcc: database space exceeded``. Reads and deletes still succeed.
+
+        Returns:
+            The active fault. Use it in a ``with`` statement, or call its ``end`` method.
+        """
         self._run(partial(_set_alarm, True))
         return Lasting(lambda: self._run(partial(_set_alarm, False)))
 
     def late_progress(self) -> Lasting:
-        """Send watches no progress notifications, asked for or not, as while a watcher is behind."""
+        """Suppress periodic and requested watch progress notifications, as etcd does while a watcher lags.
+
+        Returns:
+            The active fault. Use it in a ``with`` statement, or call its ``end`` method.
+        """
         self._run(partial(_hold_progress, True))
         return Lasting(lambda: self._run(partial(_hold_progress, False)))
 
     def at_random(self, seed: int, share: float = 0.1) -> Lasting:
-        """Let that share of calls meet a fault; the same calls meet the same ones with the same seed.
+        """Make a random fraction of the requests fail.
 
-        A call is refused, or its answer lost: whether a write was done is then for the client to find out.
+        An affected request is either rejected, or executed with its response dropped. The client must then find out
+        whether a write was applied.
+
+        Args:
+            seed: Random seed. The same seed and the same sequence of requests produce the same faults.
+            share: Fraction of the requests that fail, from 0 to 1.
+
+        Returns:
+            The active fault. Use it in a ``with`` statement, or call its ``end`` method.
         """
         self._run(partial(_set_chance, Random(seed), share))
         return Lasting(lambda: self._run(partial(_set_chance, None, 0.0)))
 
-    # -- of a moment -------------------------------------------------------------------------------------------------
+    # -- one-time faults ---------------------------------------------------------------------------------------------
 
     def change_leader(self) -> None:
-        """Begin a new term, in a cluster with another leader.  Reads under way get ``etcdserver: leader changed``.
+        """Start a new Raft term. In a multi-node cluster, another member becomes the leader.
 
-        Raises NotLeader when this member does not lead, and Timeout when no other takes over.
+        Reads that are in flight fail with ``etcdserver: leader changed``.
+
+        Raises:
+            NotLeader: If this member is not the leader.
+            Timeout: If no other member takes over.
         """
         self._run(leadership.change)
 
     def compact(self) -> None:
-        """Forget all history: older revisions are ``etcdserver: mvcc: required revision has been compacted``."""
+        """Compact the revision history up to the current revision.
+
+        Requests for older revisions fail with ``etcdserver: mvcc: required revision has been compacted``.
+        """
         self._run(_compact)
 
     def cancel_watches(self) -> None:
-        """Tell every watch that a compaction has overtaken it, as one that reads too slowly."""
+        """Compact the history and cancel every watch as compacted, as etcd does to a watcher that is too slow."""
         self._run(_overtake_watches)
 
     def cut_connections(self) -> None:
-        """Reset all connections; new ones are taken."""
+        """Reset all client connections. The server still accepts new connections."""
         self._run(_cut)
 
     def expire_tokens(self) -> None:
-        """Forget all logins: clients must log in again, ``etcdserver: invalid auth token``."""
+        """Invalidate all auth tokens. Clients get ``etcdserver: invalid auth token`` and must authenticate again."""
         self._run(_forget_tokens)
 
     def lose_answer(self, method: str = "") -> None:
-        """Carry the next call out, and cut all connections instead of its answer."""
+        """Execute the next request, and then reset all connections instead of sending the response.
+
+        Args:
+            method: Name of the RPC to affect, such as "Put". If empty, the next request of any kind is affected.
+        """
         self._run(lambda on: _plan(on, method, lose_answer(on.server.ports.abort)))
 
     def refuse(self, error: EtcdError, method: str = "") -> None:
-        """Answer the next call with ``error``, of pyetcd.errors, in etcd's words, and do not carry it out."""
+        """Fail the next request without executing it.
+
+        Args:
+            error: An exception instance from ``pyetcd.errors``. The client gets etcd's status and message for it.
+            method: Name of the RPC to affect, such as "Put". If empty, the next request of any kind is affected.
+        """
         self._run(lambda on: _plan(on, method, refuse(error)))
 
 
@@ -132,7 +179,7 @@ async def _compact(on: EmbeddedMember) -> None:
     try:
         await propose(on.parts, "compaction", rpc.CompactionRequest(revision=on.parts.member.store.revision))
     except Compacted:
-        """Nothing was written since the last time."""
+        """Nothing was written since the last compaction."""
 
 
 async def _overtake_watches(on: EmbeddedMember) -> None:

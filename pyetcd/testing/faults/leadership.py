@@ -1,4 +1,4 @@
-"""Members without their leader: one alone as if it could not reach a majority, one among others cut off from them."""
+"""Leadership faults. A single node acts as if it had lost its quorum, and a cluster member is partitioned."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from pyetcd.testing.embedded_member import POLL_SECONDS, EmbeddedMember
 
 
 async def lose(embedded: EmbeddedMember) -> None:
-    """Let reads and writes wait from now on; those with the header ``hasleader`` are refused."""
+    """Make reads and writes block. Requests with the ``hasleader`` header are rejected."""
     if embedded.server.peers is None:
         await _depose(embedded)
     else:
@@ -21,17 +21,17 @@ async def lose(embedded: EmbeddedMember) -> None:
 
 
 async def elect(embedded: EmbeddedMember) -> None:
-    """End ``lose``.  A member alone leads at once, and reads that waited end with ``leader changed``."""
+    """Undo ``lose``. A single node becomes the leader immediately, and blocked reads fail with ``leader changed``."""
     if embedded.server.peers is None:
         embedded.parts.member.engine.campaign()
         await _followed(embedded)
     else:
         for way in ("send", "received"):
-            vars(embedded.server.peers).pop(way, None)  # a member that was started again meanwhile is not cut off
+            vars(embedded.server.peers).pop(way, None)  # a member that has restarted is no longer partitioned
 
 
 async def change(embedded: EmbeddedMember) -> None:
-    """Begin another term.  Raises NotLeader, and Timeout when no other member takes over."""
+    """Start a new term. Raises NotLeader, or Timeout if no other member takes over."""
     member = embedded.parts.member
     if not member.is_leader:
         raise NotLeader
@@ -60,7 +60,7 @@ async def _depose(embedded: EmbeddedMember) -> None:
 
 
 async def _followed(embedded: EmbeddedMember) -> None:
-    """Wait until the member has noticed, and everything that goes by its leader."""
+    """Wait until the member has seen the leader change, and update the components that depend on the leader."""
     member = embedded.parts.member
     member.tick()
     while member.leader != member.engine.leader or member.engine.role is Role.CANDIDATE:
@@ -69,7 +69,7 @@ async def _followed(embedded: EmbeddedMember) -> None:
 
 
 async def _cut_off(embedded: EmbeddedMember) -> None:
-    """Lose what members send each other, both ways, until the silence is noticed."""
+    """Drop peer messages in both directions, and tick until the member notices that it has no leader."""
     peers: Any = embedded.server.peers
     peers.send = peers.received = lambda *_: None
     member = embedded.parts.member

@@ -1,4 +1,4 @@
-"""The end of leases whose time has come, without waiting for the next look at them."""
+"""Expire overdue leases immediately, without waiting for the next expiry check."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from pyetcd.testing.own_requests import propose
 
 
 async def advance(embedded: EmbeddedMember, seconds: float) -> list[int]:
-    """Let it be that much later; return the leases that had to end by then, and have ended."""
+    """Advance the clock, revoke the leases that are now overdue, and return their IDs."""
     lessor, loop = embedded.parts.member.lessor, embedded.loop
     loop.advance(seconds)
     now = lessor.read_until = loop.now()
@@ -25,7 +25,7 @@ async def advance(embedded: EmbeddedMember, seconds: float) -> list[int]:
 
 
 async def tell_ended(embedded: EmbeddedMember, leases: Collection[int]) -> None:
-    """Let clients know, before they renew these leases: on their streams, or in this process."""
+    """Notify clients before their next renewal, both on their keepalive streams and directly within this process."""
     embedded.renewals.tell_ended(leases)
     ended.ids.update(leases)
 
@@ -34,4 +34,4 @@ async def _revoke(parts: MemberParts, lease: int) -> None:
     try:
         await propose(parts, "lease_revoke", rpc.LeaseRevokeRequest(ID=lease))
     except LeaseNotFound:
-        """The member's own look at its leases came first."""
+        """The member's own expiry check revoked the lease first."""

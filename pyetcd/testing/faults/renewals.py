@@ -1,4 +1,4 @@
-"""Streams on which clients renew leases: they hear at once that a lease has ended, without asking for it again."""
+"""Track keepalive streams, so that clients can be notified of an expired lease before their next renewal."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ PATH = b"/etcdserverpb.Lease/LeaseKeepAlive"
 
 
 class RenewalStream:
-    """A stream, and the leases that were renewed on it: clients may take any answer for one of theirs."""
+    """A keepalive stream and the leases renewed on it. A client may assume that every response is for its own lease."""
 
     def __init__(self, session: KeepAliveSession) -> None:
         self.session = session
@@ -27,13 +27,13 @@ class RenewalStream:
         self.half_close = session.half_close
 
     def message(self, body: bytes) -> None:
-        with suppress(DecodeError):  # the session answers that
+        with suppress(DecodeError):  # the session reports the malformed message
             self.leases.add(rpc.LeaseKeepAliveRequest.FromString(body).ID)
         self.session.message(body)
 
 
 class RenewalStreams:
-    """The streams of renewals of one server, from its first one on."""
+    """Tracks all keepalive streams of one server."""
 
     def __init__(self, parts: MemberParts) -> None:
         self._member = parts.member
@@ -52,7 +52,7 @@ class RenewalStreams:
         return [stream for stream in self._streams if stream.session in self._open]
 
     def tell_ended(self, leases: Collection[int]) -> None:
-        """Send what official etcd answers to the next renewal: no TTL."""
+        """Send the response that etcd would send to the next renewal of each lease, which has no TTL."""
         head = self._member.header(self._member.store.revision)
         for stream in self._living():
             for lease in stream.leases.intersection(leases):

@@ -1,4 +1,4 @@
-"""A write-ahead log whose disk can be slow."""
+"""A WAL wrapper that simulates a slow disk."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from pyetcd.storage.worker import Done
 
 
 class SlowWal:
-    """``wal``, with ``seconds`` more for each write."""
+    """Wraps ``wal`` and delays the completion of each write by ``seconds``."""
 
     def __init__(self, wal: Any, loop: EventLoop) -> None:
         self.seconds = 0.0
