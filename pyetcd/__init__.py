@@ -1,1 +1,1 @@
-"""pyetcd: an etcd member in Python, bit for bit on the wire."""
+"""pyetcd: an etcd-compatible key-value store written in Python."""

@@ -1,4 +1,4 @@
-"""Cluster versions: major and minor only, and the rules of a downgrade (docs/protocol/maintenance.md#downgrade)."""
+"""Cluster versions (major and minor only) and the rules for downgrades (docs/protocol/maintenance.md#downgrade)."""
 
 from __future__ import annotations
 
@@ -15,28 +15,28 @@ _INT64: Final = 1 << 63
 
 
 class ClusterVersion(NamedTuple):
-    """The version that members agree on; ordered as versions are."""
+    """The version that the members agree on. Instances compare in version order."""
 
     major: int
     minor: int
 
     def __str__(self) -> str:
-        """Return the version as it is stored and sent: with a patch level of zero."""
+        """Return the form that is stored and sent, which has a patch level of zero."""
         return f"{self.major}.{self.minor}.0"
 
     @property
     def short(self) -> str:
-        """The version as it is shown: ``3.7``."""
+        """The display form, such as ``3.7``."""
         return f"{self.major}.{self.minor}"
 
     @property
     def downgrade_target(self) -> ClusterVersion:
-        """The only version a cluster of this one may go down to."""
+        """The only version to which a cluster of this version can be downgraded."""
         return ClusterVersion(self.major, self.minor - 1)
 
 
 def parse_release(text: str) -> ClusterVersion:
-    """Return major and minor of a semantic version; raises ValueError for anything else."""
+    """Return the major and minor parts of a semantic version. Raises ValueError for any other string."""
     found = _SEMANTIC.fullmatch(text)
     if found is None or any(int(number) >= _INT64 for number in found.group(1, 2, 3)):
         raise ValueError(f"{text} is not in dotted-tri format")
@@ -44,7 +44,7 @@ def parse_release(text: str) -> ClusterVersion:
 
 
 def parse_target(text: str) -> ClusterVersion:
-    """Return the version in ``X.Y`` or in a semantic version; raises WrongDowngradeVersionFormat."""
+    """Parse ``X.Y`` or a semantic version. Raises WrongDowngradeVersionFormat."""
     for written in (text, text + ".0"):
         with suppress(ValueError):
             return parse_release(written)
@@ -52,17 +52,20 @@ def parse_target(text: str) -> ClusterVersion:
 
 
 def parse_stored(text: str) -> ClusterVersion:
-    """Return the version that ``str(version)`` has written; raises ValueError for anything else."""
+    """Parse the output of ``str(version)``. Raises ValueError for any other string."""
     major, minor, _ = text.split(".")
     return ClusterVersion(int(major), int(minor))
 
 
 FIRST_VERSION: Final = ClusterVersion(3, 0)
-"""The version of a new cluster, until every member has told its release."""
+"""The version of a new cluster until every member has reported its own version."""
 
 
 class Downgrade(NamedTuple):
-    """A downgrade job: the cluster may be taken over by servers of ``target`` (``3.6.0``; empty when not enabled)."""
+    """A downgrade job, which allows servers of version ``target``, such as ``3.6.0``.
+
+    The target is empty if disabled.
+    """
 
     enabled: bool = False
     target: str = ""
@@ -82,10 +85,12 @@ NO_DOWNGRADE: Final = Downgrade()
 def next_version(
     agreed: ClusterVersion | None, servers: ClusterVersion | None, job: Downgrade
 ) -> ClusterVersion | None:
-    """Return the version that the leader should propose now, None when it may stay as it is.
+    """Return the cluster version that the leader should propose, or None if no change is needed.
 
-    agreed   the present cluster version, None before the first
-    servers  the lowest release among the members, None when one of them cannot be asked
+    Args:
+        agreed: The current cluster version, or None if there is none yet.
+        servers: The lowest version among the members, or None if a member cannot be reached.
+        job: The current downgrade job.
     """
     if agreed is None:
         return servers or FIRST_VERSION

@@ -1,4 +1,4 @@
-"""Files that survive a power cut: replaced whole, for the owner's eyes only."""
+"""Files that survive power loss. They are replaced atomically and are readable only by their owner."""
 
 from __future__ import annotations
 
@@ -9,14 +9,14 @@ from .errors import naming
 
 
 def write_whole(path: Path, text: str) -> None:
-    """Write a file that holds either the old text or the new one, whatever happens; raises OSError with its name."""
+    """Replace a file atomically and durably. Raises OSError with the file name."""
     with naming(path):
         replace(path, text)
         sync_folder(path.parent)
 
 
 def replace(path: Path, text: str) -> None:
-    """Put a synced file in the place of ``path``; raises OSError, and then nothing has changed."""
+    """Replace ``path`` with a synced file. Raises OSError, in which case ``path`` is unchanged."""
     path.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
     scratch = path.with_name(path.name + ".new")
     descriptor = os.open(scratch, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, 0o600)
@@ -32,13 +32,13 @@ def replace(path: Path, text: str) -> None:
 
 
 def append_line(path: Path, text: str) -> None:
-    """Add a line to a file, which is made when it is missing; it is not synced."""
+    """Append a line to a file, and create the file if it is missing. The write is not synced."""
     with open(os.open(path, os.O_WRONLY | os.O_CREAT | os.O_APPEND, 0o600), "w") as file:
         file.write(text + "\n")
 
 
 def sync_folder(path: Path) -> None:
-    """Make renames in a folder durable."""
+    """Sync a directory, so that renames in it are durable."""
     descriptor = os.open(path, os.O_RDONLY)
     try:
         os.fsync(descriptor)

@@ -1,6 +1,7 @@
-"""Leases that ended because a test has moved the time of their server.
+"""Leases that expired because a test advanced the server's clock.
 
-A client renews its lease every few seconds, and would hear of the end only then.  One in the same process polls this.
+A client renews its lease every few seconds and would notice the expiry only then. A client in the same process polls
+this module to notice it sooner.
 """
 
 from __future__ import annotations
@@ -9,9 +10,10 @@ from math import inf
 
 
 class EndedLeases:
-    """The ids of such leases.
+    """The IDs of the leases that a test has expired.
 
-    Clients poll them every ``look_seconds``: never, unless pyetcd.testing runs a server in this process.
+    Clients poll ``ids`` every ``look_seconds``. The interval is infinite unless pyetcd.testing runs a server in this
+    process.
     """
 
     def __init__(self) -> None:

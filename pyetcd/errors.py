@@ -1,6 +1,7 @@
-"""The errors of the core, grouped by whose fault they are; api/rpc/errors.py has each one's form on the wire.
+"""The exceptions of the server and the client, grouped by cause.
 
-Nothing here knows gRPC.  The names are etcd's own without the ``Err`` prefix (docs/protocol/errors.md).
+The names are those of etcd's errors without the ``Err`` prefix (docs/protocol/errors.md). This module does not depend
+on gRPC. ``api/rpc/errors.py`` defines the status code and message of each exception.
 """
 
 from __future__ import annotations
@@ -10,297 +11,303 @@ from contextlib import contextmanager
 
 
 class EtcdError(Exception):
-    """Base of every error that travels to a client as a status."""
+    """Base class of every error that a client can receive as a gRPC status."""
 
 
-# -- the request is wrong, whatever the state of the store ------------------------------------------------------
+# -- invalid requests, regardless of the state of the store -----------------------------------------------------
 
 
 class BadRequest(EtcdError):
-    """The client has made a mistake that shows in the request alone."""
+    """Base class of errors for a request that is invalid regardless of the state of the store."""
 
 
 class EmptyKey(BadRequest):
-    """A key is required and was not given."""
+    """The request has an empty key."""
 
 
 class KeyNotFound(BadRequest):
-    """ignore_value or ignore_lease on a missing key; also an operation without any request in it."""
+    """A put set ``ignore_value`` or ``ignore_lease`` for a missing key, or a transaction operation is empty."""
 
 
 class ValueProvided(BadRequest):
-    """ignore_value together with a value."""
+    """A put set both ``ignore_value`` and a value."""
 
 
 class LeaseProvided(BadRequest):
-    """ignore_lease together with a lease."""
+    """A put set both ``ignore_lease`` and a lease."""
 
 
 class TooManyOps(BadRequest):
-    """More operations in one transaction than --max-txn-ops."""
+    """The transaction has more operations than ``--max-txn-ops`` allows."""
 
 
 class DuplicateKey(BadRequest):
-    """One transaction would change a key twice."""
+    """The transaction would modify the same key twice."""
 
 
 class InvalidSortOption(BadRequest):
-    """A sort order or target outside the enumeration."""
+    """The sort order or sort target is not a valid enum value."""
 
 
 class InvalidClientAPIVersion(BadRequest):
-    """Metadata client-api-version is not UTF-8."""
+    """The ``client-api-version`` metadata is not valid UTF-8."""
 
 
 class RequestTooLarge(BadRequest):
-    """The log entry would exceed --max-request-bytes."""
+    """The request's log entry would exceed ``--max-request-bytes``."""
 
 
 class LeaseTTLTooLarge(BadRequest):
-    """A lease may last 9,000,000,000 seconds at most."""
+    """The requested TTL exceeds the maximum of 9,000,000,000 seconds."""
 
 
 class UserEmpty(BadRequest):
-    """No user name was given; or authentication is on and the caller showed no token."""
+    """The user name is empty, or authentication is enabled and the request has no auth token."""
 
 
 class RoleEmpty(BadRequest):
-    """No role name was given."""
+    """The role name is empty."""
 
 
 class PermissionNotGiven(BadRequest):
-    """RoleGrantPermission without a permission."""
+    """A RoleGrantPermission request has no permission."""
 
 
 class PasswordTooLong(BadRequest):
-    """bcrypt takes no more than 72 bytes."""
+    """The password exceeds bcrypt's limit of 72 bytes."""
 
     def __init__(self) -> None:
-        super().__init__("bcrypt: password length exceeds 72 bytes")  # on the wire: Unknown, with this text
+        super().__init__("bcrypt: password length exceeds 72 bytes")  # sent with status Unknown
 
 
 class BadMemberURLs(BadRequest):
-    """Peer URLs of a new member are missing or do not parse."""
+    """The peer URLs of a new member are missing or invalid."""
 
 
 class WrongDowngradeVersionFormat(BadRequest):
-    """A downgrade target that is no version."""
+    """The downgrade target is not a valid version."""
 
 
 class InvalidDowngradeTargetVersion(BadRequest):
-    """A downgrade goes one minor release down, nowhere else."""
+    """The downgrade target is not exactly one minor version below the cluster version."""
 
 
 class UnknownMethod(BadRequest):
-    """An action outside the enumeration."""
+    """The requested action is not a valid enum value."""
 
     def __init__(self) -> None:
-        super().__init__("etcdserver: unknown method")  # on the wire: Unknown, with this text
+        super().__init__("etcdserver: unknown method")  # sent with status Unknown
 
 
-# -- the request does not fit the state -------------------------------------------------------------------------
+# -- requests that conflict with the current state --------------------------------------------------------------
 
 
 class StateConflict(EtcdError):
-    """A valid request that the present state refuses."""
+    """Base class of errors for a valid request that conflicts with the server's current state."""
 
 
 class Compacted(StateConflict):
-    """The revision asked for has been compacted."""
+    """The requested revision has been compacted."""
 
     revision = 0
-    """The oldest revision that is left, for clients, where the server says it."""
+    """The oldest revision that is still available, if the server reported it to the client, and otherwise 0."""
 
 
 class FutureRevision(StateConflict):
-    """The revision asked for does not exist yet."""
+    """The requested revision does not exist yet."""
 
 
 class LeaseNotFound(StateConflict):
-    """No lease of that id."""
+    """No lease has this ID. The lease may have expired or been revoked."""
 
 
 class LeaseExists(StateConflict):
-    """A lease of that id is there already."""
+    """A lease with this ID already exists."""
 
 
 class MemberNotFound(StateConflict):
-    """No member of that id, or one that was removed."""
+    """No member has this ID, or the member was removed."""
 
 
 class MemberExists(StateConflict):
-    """A member of that id is there already."""
+    """A member with this ID already exists."""
 
 
 class PeerURLExists(StateConflict):
-    """Another member has that peer URL."""
+    """Another member already uses this peer URL."""
 
 
 class TooManyLearners(StateConflict):
-    """Another learner would exceed --max-learners."""
+    """Adding another learner would exceed ``--max-learners``."""
 
 
 class MemberNotLearner(StateConflict):
-    """Only learners are promoted."""
+    """The member cannot be promoted because it is not a learner."""
 
 
 class LearnerNotReady(StateConflict):
-    """The learner's log is too far behind to vote."""
+    """The learner cannot be promoted because its Raft log is too far behind the leader's."""
 
 
 class LearnerRefuses(StateConflict):
-    """A learner answers next to nothing until it is a voter."""
+    """The request was sent to a learner, which rejects most requests until it is promoted.
+
+    This class is also exported as ``NotSupportedForLearner``.
+    """
 
 
 class NotEnoughStarted(StateConflict):
-    """The started voters that remain would be no quorum."""
+    """After the membership change, too few started voting members would remain for a quorum."""
 
 
 class UnhealthyCluster(StateConflict):
-    """Too few members are connected for a change of the membership."""
+    """Too few members are connected to change the membership safely."""
 
 
 class ClusterVersionUnavailable(StateConflict):
-    """The members have not agreed on a version yet."""
+    """The members have not agreed on a cluster version yet."""
 
 
 class DowngradeInProcess(StateConflict):
-    """A downgrade is enabled already."""
+    """A downgrade is already in progress."""
 
 
 class NoSpace(StateConflict):
-    """The backend quota is used up (or its alarm is set)."""
+    """The storage quota is exceeded, or the NOSPACE alarm is active."""
 
 
 class Corrupt(StateConflict):
-    """The CORRUPT alarm is set."""
+    """The cluster's CORRUPT alarm is active, typically because the members' data hashes differ.
+
+    Compare ``DamagedState``, which means that one member cannot read its own database.
+    """
 
 
 class TooManyRequests(StateConflict):
-    """Too many proposals wait to be applied."""
+    """Too many proposals are waiting to be applied."""
 
 
 class NotLeader(StateConflict):
-    """Only the leader can do this."""
+    """The request must be sent to the leader."""
 
 
 class BadLeaderTransferee(StateConflict):
-    """Leadership cannot go to that member."""
+    """Leadership cannot be transferred to this member."""
 
 
 class NotPrimaryLessor(StateConflict):
-    """Only the leader renews leases and knows how long they last."""
+    """The member is not the leader, so it cannot renew leases or report their remaining TTL."""
 
     def __init__(self) -> None:
-        super().__init__("not a primary lessor")  # on the wire: Unknown, with this text
+        super().__init__("not a primary lessor")  # sent with status Unknown
 
 
-# -- who may do what --------------------------------------------------------------------------------------------
+# -- authentication and authorization ---------------------------------------------------------------------------
 
 
 class Denied(StateConflict):
-    """Authentication says no."""
+    """Base class of authentication and authorization failures."""
 
 
 class InvalidAuthToken(Denied):
-    """The token is unknown, has ended or was not signed by us."""
+    """The auth token is unknown, has expired or has an invalid signature."""
 
 
 class PermissionDenied(Denied):
-    """The caller is known and may not do this."""
+    """The user is authenticated but lacks the permission for this request."""
 
 
 class AuthOldRevision(Denied):
-    """Users or roles have changed since the caller logged in."""
+    """Users or roles have changed since the auth token was issued. Authenticate again."""
 
 
 class AuthFailed(Denied):
-    """Wrong user or password."""
+    """The user name or password is incorrect."""
 
 
 class NoPasswordUser(Denied):
-    """A password was given for a user that has none."""
+    """A password was supplied for a user that has no password."""
 
-    def __init__(self) -> None:  # on the wire: Unknown, with this text
+    def __init__(self) -> None:  # sent with status Unknown
         super().__init__("auth: authentication failed, password was given for no password user")
 
 
 class VerifyOnly(Denied):
-    """The member knows only the public half of the key that signs tokens."""
+    """The member cannot issue auth tokens because it has only the public key."""
 
     def __init__(self) -> None:
-        super().__init__("auth: token signing attempted with verify-only key")  # on the wire: Unknown, with this text
+        super().__init__("auth: token signing attempted with verify-only key")  # sent with status Unknown
 
 
 class InvalidKey(Denied):
-    """The key that signs tokens does not fit the method; the text says why (on the wire: Unknown)."""
+    """The token signing key does not match the signing method. The message is sent with status Unknown."""
 
 
 class AuthNotEnabled(StateConflict):
-    """No user can log in while authentication is off."""
+    """The client tried to authenticate, but authentication is disabled."""
 
 
 class InvalidAuthManagement(StateConflict):
-    """The change would lock root out, or the permission's range is none."""
+    """The change would lock out the ``root`` user, or the permission has an invalid key range."""
 
 
 class RootUserNotFound(StateConflict):
-    """Authentication needs a user root."""
+    """Authentication cannot be enabled because the ``root`` user does not exist."""
 
 
 class RootRoleNotGranted(StateConflict):
-    """Authentication needs a user root that holds the role root."""
+    """Authentication cannot be enabled because the ``root`` user does not have the ``root`` role."""
 
 
 class UserExists(StateConflict):
-    """A user of that name is there already."""
+    """A user with this name already exists."""
 
 
 class UserNotFound(StateConflict):
-    """No user of that name."""
+    """No user has this name."""
 
 
 class RoleExists(StateConflict):
-    """A role of that name is there already."""
+    """A role with this name already exists."""
 
 
 class RoleNotFound(StateConflict):
-    """No role of that name."""
+    """No role has this name."""
 
 
 class RoleNotGranted(StateConflict):
-    """The user does not hold that role."""
+    """The user does not have this role."""
 
 
 class PermissionNotGranted(StateConflict):
-    """The role has no permission on exactly that range."""
+    """The role has no permission for exactly this key range."""
 
 
-# -- the server's own trouble -----------------------------------------------------------------------------------
+# -- the server is unavailable ----------------------------------------------------------------------------------
 
 
 class Unavailable(EtcdError):
     """The member cannot serve the request at the moment.
 
-    Retrying a write is not always safe: ``pyetcd.client.Unanswered`` is a subclass, and it means that the write may
-    have been applied. Catch ``Unanswered`` before ``Unavailable``.
+    Retrying a write is not always safe. ``pyetcd.client.OutcomeUnknown`` is a subclass, and it means that the write may
+    have been applied. Catch ``OutcomeUnknown`` before ``Unavailable``.
     """
 
 
 class NoLeader(Unavailable):
-    """There is no leader and the caller insisted on one."""
+    """The member has no leader, and the request required one."""
 
 
 class LeaderChanged(Unavailable):
-    """Another leader was elected while a read waited for the word of the one before."""
+    """The leader changed while a read was waiting for confirmation from the previous leader."""
 
 
 class ProposalDropped(Unavailable):
-    """The leader is handing its leadership over, and takes nothing (on the wire: Unknown)."""
+    """The leader dropped the proposal because it is transferring leadership. This is sent with status Unknown."""
 
 
 class DeadlineExceeded(Unavailable):
-    """There was no leader until the request timeout had passed."""
+    """No leader was elected before the request timed out."""
 
 
 class Stopped(Unavailable):
@@ -312,7 +319,7 @@ class Timeout(Unavailable):
 
 
 class LeaderFailed(Timeout):
-    """The proposal was not applied in time, perhaps because the leader before this one failed."""
+    """The proposal timed out, possibly because the previous leader failed."""
 
 
 class ApplyWaitTimeout(Timeout):
@@ -320,44 +327,60 @@ class ApplyWaitTimeout(Timeout):
 
 
 class ConnectionLost(Timeout):
-    """The proposal was not applied in time, perhaps because a connection between leader and members was lost."""
+    """The proposal timed out, possibly because the connection between the leader and other members was lost."""
 
 
 class DiskFailure(Unavailable):
-    """The log could not be written; nothing that waits for it was acknowledged."""
+    """The WAL could not be written. No request that depended on the write was acknowledged."""
 
 
 class DamagedState(DiskFailure):
-    """The stored state cannot be read back; the member's newest values are in memory and go on being served."""
+    """The member cannot read its own database. It continues to serve the latest values, which are in memory.
+
+    Restore the member from a snapshot. Compare ``Corrupt``, which reports the cluster-wide CORRUPT alarm.
+    """
 
 
 class SingleVoterOnly(Unavailable):
-    """A second voter would be needed for every commit, and without the engine of raftcore/ none can be reached."""
+    """The change would add a second voting member, which requires the Raft extension (``raftcore/``)."""
 
 
 class Fenced(Unavailable):
-    """The member takes no writes now: it mirrors another cluster, which takes them, or is about to be switched over."""
+    """The member rejects writes because it mirrors another cluster, which is the primary, or a cutover is in
+    progress.
+    """
 
 
 class Migrating(Unavailable):
-    """Members cannot be added: official ones end at the first log entry that a mirror writes, and at each start."""
+    """Members cannot be added to a mirror. etcd members would crash on the mirror's log entries, at every start."""
 
 
-# -- for people -------------------------------------------------------------------------------------------------
+# -- error formatting -------------------------------------------------------------------------------------------
 
 
 def sentence(error: BaseException) -> str:
-    """Return an error's text for people, with the file it is about: ``certs/ca.pem: No such file or directory``."""
+    """Format an error for display, including the affected file.
+
+    Args:
+        error: Any exception.
+
+    Returns:
+        A message such as ``certs/ca.pem: No such file or directory``.
+    """
     if isinstance(error, OSError) and error.strerror:
         return f"{error.filename}: {error.strerror}" if error.filename else error.strerror
     if isinstance(error, LookupError) and error.args:
-        return str(error.args[0])  # str() of a KeyError has quotes around it
+        return str(error.args[0])  # str() of a KeyError adds quotes
     return str(error) or type(error).__name__
 
 
 @contextmanager
 def naming(path: object) -> Iterator[None]:
-    """Put the name of a file into errors of the disk: a write by itself leaves it out."""
+    """Add a file name to any ``OSError`` in the block that has none, such as an error from a write.
+
+    Args:
+        path: File name to add.
+    """
     try:
         yield
     except OSError as error:
@@ -367,9 +390,16 @@ def naming(path: object) -> Iterator[None]:
 
 
 def reason(error: BaseException) -> str:
-    """Return the cause of an error without its file, in lower case as Go has it: ``permission denied``."""
+    """Format the cause of an error in lowercase and without the file name, as Go does.
+
+    Args:
+        error: Any exception.
+
+    Returns:
+        A message such as ``permission denied``.
+    """
     return (getattr(error, "strerror", None) or str(error) or type(error).__name__).lower()
 
 
 class ConfigError(Exception):
-    """The configuration cannot be used; the text is what etcd logs as ``failed to verify flags``."""
+    """The configuration is invalid. The message matches what etcd logs with ``failed to verify flags``."""

@@ -1,8 +1,12 @@
-"""One thread's time and turns, as code that does not know Twisted sees them.
+"""The clock and scheduler of an event loop, for code that does not depend on Twisted.
 
-``transport/net/turns.py`` is an EventLoop on any reactor, for connections; ``server/server_loop.py`` one server's part
-of a reactor, whose timers end with it; ``testing/movable_time.py`` the same with a clock that a test moves.  Tests of
-the core step their own.  Below all of them runs ``transport/net/reactor``.
+There are three implementations, all on top of ``transport/net/reactor``:
+
+- ``transport/net/turns.py`` adapts any reactor, for connections.
+- ``server/server_loop.py`` belongs to one server, and its timers are cancelled when that server stops.
+- ``testing/movable_time.py`` adds a clock that a test can advance.
+
+Tests of the core use their own loops, which they step manually.
 """
 
 from __future__ import annotations
@@ -17,39 +21,39 @@ T = TypeVar("T")
 
 
 class EventLoop(Protocol):
-    """One thread's time and turn-taking."""
+    """The clock and scheduler of a single-threaded event loop."""
 
     @property
     def now(self) -> Callable[[], float]:
-        """Returns monotonic seconds."""
+        """A function that returns the monotonic time in seconds."""
 
     @property
     def soon(self) -> Callable[[Callable[[], object]], object]:
-        """Runs an action in the next turn: after everything that is readable now has been read."""
+        """A function that schedules an action for the next loop iteration, after all readable input has been read."""
 
     def later(self, seconds: float, action: Callable[[], object]) -> Callable[[], None]:
-        """Run ``action`` after ``seconds``; the result cancels it, and may be called at any time."""
+        """Run ``action`` after ``seconds``. Return a function that cancels it and is safe to call at any time."""
 
 
 class WaitingCall(Protocol):
-    """A call whose client waits for an answer, while ``open`` is True."""
+    """A request whose client is waiting for a response as long as ``open`` is True."""
 
     @property
     def open(self) -> bool: ...
 
     def abandon(self, code: int, text: str) -> object:
-        """End the call from outside: its client gets a status, its handler is told to stop."""
+        """Abort the request. The client receives the status, and the handler is told to stop."""
 
 
 INTERNAL_ERROR: Final = (13, "internal error")
-"""gRPC's status for a call whose handler has failed in a way not foreseen."""
+"""The gRPC status for a request whose handler failed unexpectedly."""
 
 
 def for_call(call: WaitingCall | None, action: Callable[..., object]) -> Callable[..., None]:
-    """Return ``action`` as work that is done for ``call``: should it raise, the call ends.
+    """Wrap ``action`` so that the request ``call`` fails if the action raises an exception.
 
-    Whoever schedules work for a call says so with this, or with an argument ``call``; else its client would wait for
-    ever.  The exception goes on to the loop, which logs it.
+    Code that schedules work for a request must use this function or pass a ``call`` argument. Otherwise, an exception
+    would leave the client waiting forever. The exception propagates to the event loop, which logs it.
     """
 
     def run(*arguments: Any) -> None:
@@ -69,10 +73,11 @@ def run_in_slices(
     done: Callable[[T | EtcdError], object],
     call: WaitingCall | None = None,
 ) -> None:
-    """Take one of ``steps`` a turn, so that all else has its turn in between, until one gives the result.
+    """Run one of ``steps`` per event loop iteration until a step yields a result, so that other work can run in
+    between.
 
-    ``done`` is called with it, or with the EtcdError that a step raised; nothing more happens once ``call``, for which
-    this is done, has ended.
+    ``done`` receives the result, or the EtcdError that a step raised. If the request ``call`` ends first, the remaining
+    steps and ``done`` are skipped.
     """
     if call is not None and not call.open:
         return

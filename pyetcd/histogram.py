@@ -1,4 +1,4 @@
-"""Histograms of durations in the buckets that etcd's metrics use; plain numbers, for the metrics to export."""
+"""Duration histograms with the buckets of etcd's metrics. They hold plain counters, which the metrics export."""
 
 from __future__ import annotations
 
@@ -19,7 +19,10 @@ BOUNDS: Final = exponential_buckets(0.001, 14)
 
 
 class Histogram:
-    """A histogram: ``counts[i]`` values were at most ``bounds[i]``, the last one counts the larger ones."""
+    """A histogram.
+
+    ``counts[i]`` counts the bucket with upper bound ``bounds[i]``, and the last count is the overflow.
+    """
 
     __slots__ = ("bounds", "counts", "total")
 
@@ -29,8 +32,8 @@ class Histogram:
         self.total = 0.0
 
     def add(self, value: float, times: int = 1) -> None:
-        """Count one operation, or several that took ``value`` each."""
-        # Nearly all are below the first bound; found without a search they take a third of the instructions.
+        """Record ``value``, ``times`` times."""
+        # Almost all values fall in the first bucket. Skipping the search for them takes a third of the instructions.
         at = 0 if value <= self.bounds[0] else bisect_left(self.bounds, value)
         self.counts[at] += times
         self.total += value * times

@@ -1,4 +1,4 @@
-"""The text log as folders below ``logs/`` see it: a level, a text, and fields beside it."""
+"""The logging interface for the layers below ``logs/``. Each line has a level, a message and fields."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ from typing import Any, Protocol
 
 
 class LineLog(Protocol):
-    """Writes one line per call; logs.logger.Logger has the real one."""
+    """Writes one log line per call. ``logs.logger.Logger`` is the real implementation."""
 
     def debug(self, text: str, fields: Any = None, /, **more: Any) -> None: ...
 

@@ -1,7 +1,7 @@
-"""The callers of an HTTP port that acts on this machine: programs and the port's own page, but no other web site.
+"""Access control for local HTTP ports, which allows programs and the port's own web UI but rejects other websites.
 
-Any page that a browser shows can send requests to 127.0.0.1.  It cannot hide that: the browser says in ``Origin`` and
-``Sec-Fetch-Site`` where a request comes from, and in ``Host`` which name it believes to talk to.
+Any web page can make a browser send requests to 127.0.0.1. The browser reveals the source of a request in ``Origin``
+and ``Sec-Fetch-Site``, and the host name that the page used in ``Host``.
 """
 
 from __future__ import annotations
@@ -13,21 +13,23 @@ from email.message import Message
 from http import HTTPStatus
 from typing import NamedTuple
 
-OWN_PAGE = ("same-origin", "none")  # "none": the address was typed
+OWN_PAGE = ("same-origin", "none")  # "none" means that the user typed the address
 
 
 class RefusedRequest(NamedTuple):
-    """The answer to a request that is not taken."""
+    """The HTTP response to a rejected request."""
 
     status: HTTPStatus
     reason: str
 
 
 class LocalPort:
-    """Judges the requests to one port by their headers.
+    """Authorizes the requests to one port by their headers.
 
-    names  of this machine, beside localhost and every IP address; one that begins with a dot stands for all under it
-    key    the bearer token that requests have to bring; without one any program may ask
+    Args:
+        names: Host names of this machine, in addition to localhost and all IP addresses. A name that starts with a dot
+            matches all of its subdomains.
+        key: The bearer token that requests must send. If empty, any program may send requests.
     """
 
     def __init__(self, names: Iterable[str] = (), key: str = "") -> None:
@@ -35,9 +37,9 @@ class LocalPort:
         self._key = key
 
     def refusal(self, headers: Message, content_type: str = "") -> RefusedRequest | None:
-        """Return why a request is refused, None when it is not.
+        """Return the reason to reject a request, or None if the request is allowed.
 
-        ``content_type``: the only one its body may have; a form of another site cannot send JSON.
+        ``content_type`` is the required type of the body. An HTML form on another site cannot send JSON.
         """
         if content_type and headers.get_content_type() != content_type:
             return RefusedRequest(HTTPStatus.UNSUPPORTED_MEDIA_TYPE, f"only {content_type}")
@@ -61,7 +63,7 @@ class LocalPort:
         return ""
 
     def _is_ours(self, host: str) -> bool:
-        """Tell whether ``host`` names this machine; another site's name may point here, an address cannot deceive."""
+        """Return whether ``host`` is this machine. IP addresses are safe, but another site's name can resolve here."""
         name = host.rpartition(":")[0] if not host.endswith("]") and ":" in host else host
         try:
             ipaddress.ip_address(name.strip("[]"))

@@ -30,13 +30,13 @@ def pytest_generate_tests(metafunc: pytest.Metafunc) -> None:
 
 @pytest.fixture(scope="session")
 def etcd_release() -> str:
-    """The release of etcd that servers behave as."""
+    """The etcd version that the test servers emulate. Set it with ``--etcd-release``, or override this fixture."""
     return RELEASE
 
 
 @pytest.fixture
 def _reachable() -> Iterator[None]:
-    """Let every client in the test reach 127.0.0.1, whatever proxy the environment has."""
+    """Exempt 127.0.0.1 from any proxy in the environment, so that every client in the test can reach the server."""
     from pyetcd.launch.proxies import exceptions
 
     with pytest.MonkeyPatch.context() as changed:
@@ -47,7 +47,12 @@ def _reachable() -> Iterator[None]:
 
 @pytest.fixture
 def etcd_factory(_reachable: None, etcd_release: str, request: pytest.FixtureRequest) -> Iterator[Callable[..., Etcd]]:
-    """Starts any number of servers for one test: ``etcd_factory(tls=True, load="seed.yaml")``, else as ``Etcd``."""
+    """A function that starts any number of servers, which are stopped after the test.
+
+    The function accepts the arguments of ``pyetcd.testing.Etcd`` and returns the running server. Its additional
+    ``load`` argument names a seed file, as in ``etcd_factory(tls=True, load="seed.yaml")``. With ``--etcd-endpoint``,
+    the test is skipped.
+    """
     _needs_its_own(request)
     from pyetcd.testing import Etcd
 
@@ -64,7 +69,10 @@ def etcd_factory(_reachable: None, etcd_release: str, request: pytest.FixtureReq
 
 @pytest.fixture
 def etcd(_reachable: None, etcd_release: str, request: pytest.FixtureRequest) -> Iterator[Etcd]:
-    """A new etcd in memory."""
+    """A new in-memory server (``pyetcd.testing.Etcd``) for each test.
+
+    With ``--etcd-endpoint``, the fixture uses that server instead and gives each test its own key prefix.
+    """
     if url := request.config.getoption("--etcd-endpoint"):
         yield from _existing(url)
         return
@@ -88,7 +96,7 @@ def _existing(url: str) -> Iterator[Any]:
 
 @pytest.fixture
 def etcd_cluster(_reachable: None, etcd_release: str, request: pytest.FixtureRequest) -> Iterator[EtcdCluster]:
-    """A new cluster of three members."""
+    """A new three-member cluster (``pyetcd.testing.EtcdCluster``). With ``--etcd-endpoint``, the test is skipped."""
     _needs_its_own(request)
     from pyetcd.testing import EtcdCluster
 
@@ -107,7 +115,10 @@ def _process(etcd_release: str, request: pytest.FixtureRequest) -> Iterator[Etcd
 
 @pytest.fixture
 def etcd_process(_reachable: None, _process: EtcdProcess) -> EtcdProcess:
-    """An etcd in a process of its own, on disk: one for all tests, running and without keys when a test begins."""
+    """A server subprocess with its data on disk (``pyetcd.testing.EtcdProcess``), shared by all tests.
+
+    Before each test, the fixture starts the process if it is not running and deletes all keys.
+    """
     from pyetcd.client import Client
 
     if _process.process is None or _process.process.poll() is not None:

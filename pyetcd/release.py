@@ -1,8 +1,8 @@
-"""The differences of the releases before 3.7, seen from a client: the one table behind ``--compat-release``.
+"""The client-visible differences between earlier etcd versions and 3.7, which ``--compat-release`` emulates.
 
-Each difference was seen on official etcd of that release, by replaying the cases recorded from 3.7.1 on it
-(``tests/compat/releases.py`` compares; docs/reference/etcd-versions.md lists what is emulated).  The table
-is read when the member is built; a running server reads at most one attribute, and only where releases differ.
+Each difference was observed by replaying the cases recorded from 3.7.1 against that etcd version.
+``tests/compat/releases.py`` runs the comparison, and docs/reference/etcd-versions.md lists what is emulated. The table
+is read when the member is built. A running server reads at most one attribute, and only where versions differ.
 """
 
 from __future__ import annotations
@@ -13,24 +13,24 @@ RANGE_STREAM = b"/etcdserverpb.KV/RangeStream"
 
 
 class Release(NamedTuple):
-    """One release: its ``version``, and its differences, which are all False or empty in 3.7."""
+    """One etcd version and its differences from 3.7. For 3.7 itself, all differences are False or empty."""
 
     version: str
     absent: frozenset[bytes] = frozenset()
-    """Paths of RPCs that the release does not know: it answers Unimplemented."""
+    """Paths of the RPCs that this version lacks. They fail with Unimplemented."""
     keys_only_shows_lease: bool = False
-    """keys_only was answered from whole records; 3.7 answers it from its index, which knows no leases."""
+    """A keys_only read includes the lease. 3.7 serves it from the index, which does not store leases."""
     auth_status_needs_root: bool = False
     short_status: bool = False
     """Status has no storageVersion, dbSizeQuota and downgradeInfo."""
     plain_hash: bool = False
     """HashKV has no hash_revision."""
     unversioned_storage: bool = False
-    """Neither /version nor a snapshot's messages say the version of the storage."""
+    """Neither /version nor the Snapshot responses report the storage version."""
     bare_maintenance_errors: bool = False
-    """Hash, HashKV, Snapshot and Defragment refuse with Unknown and the text of the store's own error."""
+    """Hash, HashKV, Snapshot and Defragment fail with status Unknown and the store's own error message."""
     root_without_permissions: bool = False
-    """RoleGet shows no permission of the role root unless some were granted."""
+    """RoleGet returns no permissions for the ``root`` role unless some were granted."""
 
     @property
     def cluster_version(self) -> str:

@@ -1,4 +1,4 @@
-"""Command lines without their secrets: the words that may hold one are named here, for every command."""
+"""Redact secrets in command lines. This module lists the flags of all commands that can contain a secret."""
 
 from __future__ import annotations
 
@@ -9,17 +9,17 @@ PASSWORDS = frozenset(("password", "to-password", "discovery-password"))
 LOGINS = frozenset(("user", "to-user", "discovery-user"))
 """Flags whose value is NAME:PASSWORD."""
 COMMANDS = frozenset(("fence-command", "unfence-command", "run"))
-"""Flags whose value is a command line of the operator's own, which may hold any secret."""
+"""Flags whose value is a user-supplied command line, which can contain any secret."""
 TAKE_A_VALUE = PASSWORDS | LOGINS | COMMANDS
 
 
 def without_secrets(words: Iterable[str]) -> list[str]:
-    """Return a command line with HIDDEN in the place of every secret."""
+    """Return the arguments with every secret replaced by HIDDEN."""
     return list(_shown(words))
 
 
 def _shown(words: Iterable[str]) -> Iterator[str]:
-    waiting = ""  # the flag whose value is the next word
+    waiting = ""  # the flag whose value is the next argument
     for word in words:
         if waiting:
             yield shown_value(waiting, word)
@@ -32,7 +32,7 @@ def _shown(words: Iterable[str]) -> Iterator[str]:
 
 
 def shown_value(flag: str, value: str) -> str:
-    """Return the value of a flag, or of a variable of the environment, without its secret."""
+    """Return the value of a flag or an environment variable, with any secret redacted."""
     if not value:
         return value
     if flag in PASSWORDS or flag in COMMANDS or "PASSWORD" in flag:
@@ -44,13 +44,13 @@ def shown_value(flag: str, value: str) -> str:
 
 
 def shown_command(command: str) -> str:
-    """Return the program of an operator's command line; what follows, and variables before it, may hold a secret."""
+    """Return only the program name of a user-supplied command. Its arguments and variables can contain secrets."""
     words = [word for word in command.split() if "=" not in word]
     return f"{words[0]} …" if words else HIDDEN
 
 
 def without_url_passwords(text: str) -> str:
-    """Return a text with HIDDEN for the password of every https://NAME:PASSWORD@HOST in it."""
-    import re  # most command lines have none
+    """Return ``text`` with the password of every https://NAME:PASSWORD@HOST replaced by HIDDEN."""
+    import re  # imported lazily, because most command lines contain no such URL
 
     return re.sub(r"(://[^/\s:@]*):[^/\s]*@", rf"\1:{HIDDEN}@", text)

@@ -1,4 +1,4 @@
-"""The version of pyetcd, and its answers where etcd names its commit, its Go and its platform."""
+"""The version of pyetcd, and the values that it reports in place of etcd's commit, Go version and platform."""
 
 from __future__ import annotations
 
@@ -13,14 +13,14 @@ _INTERPRETERS: Final = {"cpython": "CPython", "pypy": "PyPy"}
 
 
 def build() -> str:
-    """Return the text for the place where etcd names the commit it was built from."""
+    """Return the string that pyetcd reports in place of etcd's Git commit."""
     return f"pyetcd {PYETCD_VERSION}"
 
 
 def runtime() -> str:
-    """Return the text for the place where etcd names its Go version.
+    """Return the string that pyetcd reports in place of etcd's Go version.
 
-    It has the word ``compiled`` where setup.py has compiled this module.
+    In the mypyc build, the string ends with ``compiled``.
     """
     name = sys.implementation.name
     how = "" if __file__.endswith(".py") else " compiled"
@@ -33,6 +33,6 @@ def go_os() -> str:
 
 
 def go_arch() -> str:
-    """Return Go's name for the processor."""
+    """Return Go's name for the CPU architecture."""
     machine = os.uname().machine
     return _MACHINES.get(machine, machine)
