@@ -1,1 +1,1 @@
-"""Start an etcd, ours or official, as a process of its own: on ports that are free, with certificates if wanted."""
+"""Run pyetcd or upstream etcd as a subprocess, on free ports and optionally with generated certificates."""

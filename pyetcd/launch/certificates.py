@@ -1,4 +1,4 @@
-"""Make certificates for tests: an authority, its server and client certificates, and revocation lists."""
+"""Generate certificates for tests: a CA, server and client certificates, and revocation lists."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ def _name(common_name: str | None) -> x509.Name:
 
 
 class Authority:
-    """A certificate authority that writes to a folder."""
+    """A certificate authority that writes its files to a directory."""
 
     def __init__(self, folder: Path, name: str = "test authority") -> None:
         self.folder = folder
@@ -79,7 +79,7 @@ class Authority:
         usages: Sequence[x509.ObjectIdentifier] = BOTH,
         days: tuple[int, int] = (-1, 30),
     ) -> SignedPair:
-        """Write ``stem``.crt and ``stem``.key, replacing earlier ones; ``days`` from now, first and last."""
+        """Write or replace ``stem``.crt and ``stem``.key. ``days`` is the validity period, relative to now."""
         key = ec.generate_private_key(ec.SECP256R1())
         builder = self._builder(_name(common_name), key, days)
         builder = builder.add_extension(x509.ExtendedKeyUsage(list(usages)), False)

@@ -1,4 +1,4 @@
-"""Split a command as people type it."""
+"""Split a command string into arguments."""
 
 from __future__ import annotations
 
@@ -8,9 +8,9 @@ import shlex
 
 
 def words_of(command: str) -> list[str]:
-    """Split it as a shell does, but leave the path of an existing program whole, as in ``"$PWD/etcd --debug"``.
+    """Split a command as a shell does, but keep the path of an existing program intact even if it contains spaces.
 
-    Raises ValueError for a quotation without its end.
+    An example is ``"$PWD/etcd --debug"``. Raises ValueError for an unclosed quote.
     """
     for end in (found.start() for found in re.finditer(r"\s|$", command)):
         if os.sep in command[:end] and os.path.isfile(command[:end]):

@@ -1,4 +1,4 @@
-"""Run an etcd as a process of its own: pyetcd, or any command that takes etcd's flags."""
+"""Run pyetcd, or any command that accepts etcd's flags, as a subprocess."""
 
 from __future__ import annotations
 
@@ -16,11 +16,11 @@ NAME = "default"
 PYETCD = python_module("pyetcd.cli.main")
 ANSWER_SECONDS = 2.0
 UNDECIDED = {"etcdcluster": ("not_decided", "3.0.0"), "storage": ("unknown", "3.5.0")}
-"""The answers of ``/version`` in the first moments of a new cluster."""
+"""The values that ``/version`` reports just after a new cluster starts."""
 
 
 class Advertised(NamedTuple):
-    """The URLs a member gives to others.  Its id and its cluster's are made of them."""
+    """The URLs that a member advertises. The member ID and the cluster ID are derived from them."""
 
     client: str
     peer: str
@@ -36,19 +36,32 @@ class Advertised(NamedTuple):
 
 
 LOCALHOST = Advertised("http://localhost:2379", "http://localhost:2380")
-"""URLs for servers whose answers are compared: the same ones make the same ids, whatever the ports are."""
+"""Fixed URLs for servers whose responses are compared. They produce the same IDs regardless of the actual ports."""
 
 
 class EtcdProcess(Program):
-    """One member on free ports of 127.0.0.1.  Its data outlives ``stop`` and ``kill``.
+    """A single-node server that runs as a subprocess on free ports of 127.0.0.1.
+
+    The data is on disk and survives ``stop`` and ``kill``. For example:
 
         with EtcdProcess() as etcd:
-            client = connect(etcd.endpoint)
+            client = Client(etcd.endpoint)
             etcd.kill()
             etcd.start()
 
-    ``command``: with its own flags, if any.  ``folder``: for its data and its log; without one they go with ``close``.
-    ``flags`` may replace any that are given here, as etcd goes by the last of two.
+    Args:
+        command: Command to run, optionally with flags, as a string or a list of arguments. The default runs pyetcd.
+        folder: Directory for the data and the log. If None, ``close`` deletes the temporary directory that is used.
+        flags: Additional etcd flags. They override the generated flags, because etcd uses the last value of a flag.
+        environment: Additional environment variables for the process.
+        advertised: Client and peer URLs to advertise. The default is the URLs on which the server listens.
+
+    Attributes:
+        client_port: The port for clients.
+        peer_port: The port for peers.
+        data_dir: The data directory.
+        log: The file that receives the output of the process.
+        process: The ``subprocess.Popen`` object, or None if the server is stopped.
     """
 
     host = "127.0.0.1"
@@ -69,11 +82,12 @@ class EtcdProcess(Program):
 
     @property
     def endpoint(self) -> str:
-        """The address for clients, as ``host:port``."""
+        """The client address as ``host:port``."""
         return f"{self.host}:{self.client_port}"
 
     @property
     def url(self) -> str:
+        """The client URL."""
         return f"http://{self.endpoint}"
 
     def arguments(self) -> list[str]:
@@ -87,12 +101,12 @@ class EtcdProcess(Program):
         ]
 
     def is_ready(self) -> bool:
-        """Return whether it serves clients, and the cluster has decided on its versions, a moment later."""
+        """Return whether the server serves clients and has decided its cluster and storage versions."""
         versions = self._versions()
         return bool(versions) and all(versions.get(name) not in UNDECIDED[name] for name in UNDECIDED)
 
     def _versions(self) -> dict[str, str]:
-        """Return the versions it tells; none while it does not answer."""
+        """Return the response of ``/version``, or an empty dictionary if the server does not respond."""
         connection = HTTPConnection(self.endpoint, timeout=ANSWER_SECONDS)
         try:
             connection.request("GET", "/version")

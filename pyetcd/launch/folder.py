@@ -1,4 +1,4 @@
-"""Make a temporary folder that goes with the process that made it, and with no other."""
+"""A temporary directory that only the process that created it deletes."""
 
 from __future__ import annotations
 
@@ -10,10 +10,10 @@ from weakref import finalize
 
 
 class TemporaryFolder:
-    """A folder that lasts until ``remove``, or the end of the process.
+    """A directory that exists until ``remove`` is called or the process exits.
 
-    A child that was forked has a copy of this object, and ends earlier: Python's own TemporaryDirectory would take the
-    folder away from the parent.
+    A forked child has a copy of this object and can exit first. With Python's TemporaryDirectory, the child would then
+    delete the directory that the parent still uses.
     """
 
     def __init__(self, prefix: str) -> None:

@@ -1,4 +1,4 @@
-"""Run Kubernetes' API server as a process of its own, with any etcd for its store."""
+"""Run the Kubernetes API server as a subprocess, backed by any etcd-compatible server."""
 
 from __future__ import annotations
 
@@ -19,13 +19,24 @@ ANSWER_SECONDS = 10.0
 
 
 class KubeAPIServer(Program):
-    """An API server on a free port of 127.0.0.1, with one administrator and nothing that runs pods.
+    """A Kubernetes API server that runs as a subprocess on a free port of 127.0.0.1.
+
+    The server has one administrator account. No other Kubernetes component is started, so pods do not run. For example:
 
         with Etcd() as etcd, KubeAPIServer(etcd.url) as kubernetes:
             subprocess.run(["kubectl", f"--kubeconfig={kubernetes.kubeconfig}", "get", "namespaces"])
 
-    ``etcd_url``: of its store, several with commas between them.  ``token`` is the administrator's, and ``certificate``
-    the file that vouches for the server once it has started; ``kubeconfig`` has both.  The rest is as of EtcdProcess.
+    Args:
+        etcd_url: URL of the etcd server, or a comma-separated list of URLs.
+        command: Command to run, as a string or a list of arguments. The default is ``kube-apiserver`` on the PATH.
+        folder: Directory for the credentials and the log. If None, ``close`` deletes the temporary directory that is
+            used.
+        flags: Additional kube-apiserver flags, which follow the generated flags.
+
+    Attributes:
+        token: The administrator's bearer token.
+        certificate: The certificate file that verifies the server. It exists once the server has started.
+        kubeconfig: A kubeconfig file with the URL, the token and the certificate.
     """
 
     pause = 0.1
@@ -47,13 +58,14 @@ class KubeAPIServer(Program):
 
     @property
     def url(self) -> str:
+        """The HTTPS URL of the API server."""
         return f"https://127.0.0.1:{self.port}"
 
     def start(self, timeout: float = READY_SECONDS) -> float:
         return super().start(timeout)
 
     def _write_credentials(self) -> None:
-        """Write the administrator's credentials, and the key that signs tokens of service accounts."""
+        """Write the administrator's credentials and the signing key for service account tokens."""
         self.folder.mkdir(parents=True, exist_ok=True)
         _write_secret(self.folder / "tokens.csv", f'{self.token},admin,admin,"system:masters"\n'.encode())
         _write_secret(self.folder / "accounts.key", _private_key())
@@ -78,7 +90,7 @@ class KubeAPIServer(Program):
             "--bind-address=127.0.0.1",
             f"--secure-port={self.port}",
             f"--cert-dir={self.certificates}",
-            # written into objects, never listened on: an address of the range for documentation
+            # This address is only written into objects and never used. It is in the range reserved for documentation.
             "--advertise-address=192.0.2.1",
             "--endpoint-reconciler-type=none",
             "--service-cluster-ip-range=10.0.0.0/24",
@@ -92,14 +104,26 @@ class KubeAPIServer(Program):
         ]
 
     def is_ready(self) -> bool:
-        """Return whether /readyz is good."""
+        """Return whether ``/readyz`` responds with status 200."""
         try:
             return self.get("/readyz")[0] == 200
         except (OSError, HTTPException):
             return False
 
     def get(self, path: str, timeout: float = ANSWER_SECONDS) -> tuple[int, bytes]:
-        """Return status and body of a GET by the administrator.  Raises OSError, HTTPException."""
+        """Send a GET request as the administrator.
+
+        Args:
+            path: Request path, such as ``/api/v1/namespaces``.
+            timeout: Socket timeout, in seconds.
+
+        Returns:
+            The HTTP status code and the response body.
+
+        Raises:
+            OSError: If the connection fails or times out.
+            HTTPException: If the response is not valid HTTP.
+        """
         trusted = ssl.create_default_context(cafile=self.certificate)
         with closing(HTTPSConnection("127.0.0.1", self.port, timeout=timeout, context=trusted)) as connection:
             connection.request("GET", path, headers={"Authorization": f"Bearer {self.token}"})
@@ -108,7 +132,7 @@ class KubeAPIServer(Program):
 
 
 def _write_secret(path: Path, content: bytes) -> None:
-    """Write a file for no other user of the machine, who could be the administrator with it."""
+    """Write a file that only its owner can read, because the contents grant administrator access."""
     path.touch()
     path.chmod(0o600)
     path.write_bytes(content)

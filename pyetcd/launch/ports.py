@@ -10,26 +10,26 @@ from collections.abc import Iterator
 from functools import cache
 from threading import Lock
 
-# Under the range the kernel hands out for outgoing connections, so that none of those takes a port between the
-# probe and the listen.
+# These ports are below the kernel's ephemeral range, so an outgoing connection cannot take a port between the probe and
+# the server's listen call.
 PORTS = range(22000, 32000)
-BLOCK, BLOCKS = 50, 4  # ports that belong together, and how many such blocks a process may have
+BLOCK, BLOCKS = 50, 4  # ports per block, and the maximum number of blocks per process
 
 
 def free_port() -> int:
-    """Return a port of this process's own, also while nothing listens on it.  Any thread may ask.
+    """Return a port that stays reserved for this process, even while nothing listens on it.
 
-    Raises OSError when there is none.
+    This function is thread-safe. Raises OSError if no port is free.
     """
     with _lock:
         return next(_ports())
 
 
 class _Ports:
-    """Free ports out of blocks that are reserved as long as the process lives.
+    """Allocates free ports from blocks that stay reserved until the process exits.
 
-    A server's ports are chosen some time before it listens, and are free while it is down: no other process may take
-    them meanwhile.  The process that is bound to the first port of a block has the block.
+    A server's ports are unbound before it listens and while it is stopped, and no other process may take them during
+    that time. A process reserves a block by binding its first port.
     """
 
     def __init__(self) -> None:
@@ -62,7 +62,7 @@ def _close(guards: list[socket.socket]) -> None:
 
 
 def _bound(port: int, *options: int) -> socket.socket | None:
-    """Return a socket on this port; None when it is taken."""
+    """Return a socket that is bound to ``port``, or None if the port is in use."""
     found = socket.socket()
     for option in options:
         found.setsockopt(socket.SOL_SOCKET, option, 1)
@@ -80,7 +80,7 @@ def _ports() -> _Ports:
 
 
 def _in_child() -> None:
-    """Give a forked child blocks of its own."""
+    """Make a forked child reserve its own blocks."""
     _ports.cache_clear()
     _lock.release()
 

@@ -1,4 +1,4 @@
-"""Start and stop a program that serves, with its output in a file."""
+"""Start and stop a server subprocess whose output goes to a log file."""
 
 from __future__ import annotations
 
@@ -16,13 +16,18 @@ from pyetcd.launch.proxies import exceptions
 
 READY_SECONDS = 30.0
 STOP_SECONDS = 60.0
-SHOWN_BYTES, SHOWN_LINES = 2000, 3  # of the log of a server that did not come up
+SHOWN_BYTES, SHOWN_LINES = 2000, 3  # how much of the log NotReady includes
 
 
 class NotReady(RuntimeError):
-    """The server could not be started, ended, or did not answer in time; with the end of its log.
+    """The server could not be started, exited during startup, or was not ready in time.
 
-    ``sentence``: the same on one line.
+    Args:
+        problem: Description of the failure.
+        log: The server's log. The message includes the end of it.
+
+    Attributes:
+        sentence: The message on a single line.
     """
 
     def __init__(self, problem: str, log: str = "") -> None:
@@ -32,15 +37,18 @@ class NotReady(RuntimeError):
 
 
 class Program:
-    """A program that serves, as a process of its own.
+    """The base class of servers that run as a subprocess. Subclasses implement ``arguments`` and ``is_ready``.
 
-    ``command`` with its own flags, if any, and those of ``flags``, whose last word counts.  ``folder``: for its data
-    and its log; without one they go with ``close``.  Subclasses say what is started, and when it is ready.
+    Args:
+        command: Command to run, optionally with flags.
+        folder: Directory for the data and the log. If None, ``close`` deletes the temporary directory that is used.
+        flags: Additional flags, which override earlier flags.
+        environment: Additional environment variables.
     """
 
     cwd: Path | None = None
-    process_group: int | None = None  # 0: a new one for each start
-    pause = 0.02  # seconds between two questions whether it is ready
+    process_group: int | None = None  # 0 creates a new process group for each start
+    pause = 0.02  # seconds between readiness checks
 
     def __init__(
         self,
@@ -58,15 +66,15 @@ class Program:
         self.flags = tuple(flags)
         self.environment = dict(environment or {})
         self.log = self.folder / "log"
-        self.log_start = 0  # where the present process began to write
+        self.log_start = 0  # the log offset at which the current process started writing
         self.process: subprocess.Popen[bytes] | None = None
 
     def arguments(self) -> list[str]:
-        """Return the whole command."""
+        """Return the complete command line."""
         raise NotImplementedError
 
     def is_ready(self) -> bool:
-        """Return whether it serves clients."""
+        """Return whether the server serves clients."""
         raise NotImplementedError
 
     def __enter__(self) -> Self:
@@ -82,15 +90,23 @@ class Program:
 
     @property
     def pid(self) -> int:
+        """The process ID. It is available only while the server is running."""
         assert self.process is not None, "the server is not running"
         return self.process.pid
 
-    # -- its life ----------------------------------------------------------------------------------------------------
+    # -- lifecycle ---------------------------------------------------------------------------------------------------
 
     def start(self, timeout: float = READY_SECONDS) -> float:
-        """Start and wait until it is ready; return the seconds that took.
+        """Start the process, and wait until the server is ready.
 
-        Raises NotReady, and then it does not run.
+        Args:
+            timeout: Maximum number of seconds to wait.
+
+        Returns:
+            The startup time, in seconds.
+
+        Raises:
+            NotReady: If the process cannot be started, exits, or is not ready in time. No process is left running.
         """
         begun = time.perf_counter()
         self.launch()
@@ -105,9 +121,13 @@ class Program:
         return time.perf_counter() - begun
 
     def launch(self) -> int:
-        """Start without waiting; return where in the log that begins.
+        """Start the process without waiting for it.
 
-        Raises NotReady when there is no such program.
+        Returns:
+            The offset in the log file at which the output of this process starts.
+
+        Raises:
+            NotReady: If the command cannot be executed.
         """
         self.folder.mkdir(parents=True, exist_ok=True)
         with self.log.open("ab") as log:
@@ -128,13 +148,28 @@ class Program:
         return self.log_start
 
     def log_text(self, start: int = 0) -> str:
-        """Return its log, from there on."""
+        """Read the server's log.
+
+        Args:
+            start: Byte offset to read from, such as the result of ``launch``.
+
+        Returns:
+            The log text.
+        """
         with self.log.open("rb") as log:
             log.seek(start)
             return log.read().decode("utf-8", "replace")
 
     def stop(self, timeout: float = STOP_SECONDS) -> int:
-        """Send SIGTERM and wait; return the exit status (killed when it does not end in time)."""
+        """Send SIGTERM, and wait for the process to exit.
+
+        Args:
+            timeout: Seconds after which the process is killed.
+
+        Returns:
+            The exit status, which is the negative signal number if a signal ended the process, or 0 if the server was
+                not running.
+        """
         if self.process is None:
             return 0
         self._terminate()
@@ -149,7 +184,11 @@ class Program:
         self.process.terminate()
 
     def kill(self) -> int:
-        """Send SIGKILL, which from outside is a crash of the process; return the exit status."""
+        """Send SIGKILL to simulate a crash.
+
+        Returns:
+            The exit status, or 0 if the server was not running.
+        """
         if self.process is None:
             return 0
         self.process.kill()
@@ -162,12 +201,16 @@ class Program:
         return status
 
     def restart(self) -> None:
-        """Restart it on the same data and ports.  Raises NotReady."""
+        """Stop the server, and start it again with the same data and ports.
+
+        Raises:
+            NotReady: If the server fails to start.
+        """
         self.stop()
         self.start()
 
     def close(self) -> None:
-        """End it; its temporary folder goes, too."""
+        """Kill the process, and delete its directory if the directory is temporary."""
         self.kill()
         if self._temporary is not None:
             self._temporary.remove()

@@ -1,4 +1,4 @@
-"""Keep the proxy that an environment names for the web out of the way to servers on this machine."""
+"""Exempt local servers from a web proxy that is set in the environment."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ EXCEPTIONS = ("no_proxy", "NO_PROXY", "no_grpc_proxy")
 
 
 def exceptions(environment: Mapping[str, str]) -> dict[str, str]:
-    """Return variables to be set beside the proxies: gRPC's library, for one, gives them calls to 127.0.0.1, too."""
+    """Return the ``no_proxy`` variables to set. Without them, libraries such as grpcio also proxy 127.0.0.1."""
     if not any(name.lower() in PROXIES and value for name, value in environment.items()):
         return {}
     known = {name: environment[name] for name in EXCEPTIONS if name in environment}
