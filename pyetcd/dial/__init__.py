@@ -1,1 +1,1 @@
-"""Reach an etcd over gRPC: the one way of the client, migrations, the judge and discovery."""
+"""gRPC connections to etcd, shared by the client, migration, the conformance suite and discovery."""

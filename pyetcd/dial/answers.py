@@ -1,4 +1,4 @@
-"""Cut what a server sends for one gRPC call into messages, as many as have come, and answer its control frames."""
+"""Parse the HTTP/2 frames of one gRPC response stream into messages, and reply to control frames."""
 
 from __future__ import annotations
 
@@ -38,7 +38,7 @@ UNAVAILABLE = grpc.StatusCode.UNAVAILABLE
 
 
 class CallEnded(grpc.RpcError):  # type: ignore[misc]  # grpcio has no types
-    """The end of a call, with ``code`` and ``details`` as gRPC's library has them."""
+    """The final status of an RPC, with the same ``code`` and ``details`` methods as grpcio's errors."""
 
     def __init__(self, code: grpc.StatusCode, text: str) -> None:
         super().__init__(text)
@@ -53,10 +53,9 @@ class CallEnded(grpc.RpcError):  # type: ignore[misc]  # grpcio has no types
 
 
 class Answers:
-    """The server's side of a connection that has one call.
+    """Parses the server's side of a connection that carries a single RPC.
 
-    ``replies``: frames that the server waits for.  ``ending``: the reason why nothing more comes, None while the call
-    goes on.
+    ``replies`` holds the frames to send to the server. ``ending`` is the final status, or None while the RPC is open.
     """
 
     def __init__(self) -> None:
@@ -69,7 +68,7 @@ class Answers:
         self._headers = b""
 
     def take(self, data: bytes) -> list[bytes]:
-        """Return the messages that are complete now."""
+        """Consume ``data`` and return the messages that it completes."""
         try:
             taken = self._take_frames(self._rest + data)
             messages = list(iter(self._messages.next, None))
@@ -81,7 +80,7 @@ class Answers:
         return messages
 
     def _take_frames(self, frames: bytes) -> int:
-        """Take all whole frames; return how many bytes count for flow control."""
+        """Consume all complete frames, and return the number of bytes that count toward flow control."""
         at = taken = 0
         while at + HEAD_SIZE <= len(frames):
             word, flags, _ = read_head(frames, at)
@@ -103,7 +102,7 @@ class Answers:
         return taken
 
     def _end(self, text: str) -> None:
-        """Note an end that the server gives no status for, unless it has given one already."""
+        """Record that the RPC ended without a status, unless the server has already sent a status."""
         self.ending = self.ending or CallEnded(UNAVAILABLE, text)
 
     def _take_control(self, kind: int, flags: int, payload: bytes) -> None:
@@ -118,11 +117,11 @@ class Answers:
             self.replies += ping_frame(payload, ack=True)
         elif kind == RST_STREAM:
             self._end(f"the server reset the call: error {read_u32(payload, 0)[0]}")
-        elif kind == GOAWAY and read_u32(payload, 4)[0]:  # else the call may go on to its end
+        elif kind == GOAWAY and read_u32(payload, 4)[0]:  # a GOAWAY without an error lets the RPC finish
             self._end(f"the server closes the connection: {payload[8:].decode('latin-1')}")
 
     def _take_headers(self, flags: int, fragment: bytes) -> None:
-        """Take a part of a header block; the last block has the status of the call."""
+        """Consume a fragment of a header block. The last block contains the status of the RPC."""
         self._headers += fragment
         if not flags & END_HEADERS:
             return

@@ -1,7 +1,8 @@
-"""A call on which a server speaks for a long time in many small messages, read many at a time.
+"""A long-running streaming RPC whose many small messages are read in batches.
 
-gRPC's library hands them out one by one, each by way of another thread.  With it a recorder that watches everything
-takes 185 ms of CPU for 1,000 changes, at 1,000 a second, and with this 18 ms (``python -m tests.backup.bench``).
+grpcio delivers messages one at a time, each through another thread. At 1,000 changes per second, a backup process that
+watches all keys uses 185 ms of CPU per 1,000 changes with grpcio, and 18 ms with this module (``python -m
+tests.backup.bench``).
 """
 
 from __future__ import annotations
@@ -31,20 +32,20 @@ from .answers import STREAM, UNAVAILABLE, Answers, CallEnded
 from .endpoints import Endpoint
 
 WINDOW = 4 << 20
-"""Bytes that the server may send before they are read."""
+"""The flow control window: the number of bytes that the server may send before they are read."""
 MOST = 1 << 20
-"""Bytes that are read at a time."""
+"""The maximum number of bytes in one read."""
 MANY = 1 << 16
-"""Bytes after which more is expected at once."""
+"""After a read of this many bytes, more data is expected, so the next read does not pause."""
 CONNECT_SECONDS = 5.0
-SILENT_SECONDS = 10.0  # a server refuses more than one ping in 5 s
+SILENT_SECONDS = 10.0  # the server rejects more than one ping per 5 s
 PING_SECONDS = 5.0
 
 
 class BulkCall:
-    """One call over a connection of its own.  Raises CallEnded, when there is no connection, too.
+    """One streaming RPC on a dedicated connection. Raises CallEnded, including when the connection fails.
 
-    ``context`` speaks TLS, None does not.  ``pause``: seconds in which more may come after the first message.
+    ``context`` enables TLS. ``pause`` is the number of seconds to wait for more messages after the first in a batch.
     """
 
     def __init__(
@@ -58,7 +59,7 @@ class BulkCall:
     ) -> None:
         self._pause = pause
         self._answers = Answers()
-        self._before = 0  # bytes of the last time
+        self._before = 0  # size of the previous read, in bytes
         try:
             self._socket = _connected(endpoint, context)
             self._send(_opening(endpoint, path, request, metadata))
@@ -68,12 +69,12 @@ class BulkCall:
         self._readable.register(self._socket, select.POLLIN)
 
     def cancel(self) -> None:
-        """End the call; any thread may."""
+        """Cancel the RPC. This method is thread-safe."""
         with suppress(OSError):
-            socket.socket.shutdown(self._socket, socket.SHUT_RDWR)  # that of TLS would wait for the server
+            socket.socket.shutdown(self._socket, socket.SHUT_RDWR)  # a TLS shutdown would wait for the server
 
     def __iter__(self) -> Iterator[list[bytes]]:
-        """Return what has come, again and again.  Raises CallEnded when the server ends the call, or is gone."""
+        """Yield batches of messages. Raises CallEnded when the server ends the RPC or the connection is lost."""
         with self._socket:
             while self._answers.ending is None:
                 try:
@@ -88,7 +89,7 @@ class BulkCall:
         raise self._answers.ending
 
     def _received(self) -> bytes:
-        """Return what has come within the pause behind the first byte.  Raises OSError."""
+        """Return the data that arrives until ``pause`` seconds after the first byte. Raises OSError."""
         if self._before < MOST:
             self._wait()
         if self._before < MANY:
@@ -96,7 +97,7 @@ class BulkCall:
         parts, size = list[bytes](), 0
         self._socket.settimeout(0)
         with suppress(BlockingIOError, ssl.SSLWantReadError):
-            while size < MOST:  # TLS gives a record at a time
+            while size < MOST:  # TLS returns one record at a time
                 if not (part := self._socket.recv(MOST)):
                     if parts:
                         break
@@ -107,7 +108,7 @@ class BulkCall:
         return b"".join(parts)
 
     def _wait(self) -> None:
-        """Return when there is something to read; a silent server is asked whether it lives.  Raises OSError."""
+        """Wait until the socket is readable, and ping the server if it stays silent. Raises OSError."""
         if not self._readable.poll(SILENT_SECONDS * 1000):
             self._send(ping_frame(bytes(8)))
             if not self._readable.poll(PING_SECONDS * 1000):
@@ -120,7 +121,7 @@ class BulkCall:
 
 
 def _connected(endpoint: Endpoint, context: ssl.SSLContext | None) -> socket.socket:
-    """Raises OSError."""
+    """Connect to ``endpoint``. Raises OSError."""
     host, _, port = endpoint.target.rpartition(":")
     host = host.strip("[]")
     is_file = endpoint.target.startswith("unix:")
@@ -132,7 +133,7 @@ def _connected(endpoint: Endpoint, context: ssl.SSLContext | None) -> socket.soc
 
 
 def _on_file(endpoint: Endpoint) -> socket.socket:
-    """Connect to a socket in the file system.  Raises OSError."""
+    """Connect to a Unix socket. Raises OSError."""
     found = socket.socket(socket.AF_UNIX)
     try:
         found.settimeout(CONNECT_SECONDS)
@@ -144,7 +145,7 @@ def _on_file(endpoint: Endpoint) -> socket.socket:
 
 
 def _opening(endpoint: Endpoint, path: str, request: bytes, metadata: Iterable[tuple[str, str]]) -> bytes:
-    """Return the connection's first bytes, with the whole request."""
+    """Return the connection preface followed by the complete request."""
     fields = [
         (":method", "POST"),
         (":scheme", "https" if endpoint.secure else "http"),

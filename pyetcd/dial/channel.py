@@ -12,18 +12,18 @@ from .endpoints import Endpoint
 OPTIONS: Mapping[str, int | str] = {
     "grpc.max_receive_message_length": -1,
     "grpc.max_send_message_length": -1,
-    "grpc.enable_http_proxy": 0,  # as etcd's own client: a proxy of the environment is for the web
-    "grpc.enable_retries": 0,  # the caller knows better what may be repeated
+    "grpc.enable_http_proxy": 0,  # like etcd's client, ignore the web proxy in the environment
+    "grpc.enable_retries": 0,  # the caller decides which requests are safe to retry
     "grpc.use_local_subchannel_pool": 1,
     "grpc.initial_reconnect_backoff_ms": 100,
-    "grpc.min_reconnect_backoff_ms": 5_000,  # what one attempt may take, whatever the name says
+    "grpc.min_reconnect_backoff_ms": 5_000,  # despite its name, this is the connection timeout
     "grpc.max_reconnect_backoff_ms": 1_000,
 }
 KEEPALIVE: Mapping[str, int | str] = {
-    "grpc.keepalive_time_ms": 10_000,  # a server refuses more than one in 5 s
+    "grpc.keepalive_time_ms": 10_000,  # the server rejects more than one ping per 5 s
     "grpc.keepalive_timeout_ms": 5_000,
-    "grpc.http2.ping_timeout_ms": 5_000,  # otherwise a minute: this one decides
-    "grpc.http2.max_pings_without_data": 0,  # any number: otherwise an idle watch soon sends one a minute
+    "grpc.http2.ping_timeout_ms": 5_000,  # this is the effective timeout, and it defaults to one minute
+    "grpc.http2.max_pings_without_data": 0,  # unlimited, or an idle watch would soon ping only once a minute
 }
 
 
@@ -33,10 +33,10 @@ def open_channel(
     options: Mapping[str, int | str] | None = None,
     library: Any = grpc,
 ) -> Any:
-    """Return a channel to ``endpoint``, with ``options`` over OPTIONS.
+    """Return a channel to ``endpoint``. ``options`` overrides OPTIONS.
 
-    ``credentials`` are used where TLS is spoken; without them the server's certificate has to come from a known
-    authority.  ``library`` is ``grpc`` or ``grpc.aio``.
+    A TLS endpoint uses ``credentials``, or the default trusted CAs if it is None. ``library`` is ``grpc`` or
+    ``grpc.aio``.
     """
     chosen = {**OPTIONS, **(options or {})}
     if not endpoint.secure:

@@ -1,4 +1,4 @@
-"""Read and check the files of TLS: gRPC's library ends the process on a certificate without its key."""
+"""Read and validate TLS files, because grpcio aborts the process if it gets a certificate without its key."""
 
 from __future__ import annotations
 
@@ -12,20 +12,20 @@ File = str | Path | None
 
 
 class BadCertificate(ValueError):
-    """A certificate or key that cannot be used; the text names the file and the cause."""
+    """A certificate or key is unusable. The message names the file and the cause."""
 
 
 def channel_credentials(ca: File = None, certificate: File = None, key: File = None) -> grpc.ChannelCredentials:
-    """Make gRPC's credentials of files in PEM format; "" and None stand for none.
+    """Build gRPC credentials from PEM files. Pass "" or None to omit a file.
 
-    Without ``ca`` the server's certificate has to come from a known authority.  Raises BadCertificate, OSError.
+    Without ``ca``, the default trusted CAs verify the server. Raises BadCertificate or OSError.
     """
     roots, chain, private = check_files(ca, certificate, key)
     return grpc.ssl_channel_credentials(roots, private, chain)
 
 
 def check_files(ca: File, certificate: File, key: File) -> tuple[bytes | None, bytes | None, bytes | None]:
-    """Return the contents of each file, for a C library to read.  Raises BadCertificate, OSError."""
+    """Validate the files and return their contents in a form for a C library. Raises BadCertificate or OSError."""
     if certificate and not key:
         raise BadCertificate(f"{certificate}: a client certificate needs its key, and none is given")
     if key and not certificate:
@@ -56,5 +56,5 @@ def _pair(certificate: Path, key: Path) -> tuple[bytes, bytes]:
 
 
 def _clean(pem: bytes) -> bytes:
-    """Drop everything between the blocks: gRPC's library gives up at a byte order mark."""
+    """Remove everything outside the PEM blocks, because grpcio cannot parse a byte order mark."""
     return b"".join(text for _, text in blocks(pem))

@@ -1,4 +1,4 @@
-"""Read the address of an etcd, as etcdctl takes it."""
+"""Parse etcd endpoints in the forms that etcdctl accepts."""
 
 from __future__ import annotations
 
@@ -12,11 +12,12 @@ SECURE = ("https", "unixs")
 
 
 class Endpoint(NamedTuple):
-    """An address, and the way to connect to it.
+    """An address and its connection settings.
 
-    target       in gRPC's spelling: "host:port" or "unix:/path"
-    secure       whether TLS is spoken there
-    server_name  which name its certificate must have, where it is not that of the host
+    Attributes:
+        target: The gRPC target, either "host:port" or "unix:/path".
+        secure: Whether the endpoint uses TLS.
+        server_name: The name to expect in the server's certificate, if it differs from the host.
     """
 
     target: str
@@ -25,10 +26,10 @@ class Endpoint(NamedTuple):
 
 
 def endpoints_of(given: str | Iterable[str], certificates: bool = False) -> list[Endpoint]:
-    """Read endpoints that stand in a list, or in one text with commas.
+    """Parse a list of endpoints or a comma-separated string. Raises ValueError for the first invalid endpoint.
 
-    The scheme says whether TLS is spoken.  Without one it is where files for TLS are given (``certificates``), or where
-    another endpoint of the list has it.  Raises ValueError with a sentence about the first one that leads nowhere.
+    The scheme determines whether an endpoint uses TLS. An endpoint without a scheme uses TLS if ``certificates`` is
+    true or if another endpoint in the list uses TLS.
     """
     listed = given.split(",") if isinstance(given, str) else given
     found = [_split(each.strip()) for each in listed if each.strip()]
@@ -39,7 +40,7 @@ def endpoints_of(given: str | Iterable[str], certificates: bool = False) -> list
 
 
 def _split(text: str) -> tuple[str, str]:
-    """Return the scheme, "" without one, and the address or path behind it.  Raises ValueError."""
+    """Return the scheme, which can be "", and the address or path that follows it. Raises ValueError."""
     scheme, colon, rest = text.partition(":")
     scheme = scheme.lower()
     if colon and scheme in ("unix", "unixs"):
@@ -57,14 +58,14 @@ def _split(text: str) -> tuple[str, str]:
 
 
 def _is_name(host: str) -> bool:
-    """Return whether a host comes without a port, and so has HTTPS' own port."""
+    """Return whether ``host`` has no port, in which case the default HTTPS port applies."""
     return bool(host) and ":" not in host.rpartition("]")[2]
 
 
 def _with_port(address: str, text: str) -> str:
-    """Return ``address`` as HOST:PORT; without a host it is this machine.  Raises ValueError."""
+    """Return ``address`` as HOST:PORT. The host defaults to localhost. Raises ValueError."""
     host, colon, port = address.rpartition(":")
-    if colon and not host:  # as etcdctl reads :2379
+    if colon and not host:  # etcdctl also accepts :2379
         host, address = "localhost", f"localhost:{port}"
     if not host or (":" in host and not host.startswith("[")):
         raise ValueError(f"{text} is no endpoint: HOST:PORT is needed, such as 127.0.0.1:2379 or [::1]:2379")

@@ -1,4 +1,4 @@
-"""Make TLS contexts for requests over plain HTTP, which an etcd serves beside gRPC."""
+"""TLS contexts for the HTTP API that etcd serves in addition to gRPC."""
 
 from __future__ import annotations
 
@@ -10,10 +10,10 @@ from pyetcd.transport.tls.info import TLSInfo
 
 
 def https_context(ca: File = None, certificate: File = None, key: File = None) -> ssl.SSLContext:
-    """Make a context of the files that ``channel_credentials`` takes.  Raises as it does.
+    """Build a TLS context. The arguments and errors are those of ``channel_credentials``.
 
-    It trusts the authorities that Go trusts.  Python's own default has stricter rules with every release: from 3.13 on
-    it refuses certificates without an Authority Key Identifier.
+    The context trusts the same CAs as Go. Python's default context gets stricter with each version. Since 3.13, it
+    rejects certificates without an Authority Key Identifier.
     """
     check_files(ca, certificate, key)
     info = TLSInfo(cert_file=str(certificate or ""), key_file=str(key or ""), trusted_ca_file=str(ca or ""))
