@@ -1,1 +1,1 @@
-"""Pages that a command serves to the person who gave it: their server, their look, and who gets to see them."""
+"""The HTTP server, common assets and access control that the web UIs share."""

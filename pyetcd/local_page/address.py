@@ -1,7 +1,7 @@
-"""Where a page listens, and who may ask it.
+"""The listen address and the access control of a web UI.
 
-Without its key a page shows nothing: the port is open to every user of the machine, while what it shows is for the
-person who gave the command.
+A web UI shows no data without its access token. Every user of the machine can connect to the port, but the data is only
+for the user who ran the command.
 """
 
 from __future__ import annotations
@@ -14,11 +14,11 @@ LOOPBACK = "127.0.0.1"
 
 
 class PageError(Exception):
-    """A page cannot be served at this address; the text is for the person who gave it."""
+    """The web UI cannot listen on this address. The message is meant for the user."""
 
 
 def parse(text: str) -> tuple[str, int]:
-    """Read ``[HOST]:PORT``; without HOST this machine only.  Raises PageError."""
+    """Parse ``[HOST]:PORT``. The host defaults to the loopback interface. Raises PageError."""
     host, colon, port = text.rpartition(":")
     if not colon or not port.isdecimal() or int(port) > 0xFFFF:
         raise PageError(f"--ui wants [HOST]:PORT, not {text!r}")
@@ -26,11 +26,11 @@ def parse(text: str) -> tuple[str, int]:
 
 
 def page_url(host: str, port: int, key: str) -> str:
-    """Return the address that opens a page with its key."""
+    """Return the URL of a web UI, including its access token."""
     name = socket.gethostname() if host in ("0.0.0.0", "::") else host
     return f"http://{f'[{name}]' if ':' in name else name}:{port}/#{key}"
 
 
 def access(host: str, key: str) -> LocalPort:
-    """Return the judge of the requests to a page that listens on ``host``, a name or an address."""
+    """Return the access check for a web UI that listens on ``host``, which is a name or an IP address."""
     return LocalPort((socket.gethostname(), host), key)

@@ -1,4 +1,4 @@
-"""One piece of HTML that loads nothing from elsewhere, made of what all pages have and what one has of its own."""
+"""Build a self-contained HTML document from the shared assets and the assets of one web UI."""
 
 from __future__ import annotations
 
@@ -9,12 +9,14 @@ from importlib.resources import files
 
 
 class Page:
-    """A page.
+    """The HTML document of a web UI.
 
-    ``text``    what a browser gets
-    ``policy``  the Content-Security-Policy it needs
+    ``title`` names the command, and ``key_place`` says where the user can find the access token. The other arguments
+    are HTML, CSS and JavaScript.
 
-    ``title`` names the command, and ``key_place`` where its key can be read; the rest is HTML, CSS and JavaScript.
+    Attributes:
+        text: The complete document.
+        policy: The Content-Security-Policy for the document.
     """
 
     def __init__(self, title: str, key_place: str, content: str, style: str, script: str) -> None:
@@ -27,12 +29,12 @@ class Page:
 
 
 def read_part(package: str, name: str) -> str:
-    """Return a file that is installed with a package."""
+    """Return the text of a package data file."""
     return files(package).joinpath(name).read_text()
 
 
 def _policy(script: str) -> str:
-    """Return the header that lets only the page's own script run, loads nothing from elsewhere and forbids frames."""
+    """Return a Content-Security-Policy that allows only the page's own script, no external resources and no framing."""
     digest = base64.b64encode(hashlib.sha256(script.encode()).digest()).decode()
     return (
         f"default-src 'none'; script-src 'sha256-{digest}'; style-src 'unsafe-inline'; connect-src 'self'; "

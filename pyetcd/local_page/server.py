@@ -1,4 +1,4 @@
-"""The HTTP server of a page, on threads: many browsers at a time, and not too many."""
+"""The threaded HTTP server of a web UI, with a limit on concurrent connections."""
 
 from __future__ import annotations
 
@@ -17,9 +17,9 @@ from pyetcd.local_port import LocalPort
 from .address import PageError, parse
 from .page import Page
 
-CONNECTIONS = 64  # at a time; more are closed at once
-STUCK_SECONDS = 10.0  # a browser that neither reads nor writes for so long is let go
-POLL_SECONDS = 0.5  # after which ``handle_request`` returns when nobody has asked
+CONNECTIONS = 64  # maximum number of concurrent connections; additional connections are closed immediately
+STUCK_SECONDS = 10.0  # a connection that neither reads nor writes for this long is closed
+POLL_SECONDS = 0.5  # ``handle_request`` returns after this long without a request
 JSON = "application/json"
 PROTECTION = {
     "Cache-Control": "no-store",
@@ -29,9 +29,9 @@ PROTECTION = {
 
 
 class PageServer(ThreadingMixIn, TCPServer):
-    """Listens at ``[HOST]:PORT``, with a thread for each connection, and not more than CONNECTIONS of them.
+    """Listens on ``[HOST]:PORT`` and serves up to CONNECTIONS connections, each on its own thread.
 
-    ``tell`` hears of errors that are no fault of a browser.  Raises PageError.
+    ``tell`` receives the errors that the browser did not cause. Raises PageError.
     """
 
     allow_reuse_address = True
@@ -67,16 +67,16 @@ class PageServer(ThreadingMixIn, TCPServer):
             self._room.release()
 
     def handle_error(self, request: Any, client_address: Any) -> None:
-        """Report the error of a request, unless its browser just went away."""
+        """Report an error from a request handler, unless the browser just disconnected."""
         problem = sys.exception()
         if not isinstance(problem, OSError):
             self._tell(problem)
 
 
 class PageHandler(BaseHTTPRequestHandler):
-    """One connection, one request.
+    """Handles one request per connection.
 
-    ``refusals``: errors whose text is an answer; the browser gets it with the status 409.
+    For the exception types in ``refusals``, the browser receives the exception's message with status 409.
     """
 
     timeout = STUCK_SECONDS
@@ -91,7 +91,7 @@ class PageHandler(BaseHTTPRequestHandler):
         """Keep requests out of the log."""
 
     def if_allowed(self, answer: Callable[[], object], content_type: str = "") -> None:
-        """Answer a request that brings the key, and refuse any other."""
+        """Call ``answer`` if the request has the access token, and otherwise reject the request."""
         if refusal := self.access.refusal(self.headers, content_type):
             self.refuse(*refusal)
             return
@@ -101,23 +101,23 @@ class PageHandler(BaseHTTPRequestHandler):
             self.refuse(HTTPStatus.CONFLICT, str(error))
 
     def answer_page(self) -> None:
-        """Send the page itself, which has no contents yet."""
+        """Send the HTML document, which contains no data."""
         self.answer(HTTPStatus.OK, self.page.text.encode(), "text/html; charset=utf-8")
 
     def answer_json(self, shown: Mapping[str, Any]) -> None:
         self.answer(HTTPStatus.OK, json.dumps(shown).encode(), JSON)
 
     def refuse(self, status: HTTPStatus, reason: str) -> None:
-        """Send a reason as ``{"error": …}``."""
+        """Send an error response with the body ``{"error": reason}``."""
         self.answer(status, json.dumps({"error": reason}).encode(), JSON)
 
     def answer(self, status: HTTPStatus, body: bytes, kind: str) -> None:
-        """Send a whole answer; ``kind`` is its content type."""
+        """Send a complete response. ``kind`` is the content type."""
         self.send_head(status, kind, {"Content-Length": str(len(body))})
         self.wfile.write(body)
 
     def send_head(self, status: HTTPStatus, kind: str, more: Mapping[str, str] | None = None) -> None:
-        """Send the status and headers, with those that protect the page."""
+        """Send the status line and the headers, including the security headers."""
         self.send_response_only(status)
         policy = {"Content-Security-Policy": self.page.policy}
         for name, value in {"Content-Type": kind, **policy, **PROTECTION, **(more or {})}.items():
