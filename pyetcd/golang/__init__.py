@@ -1,1 +1,1 @@
-"""The printing, parsing and sorting of Go's standard library, to the byte: clients and tools of etcd see it."""
+"""Byte-identical versions of Go's formatting, parsing and sorting, which etcd's clients and tools can observe."""

@@ -1,8 +1,8 @@
-"""Go's spelling of flag values: numbers, booleans, durations, quoted strings.
+"""Go's syntax for flag values: numbers, booleans, durations and quoted strings.
 
-etcd's flags are read by Go's ``flag`` and ``strconv`` packages; which values those accept, and how they complain, is
-part of the command's behaviour (docs/protocol/flags.md#values).  Durations are plain float seconds everywhere in
-pyetcd; only here and in the logs do they have a spelling.
+etcd parses its flags with Go's ``flag`` and ``strconv`` packages. The accepted values and the error messages are part
+of the command's behavior (docs/protocol/flags.md#values). pyetcd represents durations as float seconds, and uses Go's
+duration syntax only here and in the logs.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ _MAX_INT64 = (1 << 63) - 1
 
 
 class ValueSyntax(ValueError):
-    """The value cannot be read; the text is that of Go after the flag's name."""
+    """The value cannot be parsed. The message is what Go prints after the flag's name."""
 
 
 def parse_bool(text: str) -> bool:
@@ -64,7 +64,7 @@ def parse_uint(text: str) -> int:
 
 
 def parse_uint32(text: str) -> int:
-    """Return an unsigned 32-bit integer; this one flag of etcd complains with strconv's own words."""
+    """Return an unsigned 32-bit integer. etcd's only flag of this type reports strconv's own error messages."""
     try:
         value = _magnitude(text)
     except ValueSyntax:
@@ -77,7 +77,7 @@ def parse_uint32(text: str) -> int:
 def duration_nanoseconds(text: str) -> int:
     """Return ``"1h30m"``, ``"1.5s"``, ``"-2ms"`` or ``"0"`` in nanoseconds.
 
-    ValueSyntax has the words of time.ParseDuration.
+    Raises ValueSyntax with the error messages of time.ParseDuration.
     """
     body = text[1:] if text[:1] in ("+", "-") else text
     if body == "0":
@@ -147,7 +147,7 @@ _SHORT_ESCAPES = {"\a": "\\a", "\b": "\\b", "\f": "\\f", "\n": "\\n", "\r": "\\r
 
 
 def quote(text: str) -> str:
-    """Quote a text as Go's ``%q`` does: double quotes, backslash escapes, unprintable characters by number."""
+    """Quote a string like Go's ``%q``, with double quotes, backslash escapes and numeric escapes."""
     out = ['"']
     for character in text:
         if character in '"\\':

@@ -1,13 +1,13 @@
-"""JSON to the byte as Go's encoder prints it: etcd stores it, and puts it into the log."""
+"""JSON that is byte-identical to the output of Go's encoder. etcd stores such JSON and writes it to the log."""
 
 from __future__ import annotations
 
 import json
 
-# Escaped so that JSON may stand inside HTML and JavaScript.
+# Go escapes these characters so that JSON can be embedded in HTML and JavaScript.
 _ESCAPES = str.maketrans({char: f"\\u{ord(char):04x}" for char in "&<>\u2028\u2029"})
 
 
 def go_json(value: object) -> bytes:
-    """Return compact JSON, fields in the order given, everything but five characters as UTF-8."""
+    """Return compact UTF-8 JSON with the fields in the given order, and with Go's five additional escapes."""
     return json.dumps(value, separators=(",", ":"), ensure_ascii=False).translate(_ESCAPES).encode()

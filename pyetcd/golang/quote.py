@@ -13,7 +13,7 @@ def _printable(char: str) -> bool:
 
 def _escaped(char: str, quote: str) -> str:
     code = ord(char)
-    if 0xDC80 <= code <= 0xDCFF:  # a byte that is no UTF-8
+    if 0xDC80 <= code <= 0xDCFF:  # a byte that is not valid UTF-8
         return f"\\x{code - 0xDC00:02x}"
     if char == quote:
         return "\\" + quote
@@ -32,5 +32,5 @@ def quoted(raw: bytes) -> str:
 
 
 def quoted_byte(byte: int) -> str:
-    """Return a byte in single quotes, read as the character of that number."""
+    """Return a byte in single quotes, treating its value as a code point."""
     return "'" + _escaped(chr(byte), "'") + "'"

@@ -1,10 +1,10 @@
-"""Sizes for people, as etcd prints them."""
+"""Human-readable sizes, as etcd prints them."""
 
 from __future__ import annotations
 
 
 def human_bytes(size: int) -> str:
-    """Return a size in powers of a thousand, with two digits below ten: ``20 kB``, ``1.1 MB``."""
+    """Return a size in decimal units, with one decimal place for values below ten: ``20 kB``, ``1.1 MB``."""
     if size < 10:
         return f"{size} B"
     value, units = float(size), ["B", "kB", "MB", "GB", "TB", "PB", "EB"]

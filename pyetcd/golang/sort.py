@@ -1,26 +1,26 @@
-"""The order of equal entries in a sorted Range.
+"""Reproduce etcd's order of equal entries in a sorted Range response.
 
-etcd sorts with Go's ``sort.Sort``, which is not stable beyond twelve entries: a client that sorts by version or value
-sees which of the equal ones comes first.  Go's choice is deterministic (pattern-defeating quicksort with a random
-generator seeded by the length), so taking the same decisions gives the same answer.  Only entries with ties come
-here; for any other input every correct sort agrees.
+etcd sorts with Go's ``sort.Sort``, which is not stable for more than twelve entries. A client that sorts by version or
+value can see the order of equal entries. Go's algorithm is deterministic (pattern-defeating quicksort with a random
+generator seeded by the length), so making the same decisions produces the same order. This module is used only for
+input with ties, because every correct sort agrees on other input.
 """
 
 from __future__ import annotations
 
 from collections.abc import Generator
 
-Pair = tuple[int, bytes]  # rank, entry: only ranks are compared
+Pair = tuple[int, bytes]  # (rank, entry); only the ranks are compared
 Steps = Generator[None, None, None]
 
-_INSERTION = 12  # up to this length: insertion sort
-_NINTHER = 50  # from this length: pivot from nine candidates; misplaced neighbours are shifted
+_INSERTION = 12  # ranges up to this length use insertion sort
+_NINTHER = 50  # from this length, the pivot is chosen from nine candidates and misplaced neighbors are shifted
 _SHIFTS = 5
 _MASK64 = (1 << 64) - 1
 
 
 def sort_like_go(data: list[Pair]) -> Steps:
-    """Sort in place; yields between partitions."""
+    """Sort in place, and yield between partitions."""
     yield from _quicksort(data, 0, len(data), len(data).bit_length())
 
 
@@ -34,7 +34,7 @@ def _quicksort(data: list[Pair], a: int, b: int, bad_allowed: int) -> Steps:
             _scatter(data, a, b)
             bad_allowed -= 1
         pivot, swaps = _choose_pivot(data, a, b)
-        if swaps == 12:  # every comparison was the wrong way round: it descends
+        if swaps == 12:  # every comparison was out of order, so the range is probably descending
             data[a:b] = data[a:b][::-1]
             pivot, swaps = b - 1 - (pivot - a), 0
         if balanced and partitioned and swaps == 0 and _nearly_sorted(data, a, b):
@@ -75,7 +75,7 @@ def _scatter(data: list[Pair], a: int, b: int) -> None:
 
 
 def _choose_pivot(data: list[Pair], a: int, b: int) -> tuple[int, int]:
-    """Return the pivot's index and the exchanges its medians took: 0 looks ascending, 12 descending."""
+    """Return the pivot's index and the number of swaps in its medians. 0 suggests ascending, and 12 descending."""
     quarter, swaps = (b - a) // 4, 0
     places = [a + quarter, a + quarter * 2, a + quarter * 3]
     if b - a >= _NINTHER:
@@ -98,7 +98,7 @@ def _median(data: list[Pair], a: int, b: int, c: int) -> tuple[int, int]:
 
 
 def _nearly_sorted(data: list[Pair], a: int, b: int) -> bool:
-    """Tell whether it is sorted, after at most five misplaced pairs were shifted (none in a short range)."""
+    """Shift up to five misplaced pairs, or none in a short range, and return whether the range is then sorted."""
     i = a + 1
     for _ in range(_SHIFTS):
         while i < b and data[i][0] >= data[i - 1][0]:
@@ -116,7 +116,7 @@ def _nearly_sorted(data: list[Pair], a: int, b: int) -> bool:
 
 
 def _sink(data: list[Pair], places: range) -> None:
-    """Exchange neighbours along ``places`` as long as they are out of order."""
+    """Swap neighbors along ``places`` as long as they are out of order."""
     for j in places:
         if data[j][0] >= data[j - 1][0]:
             return
@@ -124,9 +124,9 @@ def _sink(data: list[Pair], places: range) -> None:
 
 
 def _partition(data: list[Pair], a: int, b: int, pivot: int) -> tuple[int, bool]:
-    """Move smaller ones left of the pivot, the others right.
+    """Move smaller entries to the left of the pivot, and all other entries to the right.
 
-    Returns the pivot's new index, and whether nothing had to move.
+    Returns the pivot's new index, and whether the range was already partitioned.
     """
     data[a], data[pivot] = data[pivot], data[a]
     rank, i, j, untouched = data[a][0], a + 1, b - 1, True
@@ -144,7 +144,10 @@ def _partition(data: list[Pair], a: int, b: int, pivot: int) -> tuple[int, bool]
 
 
 def _partition_equal(data: list[Pair], a: int, b: int, pivot: int) -> int:
-    """Move those equal to the pivot to the front, where none is smaller; return the index of the first greater one."""
+    """Move entries equal to the pivot, which is the minimum, to the front.
+
+    Return the index of the first greater entry.
+    """
     data[a], data[pivot] = data[pivot], data[a]
     rank, i, j = data[a][0], a + 1, b - 1
     while True:

@@ -13,11 +13,11 @@ _HTML = {"&": "&amp;", "<": "&lt;", ">": "&gt;", '"': "&#34;", "'": "&#39;"}
 
 
 class BadTarget(ValueError):
-    """Go answers a request with this target with 400."""
+    """Go responds to this request target with status 400."""
 
 
 def split_target(target: str) -> tuple[str, str]:
-    """Return the escaped path and the raw query of a request target (each character one byte); raises BadTarget."""
+    """Return the escaped path and the raw query of a request target, with one character per byte. Raises BadTarget."""
     absolute = re.match(r"[A-Za-z][A-Za-z0-9+.-]*://[^/?]*", target)
     if absolute:
         target = target[absolute.end() :]
@@ -30,13 +30,13 @@ def split_target(target: str) -> tuple[str, str]:
 
 
 def authority(target: str) -> str:
-    """Return the host that an absolute target names, which goes before the Host header."""
+    """Return the host of an absolute target, which takes precedence over the Host header."""
     absolute = re.match(r"[A-Za-z][A-Za-z0-9+.-]*://([^/?]*)", target)
     return absolute[1] if absolute else ""
 
 
 def escaped_path(path: str) -> str:
-    """Return the client's own escaping when that is proper, otherwise Go's escaping of its meaning."""
+    """Return the path unchanged if it is validly escaped. Otherwise, decode it and escape it as Go does."""
     if _VALID_ENCODED.issuperset(path):
         return path
     return escape(unquote_to_bytes(path.encode("latin-1")).decode("latin-1"))
@@ -47,7 +47,7 @@ def escape(path: str) -> str:
 
 
 def clean(path: str) -> str:
-    """Return a path without dots and doubled slashes; a slash at the end stays."""
+    """Remove dot segments and repeated slashes from a path, but keep a trailing slash."""
     if not path:
         return "/"
     cleaned = posixpath.normpath("/" + path.lstrip("/"))
@@ -59,14 +59,14 @@ def unescape(path: str) -> str:
 
 
 def segments(path: str) -> tuple[str, ...]:
-    """Return a cleaned path in pieces, unescaped one by one: an escaped slash does not divide."""
+    """Split a cleaned path into segments and unescape each segment. An escaped slash is not a separator."""
     return tuple(unescape(part) for part in path.split("/")[1:])
 
 
 def redirect_location(path: str, query: str) -> str:
-    """Return the location to which a path that is not clean sends its client.
+    """Return the redirect location for a path that is not clean.
 
-    ``path`` is already escaped and is escaped once more: so does ServeMux.
+    ``path`` is already escaped. It is escaped a second time, because ServeMux does the same.
     """
     url = escape(path) + ("?" + query if query else "")
     return "".join(c if ord(c) < 0x80 else f"%{ord(c):02x}" for c in url)
@@ -77,7 +77,7 @@ def escape_html(text: str) -> str:
 
 
 def query_values(query: str, name: str) -> list[str]:
-    """Return all values of a query parameter, in order; pairs that Go cannot read are left out."""
+    """Return all values of a query parameter, in order. Pairs that Go cannot parse are skipped."""
     found = []
     for pair in query.split("&"):
         key, _, value = pair.partition("=")

@@ -1,7 +1,7 @@
-"""YAML and JSON as etcd's library reads them: libyaml's grammar, with Go's meaning of a plain word.
+"""Parse YAML and JSON as etcd's library does, with libyaml's grammar and Go's interpretation of plain scalars.
 
-Like official etcd it takes the first document only, tabs wherever libyaml does, and names of any scalar type as text.
-Beyond that, every sound JSON text is taken, also with escapes that YAML does not know.
+Like etcd, the parser reads only the first document, accepts tabs wherever libyaml does, and converts mapping keys of
+any scalar type to strings. It also accepts all valid JSON, including escapes that YAML does not support.
 """
 
 from __future__ import annotations
@@ -31,13 +31,13 @@ _PLAIN: Final = "plain"
 
 
 class YamlSyntax(ValueError):
-    """The text is no YAML; the message says in which line and why."""
+    """The input is not valid YAML. The message gives the line and the reason."""
 
 
-class _Loader(getattr(yaml, "CSafeLoader", yaml.SafeLoader)):  # type: ignore[misc]  # without libyaml: no tabs
-    """Builds text, numbers, truth values, lists and mappings; tags that it does not know are passed over."""
+class _Loader(getattr(yaml, "CSafeLoader", yaml.SafeLoader)):  # type: ignore[misc]  # tabs need libyaml
+    """Builds strings, numbers, booleans, lists and mappings. Unknown tags are ignored."""
 
-    yaml_constructors: dict[Any, Any] = {}  # noqa: RUF012  # the name and shape PyYAML wants
+    yaml_constructors: dict[Any, Any] = {}  # noqa: RUF012  # PyYAML requires this name and type
     meaning: Callable[[str], Any]
 
     def resolve(self, kind: Any, value: Any, implicit: Any) -> Any:
@@ -48,7 +48,7 @@ class _Loader(getattr(yaml, "CSafeLoader", yaml.SafeLoader)):  # type: ignore[mi
 
 def _construct(loader: Any, node: Any) -> Any:
     if isinstance(node, yaml.MappingNode):
-        loader.flatten_mapping(node)  # adds the names that << brings in
+        loader.flatten_mapping(node)  # adds the keys that << merges in
         return {_name(loader, key): loader.construct_object(value, deep=True) for key, value in node.value}
     if isinstance(node, yaml.SequenceNode):
         return loader.construct_sequence(node, deep=True)
@@ -56,7 +56,7 @@ def _construct(loader: Any, node: Any) -> Any:
 
 
 def _name(loader: Any, node: Any) -> str | bytes:
-    if not isinstance(node, yaml.ScalarNode):  # {{ a.template }} that was never filled in
+    if not isinstance(node, yaml.ScalarNode):  # for example, an unexpanded {{ a.template }}
         raise yaml.constructor.ConstructorError(None, None, "invalid map key", node.start_mark)
     key = loader.construct_object(node)
     return key if isinstance(key, (str, bytes)) else go_json(key).decode()
@@ -73,7 +73,7 @@ for _tag in (_PLAIN, *(_TAG + name for name in ("bool", "int", "float", "null"))
 
 
 def _value(word: str) -> Any:
-    """Return the meaning of a word without quotes; times, dates and numbers in base sixty are text."""
+    """Return the value of a plain scalar. Times, dates and base-60 numbers remain strings."""
     if word in _WORDS:
         return _WORDS[word]
     if word[0] not in "+-.0123456789":
@@ -87,27 +87,27 @@ def _value(word: str) -> Any:
 
 
 class Word(str):
-    """A value that stands without quotes, as it was written."""
+    """A plain (unquoted) scalar, exactly as it was written."""
 
     __slots__ = ()
 
 
 def parse_yaml(data: bytes) -> Any:
-    """Return the first document; raises YamlSyntax."""
+    """Return the first document. Raises YamlSyntax."""
     with suppress(ValueError, RecursionError):
         return _parse_json(data)
     return next(_documents(data, _value), None)
 
 
 def parse_as_written(data: bytes) -> list[Any]:
-    """Return every document, with a Word for each number, and in YAML for whatever has no quotes; raises YamlSyntax."""
+    """Return every document, with a Word for each JSON number and each plain YAML scalar. Raises YamlSyntax."""
     with suppress(ValueError, RecursionError):
         return [_parse_json(data, Word)]
     return list(_documents(data, Word))
 
 
 def _documents(data: bytes, meaning: Callable[[str], Any]) -> Iterator[Any]:
-    """Yield every document; ``meaning`` turns a word without quotes into its value."""
+    """Yield every document. ``meaning`` converts a plain scalar to its value."""
     loader = _Loader(data)
     loader.meaning = meaning
     try:
@@ -129,7 +129,7 @@ def _complaint(error: yaml.YAMLError) -> str:
 
 def _parse_json(data: bytes, number: Callable[[str], Any] | None = None) -> Any:
     found = json.loads(data, parse_constant=_refuse, parse_int=number, parse_float=number)
-    go_json(found)  # half a character is no text
+    go_json(found)  # rejects unpaired surrogates
     return found
 
 
