@@ -1,1 +1,1 @@
-"""Read a living etcd cluster as its other clients do: for migrations and backups, without a server of ours."""
+"""Access a running etcd cluster through its client API, for migration and backup. No pyetcd server is involved."""

@@ -1,4 +1,4 @@
-"""Ask a cluster about its users and roles."""
+"""Query a cluster's authentication status."""
 
 from __future__ import annotations
 
@@ -12,9 +12,9 @@ AUTH = "/etcdserverpb.Auth/"
 
 
 def auth_status(source: ClusterClient) -> tuple[bool, int] | None:
-    """Return whether authentication is on, and its revision.
+    """Return whether authentication is enabled, and the auth revision.
 
-    None where the cluster does not say: before 3.5, or in other stores.
+    Returns None if the cluster has no AuthStatus RPC, as with etcd before 3.5 and other implementations.
     """
     try:
         answer = source.call(AUTH + "AuthStatus", rpc.AuthStatusRequest(), rpc.AuthStatusResponse.FromString)

@@ -1,4 +1,4 @@
-"""Check before every call to another cluster that it is still the one that is meant."""
+"""The interface for checking, before each request, that an endpoint still belongs to the intended cluster."""
 
 from __future__ import annotations
 
@@ -15,56 +15,58 @@ READS = frozenset(
         *("Auth/AuthStatus", "Auth/UserList", "Auth/UserGet", "Auth/RoleList", "Auth/RoleGet"),
     )
 )
-"""The calls that change nothing.  Everything else is sent only after the cluster was checked once more."""
+"""The read-only RPCs. Any other request is sent only after the cluster's identity has been checked again."""
 PASSING = frozenset(("/etcdserverpb.Lease/LeaseGrant", "/etcdserverpb.Lease/LeaseKeepAlive"))
-"""Calls whose effect ends by itself."""
+"""The RPCs whose effect expires automatically."""
 
 
 class IdentityCheck(Protocol):
-    """Knows one cluster, and tells others from it; identity.py has the one that does."""
+    """Distinguishes one cluster from all others. identity.py has the real implementation."""
 
     def is_proven(self, endpoint: str) -> bool:
-        """Return whether ``admit`` needs no time for this endpoint."""
+        """Return whether this endpoint is already verified, so that ``admit`` returns quickly."""
 
     def admit(self, endpoint: str, path: str) -> None:
-        """Check that this call may be sent there.
+        """Check that the RPC ``path`` may be sent to ``endpoint``.
 
-        Raises WrongCluster, and grpc.RpcError or SourceLost when the cluster cannot be asked.
+        Raises WrongCluster. Raises grpc.RpcError or SourceLost if the cluster cannot be queried.
         """
 
     def make_sure(self, endpoint: str = "") -> None:
-        """Check that the cluster is still the one that was proven.  Raises like ``admit``."""
+        """Check that the cluster is still the verified cluster. Raises the same errors as ``admit``."""
 
     def doubt(self, endpoint: str = "") -> None:
-        """Forget what was proven of this endpoint, or of every one: another cluster may be there by now."""
+        """Mark this endpoint, or all endpoints, as unverified, because a different cluster may now be at the
+        address.
+        """
 
     def condition(self) -> rpc.Compare | None:
-        """Return what has to be true for a transaction to be carried out."""
+        """Return the comparison that must guard each transaction."""
 
     def refused(self) -> None:
-        """Note that the condition of a transaction was not met."""
+        """Record that a transaction's guard failed."""
 
     def wrote(self, operations: Sequence[rpc.RequestOp], revision: int) -> None:
-        """Note a transaction of ours that was carried out."""
+        """Record a transaction that this process has committed."""
 
     def is_foreign(self, kv: Any) -> bool:
-        """Return whether another client has written this key there."""
+        """Return whether another client wrote this key to the cluster."""
 
     def owns(self, revision: int) -> None:
-        """Count everything up to this revision as written by us."""
+        """Treat all changes up to ``revision`` as written by this process."""
 
     def saw(self, event: Any) -> None:
-        """Note a change (mvccpb.Event) by another client."""
+        """Record a change (mvccpb.Event) by another client."""
 
     def learn(self, changes: dict[bytes, int]) -> None:
-        """Take the latest changes over from a copy of the cluster: revisions by key."""
+        """Record the latest changes from a copy of the cluster, given as revisions by key."""
 
     def record(self) -> dict[str, Any]:
-        """Return what the journal has to remember."""
+        """Return the fields to save in the state file."""
 
 
 class AnyCluster:
-    """Takes any cluster for the right one: for clusters that are only read."""
+    """An identity check that accepts any cluster, for clusters that are only read."""
 
     def is_proven(self, endpoint: str) -> bool:
         return True

@@ -1,4 +1,4 @@
-"""A client of a whole cluster: several endpoints, a renewed login, calls that survive the loss of a member."""
+"""A cluster client with failover between endpoints and automatic renewal of auth tokens."""
 
 from __future__ import annotations
 
@@ -25,10 +25,10 @@ from .errors import SourceError, SourceLost, WrongCluster
 
 T = TypeVar("T")
 TIMEOUT = 7.0  # seconds for one unary call
-LEADER_SECONDS = 0.5  # to find out who leads
-PATIENCE = 15.0  # seconds over which a call tries all endpoints
+LEADER_SECONDS = 0.5  # timeout for asking an endpoint whether it is the leader
+PATIENCE = 15.0  # seconds for which a request is retried across the endpoints
 ELSEWHERE = {grpc.StatusCode.UNAVAILABLE, grpc.StatusCode.DEADLINE_EXCEEDED, grpc.StatusCode.CANCELLED}
-ASK_SECONDS = 3.0  # to ask one endpoint who is there
+ASK_SECONDS = 3.0  # timeout for checking the identity of one endpoint
 STATUS = "/etcdserverpb.Maintenance/Status"
 AUTH_STATUS = "/etcdserverpb.Auth/AuthStatus"
 RANGE = "/etcdserverpb.KV/Range"
@@ -42,13 +42,13 @@ MEANINGS = {
     "etcdserver: authentication failed, invalid user ID or password": "that cluster has no such user, or another "
     "password for it",
 }
-"""Explanations for the answers of etcd that a person could not act on."""
+"""Explanations for the etcd errors that do not tell the user what to do."""
 Metadata = list[tuple[str, str]]
 
 
 @dataclass(frozen=True, slots=True)
 class Access:
-    """Credentials for a cluster: user and password, and the files of TLS; "" for none."""
+    """The credentials for a cluster: user, password and TLS files. An unset field is ""."""
 
     user: str = ""
     password: str = field(default="", repr=False)
@@ -64,7 +64,7 @@ class Access:
             raise SourceError(str(problem)) from None
 
     def context(self) -> ssl.SSLContext:
-        """Return the TLS context of requests over HTTP.  Raises SourceError, OSError."""
+        """Return the TLS context for HTTP requests. Raises SourceError or OSError."""
         try:
             return https_context(self.ca, self.certificate, self.key)
         except BadCertificate as problem:
@@ -72,13 +72,13 @@ class Access:
 
 
 class ClusterClient:
-    """A client of one cluster, which any thread may call.
+    """A thread-safe client for one cluster.
 
-    ``endpoints`` as given on the command line, with or without a scheme.
+    ``endpoints`` have the same form as on the command line, with or without a scheme.
     """
 
     def __init__(self, endpoints: Sequence[str], access: Access | None = None) -> None:
-        """Raises SourceError for endpoints and certificates that cannot be used, OSError for files."""
+        """Raises SourceError for an invalid endpoint or certificate, and OSError for an unreadable file."""
         self.access = access or Access()
         read = read_endpoints(endpoints, bool(self.access.ca or self.access.certificate))
         self._addresses = {each.target: each for each in read}
@@ -86,7 +86,7 @@ class ClusterClient:
         self.endpoints = list(self._channels)
         self.patience = PATIENCE
         self.identity: IdentityCheck = AnyCluster()
-        self.has_our_history = True  # False: the mirror was made of keys, so hashes of the history cannot be equal
+        self.has_our_history = True  # False if the mirror was copied key by key, so that history hashes cannot match.
         self._current = 0
         self._tokens: dict[str, str] = {}  # by user
         self._lock = threading.Lock()
@@ -101,13 +101,13 @@ class ClusterClient:
             channel.close()
 
     def only(self, endpoint: str, patience: float = ASK_SECONDS) -> ClusterClient:
-        """Return a client of one endpoint alone, to ask who is there: no identity is checked."""
+        """Return a client for a single endpoint that skips the identity check, for use by the check itself."""
         one = copy(self)
         one.endpoints, one._current = [endpoint], 0
         one.identity, one.patience = AnyCluster(), min(self.patience, patience)
         return one
 
-    # -- which endpoint ---------------------------------------------------------------------------------------------
+    # -- endpoint selection -----------------------------------------------------------------------------------------
 
     @property
     def endpoint(self) -> str:
@@ -115,13 +115,13 @@ class ClusterClient:
         return self.endpoints[self._current]
 
     def next_endpoint(self, failed: str) -> None:
-        """Move on to another endpoint, unless another thread has left ``failed`` already."""
+        """Switch to the next endpoint, unless another thread has already switched away from ``failed``."""
         with self._lock:
             if self.endpoint == failed:
                 self._current = (self._current + 1) % len(self.endpoints)
 
     def to_the_leader(self) -> None:
-        """Use the endpoint that leads, if one does and answers at once: it writes without asking another member."""
+        """Switch to the leader's endpoint if it responds promptly, so that writes do not have to be forwarded."""
         for endpoint in self.endpoints if len(self.endpoints) > 1 else ():
             try:
                 body = self._send(endpoint, STATUS, rpc.StatusRequest(), self.metadata(endpoint), LEADER_SECONDS)
@@ -133,10 +133,10 @@ class ClusterClient:
                     self._current = self.endpoints.index(endpoint)
                 return
 
-    # -- login ------------------------------------------------------------------------------------------------------
+    # -- authentication ---------------------------------------------------------------------------------------------
 
     def metadata(self, endpoint: str) -> Metadata:
-        """Return the headers of a call: a token, when there is a user."""
+        """Return the gRPC metadata for a request, which contains an auth token if a user is configured."""
         if not self.access.user:
             return []
         with self._lock:
@@ -156,19 +156,20 @@ class ClusterClient:
             self._tokens.clear()
 
     def log_in_as(self, user: str, password: str) -> None:
-        """Become another user; "" for none."""
+        """Switch to another user. An empty ``user`` sends requests without credentials."""
         with self._lock:
             self.access = replace(self.access, user=user, password=password)
             self._tokens.clear()
 
-    # -- calls ------------------------------------------------------------------------------------------------------
+    # -- requests ---------------------------------------------------------------------------------------------------
 
     def call(
         self, path: str, request: Any, answer: Callable[[bytes], T], *, endpoint: str = "", timeout: float = TIMEOUT
     ) -> T:
-        """Make a unary call, at ``endpoint`` only or at whichever answers; repeated until ``patience`` is over.
+        """Send a unary request to ``endpoint``, or to any endpoint by default, and retry for up to ``patience``
+        seconds.
 
-        Raises grpc.RpcError with what the cluster says, SourceLost when no endpoint answers, WrongCluster.
+        Raises grpc.RpcError for an error from the cluster, SourceLost if no endpoint responds, or WrongCluster.
         """
         began = time.monotonic()
         while True:
@@ -181,29 +182,29 @@ class ClusterClient:
             except grpc.RpcError as error:
                 self._judge(error)
                 problem = f"{there}: {details(error)}"
-            if time.monotonic() > began + self.patience:  # which may have got shorter meanwhile
+            if time.monotonic() > began + self.patience:  # ``patience`` can be lowered during the request
                 raise SourceLost(problem)
             self.next_endpoint(there)
             time.sleep(0.1)
 
     def _judge(self, error: grpc.RpcError) -> None:
-        """Raise the error unless another attempt may end better."""
+        """Raise the error unless a retry might succeed."""
         if self._is_stale(error):
             self.forget_login()
         elif error.code() not in ELSEWHERE:
             raise error
 
     def _admitted(self, endpoint: str, path: str) -> Metadata:
-        """Return the headers for a call to an endpoint that is known to be of this cluster.  Raises WrongCluster."""
+        """Check the endpoint's identity, and return the metadata for a request to it. Raises WrongCluster."""
         try:
             self.identity.admit(endpoint, path)
         except WrongCluster:
-            self.next_endpoint(endpoint)  # the others may be right
+            self.next_endpoint(endpoint)  # the other endpoints may belong to the right cluster
             raise
         return self.metadata(endpoint)
 
     def once(self, path: str, request: Any, answer: Callable[[bytes], T], timeout: float = TIMEOUT) -> T:
-        """Make a call that must not be repeated.  Raises grpc.RpcError, WrongCluster."""
+        """Send a request that must not be retried. Raises grpc.RpcError or WrongCluster."""
         there = self.endpoint
         return answer(self._send(there, path, request, self._admitted(there, path), timeout))
 
@@ -217,12 +218,12 @@ class ClusterClient:
         return answer
 
     def met(self, endpoint: str, error: grpc.RpcError) -> None:
-        """Note how a call there ended: after a lost connection another cluster may be behind the address."""
+        """Record a failed request. After a lost connection, a different cluster may be at the same address."""
         if error.code() in ELSEWHERE:
             self.identity.doubt(endpoint)
 
     def header_without_login(self) -> rpc.ResponseHeader | None:
-        """Return the header of the present endpoint, which it sends without a login, too; None where it does not."""
+        """Return the current endpoint's response header from an unauthenticated request, or None if that fails."""
         try:
             body = self._send(self.endpoint, AUTH_STATUS, rpc.AuthStatusRequest(), [], ASK_SECONDS)
         except grpc.RpcError:
@@ -230,9 +231,9 @@ class ClusterClient:
         return rpc.AuthStatusResponse.FromString(body).header
 
     def many(self, path: str, requests: Sequence[Any], answer: Callable[[bytes], T]) -> list[T]:
-        """Make unary calls of one kind, a hundred at a time at one endpoint.
+        """Send unary requests of one kind to one endpoint, 100 at a time.
 
-        Raises like ``call``, without repeating.
+        Raises the same errors as ``call``, but does not retry.
         """
         answers: list[T] = []
         there = self.endpoint
@@ -246,7 +247,7 @@ class ClusterClient:
     def together(
         self, path: str, requests: Sequence[Any], answer: Callable[[bytes], T], timeout: float
     ) -> list[T | grpc.RpcError]:
-        """Send calls in this order over one connection, without repeating any; return how each of them ended."""
+        """Pipeline requests in order over one connection, without retries. Return each response or error."""
         there = self.endpoint
         method, metadata = self._channels[there].unary_unary(path), self._admitted(there, path)
         under_way = [method.future(r.SerializeToString(), metadata=metadata, timeout=timeout) for r in requests]
@@ -257,15 +258,15 @@ class ClusterClient:
         return answers
 
     def stream(self, path: str, requests: Iterator[bytes], timeout: float | None = None) -> Any:
-        """Open a stream at the current endpoint: iterate it for bytes, ``cancel`` it.  Raises grpc.RpcError."""
+        """Open a stream to the current endpoint, which yields bytes and has ``cancel``. Raises grpc.RpcError."""
         there = self.endpoint
         metadata = [*self._admitted(there, path), ("hasleader", "true")]
         return self._channels[there].stream_stream(path)(requests, metadata=metadata, timeout=timeout)
 
     def bulk(self, path: str, request: Any) -> BulkCall:
-        """Send a request at the current endpoint, to which many small answers come; nothing else can be said there.
+        """Open a stream with a single request and many small responses, which are read in batches.
 
-        Raises grpc.RpcError, SourceError, OSError.
+        Raises grpc.RpcError, SourceError or OSError.
         """
         there = self._addresses[self.endpoint]
         metadata = [*self._admitted(there.target, path), ("hasleader", "true")]
@@ -273,7 +274,7 @@ class ClusterClient:
         return BulkCall(there, path, request.SerializeToString(), metadata, context)
 
     def download(self, path: str, request: Any, endpoint: str) -> Any:
-        """Open a stream on which only the server speaks; iterate it for bytes."""
+        """Open a server-streaming RPC, which yields bytes."""
         method = self._channels[endpoint].unary_stream(path)
         return method(request.SerializeToString(), metadata=self._admitted(endpoint, path))
 
@@ -281,10 +282,10 @@ class ClusterClient:
         return bool(self.access.user) and any(text in details(error) for text in STALE_LOGIN)
 
     def begin(self, path: str, message: bytes) -> Any:
-        """Forward a client's call without a time limit; return a future of bytes."""
+        """Forward a client's request without a timeout, and return a future of the response bytes."""
         return self._channels[self.endpoint].unary_unary(path).future(message, metadata=self.metadata(self.endpoint))
 
-    # -- questions asked often --------------------------------------------------------------------------------------
+    # -- common requests --------------------------------------------------------------------------------------------
 
     def status(self, endpoint: str = "") -> rpc.StatusResponse:
         return self.call(STATUS, rpc.StatusRequest(), rpc.StatusResponse.FromString, endpoint=endpoint)
@@ -293,12 +294,12 @@ class ClusterClient:
         return self.call(RANGE, request, rpc.RangeResponse.FromString)
 
     def revision(self) -> int:
-        """Return the cluster's revision, linearizable: everything acknowledged before the call is at or before it."""
+        """Return the cluster's revision with a linearizable read, so it includes every write acknowledged earlier."""
         return self.range(rpc.RangeRequest(key=b"\0", count_only=True)).header.revision
 
 
 def read_endpoints(given: Sequence[str], certificates: bool = False) -> list[Endpoint]:
-    """Read endpoints as endpoints_of does.  Raises SourceError."""
+    """Parse endpoints with ``endpoints_of``. Raises SourceError."""
     try:
         return endpoints_of(given, certificates)
     except ValueError as problem:
@@ -306,12 +307,12 @@ def read_endpoints(given: Sequence[str], certificates: bool = False) -> list[End
 
 
 def plain(endpoint: str) -> str:
-    """Return an endpoint as ClusterClient names it: host:port, or unix:/path.  Raises SourceError."""
+    """Return an endpoint in the form that ClusterClient uses: host:port or unix:/path. Raises SourceError."""
     return read_endpoints([endpoint])[0].target
 
 
 def details(error: grpc.RpcError) -> str:
-    """Return what the server says, and what that means where MEANINGS has it."""
+    """Return the server's error message, with its explanation from MEANINGS if there is one."""
     said = str(error.details() or error.code().name)
     return f"{said} ({MEANINGS[said]})" if said in MEANINGS else said
 
@@ -321,5 +322,5 @@ def is_compacted(error: grpc.RpcError) -> bool:
 
 
 def is_missing(error: grpc.RpcError) -> bool:
-    """Return whether the cluster does not have the RPC at all."""
+    """Return whether the cluster does not implement the RPC."""
     return error.code() is grpc.StatusCode.UNIMPLEMENTED

@@ -1,4 +1,4 @@
-"""Compact a cluster, and ask how far it is compacted."""
+"""Compact a cluster, and check whether a revision is compacted."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ COMPACT = "/etcdserverpb.KV/Compact"
 
 
 def compact(cluster: ClusterClient, revision: int) -> None:
-    """Compact a cluster at ``revision``; do nothing when it is compacted that far."""
+    """Compact a cluster at ``revision``, unless it is already compacted that far."""
     try:
         cluster.call(COMPACT, rpc.CompactionRequest(revision=revision), rpc.CompactionResponse.FromString)
     except grpc.RpcError as error:
@@ -21,7 +21,7 @@ def compact(cluster: ClusterClient, revision: int) -> None:
 
 
 def is_gone(source: ClusterClient, revision: int) -> bool:
-    """Return whether the cluster is compacted beyond ``revision``; one that it has not reached is not gone."""
+    """Return whether ``revision`` has been compacted. The result is False for a future revision."""
     try:
         source.range(rpc.RangeRequest(key=b"\0", revision=revision, serializable=True, count_only=True))
     except grpc.RpcError as error:

@@ -1,35 +1,35 @@
-"""The errors of a living cluster, by the right answer to each."""
+"""Errors from accessing a running cluster, grouped by how the caller should react."""
 
 from __future__ import annotations
 
 
 class SourceError(Exception):
-    """A request was refused or undone; the text tells a person why, and what helps."""
+    """An operation was rejected or rolled back. The message tells the user why, and what to do next."""
 
 
 class SourceLost(SourceError):
-    """No endpoint of the cluster answers now; worth trying again."""
+    """No endpoint of the cluster responds at the moment. The operation can be retried."""
 
 
 class Unanswered(SourceLost):
-    """A write may have happened, or may still happen: it must not be repeated before that is over."""
+    """A write may have been applied or may still be applied. Do not retry it until it can no longer be applied."""
 
 
 class SourceCompacted(SourceError):
-    """The cluster has compacted revisions that were not read yet: its state has to be copied anew."""
+    """The cluster has compacted revisions that were not read yet, so its data must be copied again."""
 
 
 class Diverged(SourceError):
-    """The copy is not what the cluster holds: it has to be made anew."""
+    """The copy differs from the cluster, so the data must be copied again."""
 
 
 class WrongCluster(SourceError):
-    """Another cluster than the known one is behind an address: nothing is read or written there."""
+    """An endpoint belongs to a different cluster than expected. Nothing is read from it or written to it."""
 
 
 class Unproven(WrongCluster):
-    """The cluster behind an address has nothing that proves which one it is: it counts as another one."""
+    """The identity of the cluster at an endpoint cannot be verified, so it is treated as a different cluster."""
 
 
 class Touched(SourceError):
-    """A transaction was not carried out: the cluster is not as we left it, or it is another one."""
+    """A transaction's guard failed, because another client modified the cluster or it is a different cluster."""

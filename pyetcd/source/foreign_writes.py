@@ -1,7 +1,7 @@
-"""Tell what other clients write to a cluster that we keep current: it is not ours to delete.
+"""Detect keys that other clients write to a replication target, so that replication does not delete them.
 
-Our transactions take its revisions one after the other.  Where one is missing in between another client had it, and a
-short watch tells what it wrote.
+The replicated transactions get consecutive revisions. A skipped revision belongs to another client, and a short watch
+shows what that client wrote.
 """
 
 from __future__ import annotations
@@ -19,13 +19,14 @@ from .client import WATCH, ClusterClient
 DELETE = 1
 ANSWER_SECONDS = 5.0
 MOST = 1000
-"""The number of keys that are remembered; when there are more, every key counts as written by others."""
+"""The maximum number of tracked keys. Above this limit, every key is treated as written by another client."""
 
 
 class ForeignWrites:
-    """The keys that other clients have written to a cluster that is kept current.
+    """The keys that other clients have written to a replication target.
 
-    ``written``: the last revision there that is ours.  ``keys``: written by others, and not by us since.
+    ``written`` is the target's last revision that replication wrote. ``keys`` holds the keys that other clients wrote
+    and that replication has not overwritten since.
     """
 
     def __init__(self, written: int = 0, keys: Iterable[bytes] = ()) -> None:
@@ -36,7 +37,7 @@ class ForeignWrites:
         return kv.mod_revision > self.written or kv.key in self.keys or len(self.keys) > MOST
 
     def wrote(self, cluster: ClusterClient, operations: Iterable[rpc.RequestOp], revision: int) -> None:
-        """Note that a transaction of ours got this revision."""
+        """Record that a replicated transaction was committed at ``revision``."""
         if revision > self.written + 1:
             self.keys |= written_between(cluster, self.written + 1, revision)
         for operation in operations:
@@ -45,10 +46,9 @@ class ForeignWrites:
 
 
 def written_between(cluster: ClusterClient, first: int, end: int) -> set[bytes]:
-    """Return the keys put from revision ``first`` on and still there right before ``end``, which changed something,
-    too.
+    """Return the keys that were put at or after revision ``first`` and still existed just before revision ``end``.
 
-    Empty when the cluster has compacted that, or does not say.
+    Revision ``end`` must contain a change. The result is empty if the revisions are compacted or the watch fails.
     """
     keys: set[bytes] = set()
     over = threading.Event()

@@ -1,12 +1,14 @@
-"""Recognise the cluster behind an address before every call to it.
+"""Verify the identity of the cluster at an endpoint before each request.
 
-Cluster ids are made of the flags a cluster was started with, so unrelated ones may have the same.  What no other
-cluster has is its history: some keys are remembered with the revision that last changed them, and a cluster without
-these changes is another one.  Where both sides number their revisions alike, the hash of all of it is compared as well.
+A cluster ID is derived from the startup flags, so unrelated clusters can have the same ID. A cluster's history is
+unique, however. This module remembers a few keys with their mod revisions, and a cluster that lacks these changes is a
+different cluster. If both sides have the same revision numbers, the hash of the entire history is also compared.
 
-prove      before anything else is said to an endpoint, and again whenever its connection may be another one
-make_sure  before every call that changes something: one small read, because gRPC connects again without telling
-condition  part of every transaction: comparison and write are one step, so nothing can come in between
+There are three checks:
+
+- ``prove`` runs before the first request to an endpoint, and again whenever the connection may have been replaced.
+- ``make_sure`` runs before every write. It is one small read, which is needed because gRPC reconnects silently.
+- ``condition`` guards every transaction, so that the check and the write are atomic.
 """
 
 from __future__ import annotations
@@ -29,26 +31,26 @@ from .foreign_writes import ForeignWrites
 from .known_changes import KEPT, KnownChanges, LastChanges, has_change, last_changed
 
 SURE_SECONDS = 0.2
-"""The time for which a check counts, for calls whose effect ends by itself: leases are granted in great numbers."""
+"""How long a check stays valid for requests whose effect expires automatically. Lease grants can be very frequent."""
 DELETE = 1
 SharesHistory = Callable[[ClusterClient], bool | None]
-"""Returns whether a cluster has the history it should have, by reading only; None when that cannot be compared."""
+"""A read-only check of whether a cluster has the expected history. It returns None if no comparison is possible."""
 
 
 class Journal(Protocol):
-    """Keeps facts by name on the disk."""
+    """A state file that stores named values on disk."""
 
     def get(self, name: str, default: Any = None) -> Any:
-        """Return a fact by its name, or the default."""
+        """Return the value of ``name``, or the default."""
 
     def note(self, **facts: Any) -> None:
-        """Remember facts, and forget those that are None.  Raises OSError."""
+        """Save values, and delete those that are None. Raises OSError."""
 
 
 class ClusterIdentity:
-    """The known facts about the cluster that ``source`` calls; the journal keeps them under ``name``.
+    """The known identity of the cluster that ``source`` connects to. The state file stores it under ``name``.
 
-    ``advice``: for the end of a refusal, what the person can do about it.  ``work``: whose cluster it is, for refusals.
+    Error messages use ``work`` to name the operation that the cluster belongs to, and they end with ``advice()``.
     """
 
     def __init__(
@@ -69,17 +71,17 @@ class ClusterIdentity:
         self._lock = Lock()
         self._proving = RLock()
         self._proven: set[str] = set()
-        self._sure = "", 0.0  # the endpoint that was checked last, and when
+        self._sure = "", 0.0  # the last endpoint that was checked, and the time of the check
         self._read(journal.get(name, {}))
         source.identity = self
 
     def _read(self, record: dict[str, Any]) -> None:
         self.cluster_id = int(record["id"], 16) if record else None
-        self.revision = int(record.get("revision", 0))  # it has got that far
+        self.revision = int(record.get("revision", 0))  # the cluster has reached at least this revision
         self.foreign = ForeignWrites(record.get("written", 0), map(bytes.fromhex, record.get("strays", ())))
         self.known = KnownChanges({bytes.fromhex(key): revision for key, revision in record.get("changes", ())})
 
-    # -- asked by the source, of every call --------------------------------------------------------------------------
+    # -- called by the client for each request -----------------------------------------------------------------------
 
     def is_proven(self, endpoint: str) -> bool:
         return endpoint in self._proven
@@ -104,19 +106,19 @@ class ClusterIdentity:
             self._proven.clear()
 
     def condition(self) -> rpc.Compare:
-        """Return a comparison that is true in the cluster as it was left, and hardly anywhere else.
+        """Return a comparison that holds in the cluster as it was last seen, and almost certainly nowhere else.
 
-        A copy of the cluster has all its old changes, too: hence the newest one.
+        It uses the newest known change, because a copy of the cluster also has the older changes.
         """
         with self._lock:
             key, revision = self.known.newest()
         change = rpc.Compare(result=rpc.Compare.EQUAL, target=rpc.Compare.MOD, key=key, mod_revision=revision)
-        if not key:  # it holds nothing
+        if not key:  # the cluster is empty
             change.key = change.range_end = b"\0"
         return change
 
     def refused(self) -> None:
-        """Choose another condition for the next transaction: another client may go on changing the key of this one."""
+        """Choose a different guard for the next transaction, because another client may keep modifying this key."""
         with self._lock:
             self.known.retire(self.known.newest()[0])
         self.doubt()
@@ -147,12 +149,12 @@ class ClusterIdentity:
             for key, revision in changes.items():
                 self.known.add(key, revision, 0)
 
-    # -- at a start --------------------------------------------------------------------------------------------------
+    # -- startup -----------------------------------------------------------------------------------------------------
 
     def settle(self) -> None:
-        """Check that all endpoints that answer are the known cluster; if none is known, take the first one for it.
+        """Check that all responding endpoints belong to the known cluster. If none is known yet, adopt the first one.
 
-        Raises WrongCluster, and SourceLost or grpc.RpcError when nothing is known and no endpoint answers.
+        Raises WrongCluster. Raises SourceLost or grpc.RpcError if no cluster is known and no endpoint responds.
         """
         if self.cluster_id is not None:
             self.check_endpoints()
@@ -160,7 +162,7 @@ class ClusterIdentity:
         try:
             try:
                 self._take_first()
-            except Unproven:  # empty a moment ago, and now there is a key
+            except Unproven:  # the cluster was empty a moment ago and now has a key
                 self._take_first()
         except WrongCluster:
             self.forget()
@@ -172,10 +174,9 @@ class ClusterIdentity:
         self.check_endpoints(strict=True)
 
     def check_endpoints(self, *, strict: bool = False) -> None:
-        """Check every endpoint that answers now; the others are checked when they do.
+        """Verify every endpoint that responds now. The other endpoints are verified when they are first used.
 
-        ``strict``: an endpoint of which nothing proves that it is the right cluster is refused, too.  Raises
-        WrongCluster.
+        If ``strict`` is true, an endpoint whose identity cannot be verified is also rejected. Raises WrongCluster.
         """
         with ThreadPoolExecutor() as together:
             list(together.map(lambda endpoint: self._check_endpoint(endpoint, strict), self.source.endpoints))
@@ -189,7 +190,7 @@ class ClusterIdentity:
         except (grpc.RpcError, SourceLost):
             return
 
-    # -- the proof ---------------------------------------------------------------------------------------------------
+    # -- verification ------------------------------------------------------------------------------------------------
 
     def make_sure(self, endpoint: str = "") -> None:
         there = endpoint or self.source.endpoint
@@ -210,9 +211,9 @@ class ClusterIdentity:
         return False
 
     def prove(self, endpoint: str) -> None:
-        """Check the cluster's id, revision and history.
+        """Verify the cluster's ID, revision and history.
 
-        Raises WrongCluster for another one, Unproven when nothing tells.
+        Raises WrongCluster for a different cluster, and Unproven if there is no evidence either way.
         """
         self.doubt(endpoint)
         cluster, before = self.source.only(endpoint), self.revision
@@ -226,12 +227,15 @@ class ClusterIdentity:
         if not (recognised or shares):
             raise Unproven(f"nothing proves that {endpoint} is the cluster of {self.work}. {self.advice()}")
         self.remember(cluster)
-        with suppress(OSError):  # what the journal had noted before tells this cluster from others, too
+        with suppress(OSError):  # the previously saved record also identifies this cluster
             self.journal.note(**self.record())
         self._proven.add(endpoint)
 
     def _header(self, cluster: ClusterClient, endpoint: str) -> rpc.ResponseHeader:
-        """Return the cluster's header; another cluster may refuse our login, but says who it is."""
+        """Return the cluster's response header.
+
+        A different cluster may reject the credentials but still report its ID.
+        """
         try:
             header = cluster.range(rpc.RangeRequest(key=b"\0", count_only=True)).header
         except grpc.RpcError:
@@ -244,7 +248,7 @@ class ClusterIdentity:
         return header
 
     def _recognise(self, cluster: ClusterClient, endpoint: str, there: rpc.ResponseHeader) -> bool:
-        """Return whether the cluster has a known change.  Raises WrongCluster when it lacks one."""
+        """Return whether the cluster has any known change. Raises WrongCluster if a known change is missing."""
         recognised = False
         for key, revision in self._latest_first():
             found = has_change(cluster, key, revision)
@@ -255,14 +259,14 @@ class ClusterIdentity:
         return recognised
 
     def _is_empty(self, cluster: ClusterClient) -> bool:
-        """Return whether the cluster holds nothing, as expected: such a one cannot be harmed."""
+        """Return whether the cluster is empty, as expected. An empty cluster has no data that could be harmed."""
         everything = rpc.RangeRequest(key=b"\0", range_end=b"\0", limit=1, keys_only=True)
         return not (self.known or cluster.range(everything).kvs)
 
     def _shares(self, endpoint: str) -> bool | None:
         try:
             return self.shares_history(self.source.only(endpoint, self.source.patience))
-        except SourceLost:  # hashing may take longer than the patience; a lost connection is met again at once
+        except SourceLost:  # hashing may time out, and the next request detects a lost connection anyway
             return None
 
     def _latest_first(self) -> list[tuple[bytes, int]]:
@@ -275,12 +279,12 @@ class ClusterIdentity:
             f"{endpoint} is not the cluster of {self.work}: {found} ({ids}). Nothing was changed there. {self.advice()}"
         )
 
-    # -- what is remembered ------------------------------------------------------------------------------------------
+    # -- the saved identity ------------------------------------------------------------------------------------------
 
     def remember(self, cluster: ClusterClient) -> None:
-        """Learn what tells this cluster from others, as it is now: its first keys, and those that were known.
+        """Update the identifying changes from the cluster's first keys and from the keys that are already known.
 
-        Raises SourceLost when the connection has led elsewhere meanwhile.
+        Raises SourceLost if the connection switched to a different cluster during the update.
         """
         page = cluster.range(rpc.RangeRequest(key=b"\0", range_end=b"\0", limit=KEPT // 2, keys_only=True))
         first = {kv.key: kv.mod_revision for kv in sorted(page.kvs, key=lambda kv: not kv.lease)}
@@ -294,7 +298,7 @@ class ClusterIdentity:
             self.cluster_id, self.revision = page.header.cluster_id, max(page.header.revision, *written.values(), 0)
 
     def refresh(self) -> None:
-        """Note in the journal what is true now: changes of long ago may have been overwritten, and compacted."""
+        """Save the current identity in the state file, because old changes may have been overwritten and compacted."""
         self.remember(self.source.only(self.source.endpoint))
         self.journal.note(**self.record())
 
@@ -308,7 +312,7 @@ class ClusterIdentity:
             return {self.name: {**known, **foreign}}
 
     def forget(self) -> None:
-        """Let another cluster take this one's place."""
+        """Discard the known identity, so that a different cluster can be used."""
         self.doubt()
         self._read({})
         self.journal.note(**{self.name: None})

@@ -1,4 +1,4 @@
-"""Remember changes by which a cluster is recognised: no other one had the same key changed by the same revision."""
+"""The changes that identify a cluster. No other cluster modified the same key at the same revision."""
 
 from __future__ import annotations
 
@@ -12,13 +12,14 @@ from .client import ClusterClient, details, is_compacted
 
 KEPT = 16
 LastChanges = dict[bytes, int]
-"""The revision that last changed a key, by key; the latest are the last."""
+"""The mod revision of each key, with the most recent change last."""
 
 
 class KnownChanges:
-    """Changes by which one cluster is recognised.
+    """The changes that identify one cluster.
 
-    ``standing``: the last ones of their keys.  ``past``: they were, and are no more; history all the same.
+    ``standing`` holds changes that are the latest for their keys. ``past`` holds superseded changes, which are still
+    part of the history.
     """
 
     def __init__(self, standing: LastChanges) -> None:
@@ -29,7 +30,7 @@ class KnownChanges:
         return bool(self.standing or self.past)
 
     def newest(self) -> tuple[bytes, int]:
-        """Return the latest change that is known to stand; (b"", 0) when there is none."""
+        """Return the newest change that has not been superseded, or (b"", 0) if there is none."""
         return max(self.standing.items(), key=itemgetter(1), default=(b"", 0))
 
     def latest_first(self) -> list[tuple[bytes, int]]:
@@ -39,15 +40,18 @@ class KnownChanges:
         return {**self.past, **self.standing}
 
     def add(self, key: bytes, revision: int, lease: int) -> None:
-        """Note a key's change; 0 when it was deleted.  Keys on leases go by themselves: they are the last choice."""
+        """Record a change, with revision 0 for a deletion.
+
+        Leased keys expire, so they are used only as a last resort.
+        """
         self.retire(key)
         if revision and not (lease and self.standing):
             self.standing[key] = revision
-        if len(self.standing) > KEPT:  # the first ones have stood longest
+        if len(self.standing) > KEPT:  # keep the oldest keys, which have been stable the longest
             del self.standing[list(self.standing)[KEPT // 2]]
 
     def retire(self, key: bytes) -> None:
-        """Keep a key's change as history: it may not be the last one any more."""
+        """Move a key's change to ``past``, because it may have been superseded."""
         if key in self.standing:
             self.past.pop(key, None)
             self.past[key] = self.standing.pop(key)
@@ -55,20 +59,20 @@ class KnownChanges:
                 del self.past[next(iter(self.past))]
 
     def replace(self, standing: LastChanges) -> None:
-        """Take these changes for the standing ones."""
+        """Replace the ``standing`` changes, and move the superseded changes to ``past``."""
         for key in [key for key, revision in self.standing.items() if standing.get(key) != revision]:
             self.retire(key)
         self.standing = standing
 
 
 def last_changed(cluster: ClusterClient, key: bytes, revision: int = 0) -> int:
-    """Return the revision that had last changed a key as of ``revision``; 0 when the key was not there."""
+    """Return a key's mod revision as of ``revision``, or 0 if the key did not exist."""
     found = cluster.range(rpc.RangeRequest(key=key, revision=revision, keys_only=True)).kvs
     return found[0].mod_revision if found else 0
 
 
 def has_change(cluster: ClusterClient, key: bytes, revision: int) -> bool | None:
-    """Return whether that revision changed this key there; None when the cluster has compacted that."""
+    """Return whether ``revision`` modified ``key`` in the cluster, or None if that revision is compacted."""
     now = last_changed(cluster, key)
     if 0 < now <= revision:
         return now == revision

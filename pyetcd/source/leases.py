@@ -1,4 +1,4 @@
-"""Ask a cluster about its leases."""
+"""Query a cluster's leases."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ TIME_TO_LIVE = "/etcdserverpb.Lease/LeaseTimeToLive"
 
 
 def lease_ids(source: ClusterClient) -> list[int]:
-    """Return the ids of all leases; none where the cluster has no list of them, as other stores."""
+    """Return the IDs of all leases. The result is empty for implementations that cannot list leases."""
     try:
         answer = source.call(LEASES, rpc.LeaseLeasesRequest(), rpc.LeaseLeasesResponse.FromString)
     except grpc.RpcError as error:
@@ -31,12 +31,12 @@ def lease_ids(source: ClusterClient) -> list[int]:
 def describe_leases(
     source: ClusterClient, ids: Iterable[int], *, keys: bool = False
 ) -> list[rpc.LeaseTimeToLiveResponse]:
-    """Return granted and remaining seconds, and with ``keys`` the keys, of those that are still alive."""
+    """Return the granted and remaining TTL of each lease that still exists, and its keys if ``keys`` is true."""
     questions = [rpc.LeaseTimeToLiveRequest(ID=each, keys=keys) for each in ids]
     answers = source.many(TIME_TO_LIVE, questions, rpc.LeaseTimeToLiveResponse.FromString)
     return [each for each in answers if each.grantedTTL > 0]
 
 
 def granted_seconds(source: ClusterClient) -> dict[int, int]:
-    """Return the granted seconds of all leases, by id."""
+    """Return the granted TTL of every lease, by ID."""
     return {each.ID: each.grantedTTL for each in describe_leases(source, lease_ids(source))}

@@ -1,4 +1,4 @@
-"""Count how far a piece of work is, foresee its end, and keep it from going too fast."""
+"""Track the progress of an operation, estimate its remaining time, and limit its rate."""
 
 from __future__ import annotations
 
@@ -8,14 +8,14 @@ from typing import Any
 
 
 class Progress:
-    """Counts what is done, and delays it to a rate.
+    """Counts completed work and throttles it.
 
-    ``max_rate``: units (bytes, keys) a second, 0 for no limit.
+    ``max_rate`` is in units (bytes or keys) per second, or 0 for no limit.
     """
 
     def __init__(self, max_rate: float = 0.0) -> None:
         self.max_rate = max_rate
-        self.carried = 0  # over all steps
+        self.carried = 0  # total across all steps
         self._lock = Lock()
         self.begin("")
 
@@ -27,7 +27,7 @@ class Progress:
             self.started = time.monotonic()
 
     def add(self, count: int, left_before: int) -> None:
-        """Count ``count`` units done of the ``left_before`` that were left; sleep when that was too fast."""
+        """Record ``count`` completed units, out of the ``left_before`` that remained. Sleep if the rate is too high."""
         with self._lock:
             self.done += count
             self.carried += count
@@ -37,7 +37,7 @@ class Progress:
             time.sleep(ahead)
 
     def as_dict(self) -> dict[str, Any]:
-        """Return the present step as JSON has it; ``eta_seconds`` is missing while nothing is known."""
+        """Return the current step for JSON output. ``eta_seconds`` is omitted until it can be estimated."""
         with self._lock:
             elapsed = time.monotonic() - self.started
             rate = self.done / elapsed if elapsed > 0 else 0.0

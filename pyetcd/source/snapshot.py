@@ -1,4 +1,4 @@
-"""Download a snapshot of a living cluster."""
+"""Download a snapshot of a running cluster."""
 
 from __future__ import annotations
 
@@ -20,13 +20,13 @@ SNAPSHOT = "/etcdserverpb.Maintenance/Snapshot"
 
 
 class NoSnapshot(SourceError):
-    """The cluster has no Snapshot call."""
+    """The cluster does not implement the Snapshot RPC."""
 
 
 def download(source: ClusterClient, target: Path, progress: Progress) -> None:
-    """Save a snapshot as ``target``, checked against the digest at its end.  Tries every endpoint once.
+    """Save a snapshot as ``target`` and verify its trailing digest. Each endpoint is tried once.
 
-    Raises SourceLost, NoSnapshot, SourceError.
+    Raises SourceLost, NoSnapshot or SourceError.
     """
     problem = ""
     for _ in source.endpoints:
@@ -52,7 +52,7 @@ def _download_from(source: ClusterClient, endpoint: str, target: Path, progress:
     try:
         _download_to(scratch, source, endpoint, progress)
     except BaseException:
-        scratch.unlink(missing_ok=True)  # it may hold all that was free on the disk
+        scratch.unlink(missing_ok=True)  # the partial file may have filled the disk
         raise
     with naming(target):
         os.replace(scratch, target)

@@ -1,7 +1,8 @@
-"""Threads that end on ``stop``, and by nothing else.
+"""Supervised threads, which keep running until ``stop`` is called.
 
-A full disk, a cluster that is away and an unforeseen error are all the same here: the standstill is reported, then the
-work is begun again.  Where that is safe only the work itself knows, so a step has to be one that may be repeated.
+A full disk, an unreachable cluster and an unexpected error are all handled the same way. The component is reported as
+stalled, and the step is retried. The supervisor cannot know whether a retry is safe, so every step must be safe to
+repeat.
 """
 
 from __future__ import annotations
@@ -15,15 +16,15 @@ AGAIN_SECONDS = 0.3
 
 
 def wait_a_little(_: Exception) -> float:
-    """Return the usual pause before another attempt, in seconds."""
+    """Return the default retry delay, in seconds."""
     return AGAIN_SECONDS
 
 
 class Supervised:
-    """Repeats ``step`` on a thread of its own, ``every`` so many seconds, until ``stop``.
+    """Repeats ``step`` on its own thread, at an interval of ``every`` seconds, until ``stop`` is called.
 
-    ``on_failure`` gets what a step has raised, and returns how many seconds to wait before the next one.  A step that
-    takes long calls ``goes_on`` whenever it has got further.
+    ``on_failure`` receives the exception from a failed step and returns the retry delay in seconds. A long step should
+    call ``goes_on`` whenever it makes progress.
     """
 
     def __init__(
@@ -47,11 +48,11 @@ class Supervised:
         self._thread.start()
 
     def stop(self) -> None:
-        """End the thread after the step under way."""
+        """Stop the thread after the current step."""
         self.stopped.set()
 
     def has_ended(self, seconds: float = 0.0) -> bool:
-        """Return whether the thread has ended, or does within ``seconds``."""
+        """Wait up to ``seconds`` for the thread to exit, and return whether it has exited."""
         if self._thread.ident is not None:
             self._thread.join(seconds)
         return not self._thread.is_alive()
@@ -61,17 +62,17 @@ class Supervised:
 
     @property
     def stands_still(self) -> str:
-        """The reason of the present standstill; empty when there is none."""
+        """The reason why this component is stalled, or "" if it is not stalled."""
         return self._troubles.why(self.name)
 
     def run(self) -> None:
         """Repeat the step on the caller's thread."""
         while not self.stopped.is_set():
             self.stopped.wait(self.turn())
-        self.goes_on()  # what has ended does not stand still
+        self.goes_on()  # a stopped component is not stalled
 
     def turn(self) -> float:
-        """Take one step; return the seconds until the next one."""
+        """Run one step, and return the seconds until the next step."""
         try:
             self._step()
         except Exception as problem:
@@ -89,7 +90,7 @@ class Supervised:
 
 
 def until_done(name: str, action: Callable[[], object], troubles: Troubles) -> bool:
-    """Try ``action`` now, and when that fails go on trying on a thread.  Return whether it is done already."""
+    """Run ``action`` now, and keep retrying on a thread if it fails. Return whether the first attempt succeeded."""
 
     def step() -> None:
         action()

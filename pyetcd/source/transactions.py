@@ -1,4 +1,4 @@
-"""Turn watch responses into the cluster's transactions, in order and whole."""
+"""Reassemble watch responses into complete transactions, in revision order."""
 
 from __future__ import annotations
 
@@ -18,9 +18,9 @@ class Transaction(NamedTuple):
 
 
 class Transactions:
-    """Puts events together to whole transactions.
+    """Groups events into complete transactions.
 
-    ``last``: the newest revision that was taken.  ``gapless``: the cluster numbers its revisions without holes.
+    ``last`` is the newest revision that was returned. ``gapless`` is true if the cluster's revisions are consecutive.
     """
 
     def __init__(self, last: int, gapless: bool) -> None:
@@ -29,7 +29,7 @@ class Transactions:
         self._fragments: list[Any] = []
 
     def take(self, response: rpc.WatchResponse) -> Iterator[Transaction]:
-        """Return the transactions that a response completes, without those taken before.  Raises Diverged."""
+        """Yield the new transactions that a response completes. Raises Diverged."""
         events = [*self._fragments, *response.events]
         if response.fragment:  # a fragment may end in the middle of a revision
             self._fragments = events

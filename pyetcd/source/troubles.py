@@ -1,4 +1,4 @@
-"""Remember what went wrong and was dealt with, and what stands still: for the log, the status and the page."""
+"""Track recent errors and stalled components, for the log, the status output and the web UI."""
 
 from __future__ import annotations
 
@@ -16,13 +16,13 @@ from .client import details
 from .errors import SourceError
 
 KEPT = 20
-SILENCE_SECONDS = 60.0  # before the log hears the same again
+SILENCE_SECONDS = 60.0  # minimum interval between log lines for the same error
 FORESEEN = (grpc.RpcError, SourceError, EtcdError, OSError, sqlite3.Error)
-"""Errors that clusters, members and disks have (TimeoutError is an OSError); others are logged with their traceback."""
+"""Expected errors of clusters, members and disks, including TimeoutError. Other errors are logged with a traceback."""
 
 
 class Log(Protocol):
-    """The text log of the member."""
+    """The server log."""
 
     def info(self, text: str, /, **fields: Any) -> object: ...
 
@@ -32,9 +32,9 @@ class Log(Protocol):
 
 
 class Troubles:
-    """The last problems, and those that still stand.
+    """Tracks the most recent errors and the components that are currently stalled.
 
-    ``count``: since the process began.  ``work``: the first word of each log line.
+    ``count`` is the number of errors since the process started. ``work`` is the prefix of each log line.
     """
 
     def __init__(self, log: Log, work: str = "mirror") -> None:
@@ -42,8 +42,8 @@ class Troubles:
         self.log = log
         self._work = work
         self._lock = Lock()
-        self._kept: dict[str, dict[str, Any]] = {}  # by text, the latest last
-        self._standing: dict[str, dict[str, Any]] = {}  # by what it is, the longest first
+        self._kept: dict[str, dict[str, Any]] = {}  # by message, with the most recent last
+        self._standing: dict[str, dict[str, Any]] = {}  # by component, with the longest stall first
 
     def record(self, what: str, problem: object) -> None:
         text = described(problem)
@@ -51,9 +51,9 @@ class Troubles:
             self.log.warn(f"{self._work}: {what}", problem=text)
 
     def _keep(self, text: str) -> bool:
-        """Keep a problem, once however often it comes: a source that is away would push out everything else.
+        """Record an error, and return whether it should be logged.
 
-        Return whether the log should have it.
+        Repeated errors share one entry. Otherwise, an unreachable source would push out all other errors.
         """
         now = time.time()
         with self._lock:
@@ -68,27 +68,25 @@ class Troubles:
 
     @property
     def last(self) -> str:
-        """The text of the last problem; empty when there was none."""
+        """The message of the most recent error, or "" if there was none."""
         with self._lock:
             return next(reversed(self._kept), "")
 
     @property
     def last_at(self) -> float | None:
-        """The time of the last problem, in seconds since 1970."""
+        """The Unix time of the most recent error."""
         with self._lock:
             return next((each["at"] for each in reversed(self._kept.values())), None)
 
     def recent(self) -> list[dict[str, Any]]:
-        """Return the last problems, newest first: ``text``, ``at`` (seconds since 1970) of the latest, how many
-        ``times``.
-        """
+        """Return the recent errors, newest first, each with its ``text``, last Unix time ``at`` and count ``times``."""
         with self._lock:
             return [{name: each[name] for name in ("text", "at", "times")} for each in reversed(self._kept.values())]
 
-    # -- what stands still --------------------------------------------------------------------------------------------
+    # -- stalled components -------------------------------------------------------------------------------------------
 
     def stands_still(self, what: str, problem: Exception) -> None:
-        """Report a standstill until ``goes_on``, however often the work is tried again meanwhile."""
+        """Mark the component ``what`` as stalled until ``goes_on`` is called. Failed retries extend the same stall."""
         why = described(problem)
         with self._lock:
             self._standing.setdefault(what, {"what": what, "since": time.time()})["why"] = why
@@ -100,7 +98,10 @@ class Troubles:
             self.log.error(f"{self._work}: stands still: {what}", error=problem)
 
     def attempt(self, what: str, action: Callable[[], object]) -> None:
-        """Try something that is tried again by itself: until it works it stands still, and nothing waits for it."""
+        """Run ``action`` once without raising. The caller is responsible for retrying.
+
+        Marks the component ``what`` as stalled if the action fails, and clears the mark if it succeeds.
+        """
         try:
             action()
         except Exception as problem:
@@ -109,7 +110,7 @@ class Troubles:
             self.goes_on(what)
 
     def goes_on(self, what: str) -> None:
-        """End the standstill of ``what``, if there is one."""
+        """Mark the component ``what`` as recovered, if it was stalled."""
         if what in self._standing:
             with self._lock:
                 stood = self._standing.pop(what, None)
@@ -117,17 +118,17 @@ class Troubles:
                 self.log.info(f"{self._work}: goes on: {what}", after_seconds=round(time.time() - stood["since"], 1))
 
     def why(self, what: str) -> str:
-        """Return the reason of a standstill; empty when there is none."""
+        """Return the reason why ``what`` is stalled, or "" if it is not stalled."""
         return str(self._standing.get(what, {}).get("why", ""))
 
     def standing(self) -> list[dict[str, Any]]:
-        """Return each standstill: ``what``, ``since`` when (seconds since 1970) and ``why``; the longest first."""
+        """Return the stalled components, longest first, each with ``what``, ``why`` and the Unix time ``since``."""
         with self._lock:
             return [dict(each) for each in self._standing.values()]
 
 
 def described(problem: object) -> str:
-    """Return the text of a problem: what the server says, or the error itself."""
+    """Return the message of an error. For a gRPC error, this is the server's message."""
     if isinstance(problem, grpc.RpcError):
         return details(problem)
     return str(problem) or type(problem).__name__
