@@ -1,5 +1,5 @@
 """``pyetcd backup``: continuous backup and point-in-time recovery (docs/guides/backup/point-in-time-recovery.md).
 
-It knows the cluster only as clients do.  What a member's files look like is told to it by whoever calls it
-(pyetcd/cli/backup/), because this package may be used without a server.
+This package accesses the cluster only through the client API, so it can be used without the server. The caller
+(pyetcd/cli/backup/) supplies the functions that read and write a member's files.
 """

@@ -1,4 +1,4 @@
-"""An archive that is read."""
+"""Read access to an archive."""
 
 from __future__ import annotations
 
@@ -20,19 +20,22 @@ LATEST = "latest.json"
 
 
 class Archive:
-    """The files that a place has when this is made.  Raises ForeignArchive, DamagedArchive, OSError."""
+    """The files of an archive, as listed when this object is created.
+
+    Raises ForeignArchive, DamagedArchive or OSError.
+    """
 
     def __init__(self, storage: Storage) -> None:
         must_exist(storage)
         self.storage = storage
-        quiet = read_quiet(storage)  # before the names, so that the changes it follows are among them
+        quiet = read_quiet(storage)  # read first, so that the listing includes the changes that precede it
         self.sizes = storage.sizes()
         self.timeline = Timeline(self.sizes, quiet)
 
     def blocks(self, changes: Changes) -> Iterator[tuple[str, ArchiveBlock]]:
-        """Read a file of changes: blocks, and the path for messages about them.
+        """Yield each block of a change file, together with the file's path for error messages.
 
-        Raises DamagedArchive, FileGone, OSError.
+        Raises DamagedArchive, FileGone or OSError.
         """
         path = f"{self.storage}/{changes.name}"
         for block in decode(self.storage.read(changes.name), path):
@@ -40,7 +43,10 @@ class Archive:
 
 
 def read_quiet(storage: Storage) -> Quiet | None:
-    """Return how long nothing has changed at the end; None when nobody knows, which makes the archive end earlier."""
+    """Return the idle marker at the end of the archive.
+
+    Without a readable marker, return None, so the archive ends earlier.
+    """
     try:
         return Quiet(**{name: int(value) for name, value in json.loads(storage.read(LATEST)).items()})
     except (FileGone, DamagedArchive, ValueError, TypeError, AttributeError):
@@ -48,9 +54,9 @@ def read_quiet(storage: Storage) -> Quiet | None:
 
 
 def with_archive(storage: Storage, use: Callable[[Archive], T]) -> T:
-    """Do something with an archive, and again when its writer has joined files meanwhile.
+    """Call ``use`` with the archive, and retry if the writer has merged files in the meantime.
 
-    Raises what ``use`` raises.
+    Exceptions from ``use`` propagate.
     """
     while True:
         archive = Archive(storage)

@@ -1,6 +1,6 @@
 """Change files: a header, then blocks that each have a length and a checksum (docs/reference/archive-format.md).
 
-A block has what came within about a second.  Files are joined by writing their blocks one behind the other.
+A block holds about one second of changes. Files are merged by concatenating their blocks.
 """
 
 from __future__ import annotations
@@ -18,8 +18,8 @@ from .errors import DamagedArchive
 
 HEADING = b"pyetcd backup 1\n"
 FRAME = struct.Struct(">II")
-"""Bytes of the compressed block, and their CRC-32."""
-LEVEL = 3  # of zlib: a tenth larger than 6, for half the time
+"""The size of the compressed block in bytes, and its CRC-32."""
+LEVEL = 3  # zlib level; the output is 10% larger than with level 6 and takes half the time
 
 
 Change = tuple[int, list[Event]]
@@ -33,12 +33,12 @@ def encode(block: ArchiveBlock) -> bytes:
 
 
 def join(files: Iterable[bytes]) -> bytes:
-    """Return one file with the blocks of several."""
+    """Merge several files into one file that has all of their blocks."""
     return HEADING + b"".join(each[len(HEADING) :] for each in files)
 
 
 def decode(data: bytes, name: str) -> Iterator[ArchiveBlock]:
-    """Read the blocks of a file.  Raises DamagedArchive, which names it."""
+    """Yield the blocks of a file. Raises DamagedArchive with the file's name."""
     if not data.startswith(HEADING):
         raise DamagedArchive(f"{name} is no file of changes, or one of a later version")
     at = len(HEADING)
@@ -60,7 +60,7 @@ def _unpacked(packed: bytes, name: str, at: int) -> ArchiveBlock:
 
 
 def changes_of(block: ArchiveBlock, name: str) -> Iterator[Change]:
-    """Return the changes of a block, every revision from its first to its last.  Raises DamagedArchive."""
+    """Yield every revision of a block, from first to last. Raises DamagedArchive."""
     expected, events = block.first, list[Event]()
     for event in rpc.WatchResponse.FromString(block.changes).events:
         revision = event.kv.mod_revision

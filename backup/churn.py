@@ -1,4 +1,4 @@
-"""What a cluster's keys go through, by the part of the key space they are in: counted from one watch."""
+"""Write statistics by key prefix for ``pyetcd top``, counted from a single watch."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ from pyetcd.source.troubles import described
 from .prefixes import place_of
 
 LABELS, OTHERS = 1000, "(others)"
-"""Metrics tell so many places apart, and count the rest together."""
+"""The metrics distinguish up to LABELS prefixes, and count all further prefixes as OTHERS."""
 AGAIN_SECONDS = 1.0
 FAMILIES = (
     ("writes", CounterMetricFamily, "writes", "Keys written."),
@@ -33,7 +33,7 @@ FAMILIES = (
 
 @dataclass
 class Churn:
-    """Changes in one place: ``bytes`` were written; ``growth`` is how many keys have come, less those that went."""
+    """Counters for one prefix. ``bytes`` counts written bytes, and ``growth`` is created keys minus deleted keys."""
 
     writes: int = 0
     deletes: int = 0
@@ -55,7 +55,7 @@ def total(parts: Iterable[Churn]) -> Churn:
 
 
 class ChurnCounter:
-    """Counts what a watch brings, on a thread of its own; ``problem`` says why there is none at present."""
+    """Counts watch events on its own thread. While there is no watch, ``problem`` gives the reason."""
 
     def __init__(self, source: ClusterClient) -> None:
         self.source = source
@@ -68,13 +68,13 @@ class ChurnCounter:
         threading.Thread(target=self._run, name="watch", daemon=True).start()
 
     def wait(self, seconds: float) -> None:
-        """Return when the watch stands.  Raises SourceError."""
+        """Wait until the watch is established. Raises SourceError."""
         self._tried.wait(seconds)
         if not self._has_stood:
             raise SourceError(self.problem)
 
     def take(self) -> tuple[float, dict[str, Churn]]:
-        """Return what was counted since the last time, and in how many seconds."""
+        """Return the seconds since the previous call and the counts for that interval."""
         with self._lock:
             now = time.monotonic()
             seconds, self._since = now - self._since, now
@@ -82,7 +82,7 @@ class ChurnCounter:
         return seconds, counts
 
     def totals(self) -> dict[str, Churn]:
-        """Return what was counted since the start."""
+        """Return the counts since the start."""
         with self._lock:
             return {place: replace(churn) for place, churn in self._totals.items()}
 
@@ -94,7 +94,7 @@ class ChurnCounter:
                 self._totals[place if place in self._totals or len(self._totals) < LABELS else OTHERS].count(event)
 
     def _run(self) -> None:
-        """Try each endpoint once, and for ever after a watch has stood."""
+        """Try each endpoint once. After a watch has been established, reconnect indefinitely."""
         for _ in self.source.endpoints:
             self._watch_until_lost()
         self._tried.set()

@@ -1,4 +1,4 @@
-"""What an archive has, for people and for programs."""
+"""Summarize the contents of an archive, as a table or as JSON."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from .times import next_second, shown, shown_in_utc
 
 
 def as_dict(archive: Archive) -> dict[str, Any]:
-    """Return it as JSON has it; times are in UTC."""
+    """Return the summary for JSON output. Times are in UTC."""
     timeline = archive.timeline
     stretches = timeline.stretches()
     return {
@@ -31,7 +31,7 @@ def _as_dict(span: Stretch | Gap) -> dict[str, Any]:
 
 
 def as_text(archive: Archive) -> str:
-    """Return a table of what can be restored, with the gaps in their places."""
+    """Return a table of the restorable ranges and the gaps, in time order."""
     timeline = archive.timeline
     spans: list[Stretch | Gap] = [*timeline.stretches(), *timeline.gaps()]
     rows = [_row(span) for span in sorted(spans, key=lambda span: (span.since, isinstance(span, Gap)))]

@@ -1,8 +1,9 @@
-"""Which revision was the newest at a moment.
+"""Resolve a point in time to the revision that was current at that time.
 
-Two things are known.  About each second the source was asked for its revision: a mark.  And of each change it was
-noted when it arrived, a little after it was made, or much later when nobody was listening.  So it was made between the
-last mark without it and its arrival; where these are far apart, nobody knows how it was in between.
+There are two sources of information. A mark records the source's revision, which is polled about once a second. An
+arrival records when a change was received, which is shortly after the write, or much later if the backup was not
+running. A change therefore happened between the last mark that lacks it and its arrival. If those two times are far
+apart, the state between them is unknown.
 """
 
 from __future__ import annotations
@@ -17,18 +18,18 @@ from .errors import NotArchived
 from .times import next_second, shown
 
 SURE_MILLISECONDS = 10_000
-"""The longest time between the two in which the arrival counts."""
+"""The maximum time between a mark and an arrival for which the arrival time is trusted."""
 
 
 class Mark(NamedTuple):
-    """The source was at this revision at a moment, or beyond it, for an arrival."""
+    """The revision of the source at a point in time. For an arrival, the source may have been at a later revision."""
 
     moment: int
     revision: int
 
 
 class Dated(NamedTuple):
-    """A revision of a history, and a moment at which it was the newest; 0 for the newest history, and any moment."""
+    """A revision, its history, and a time at which it was current. 0 means the newest history, or any time."""
 
     revision: int
     history: int = 0
@@ -36,7 +37,7 @@ class Dated(NamedTuple):
 
 
 class Facts:
-    """What the files around a moment know.  ``lost``: revisions below are missing before these files."""
+    """The marks and arrivals around a point in time. Revisions below ``lost`` are missing before these files."""
 
     def __init__(self, marks: list[Mark], arrivals: list[Mark], lost: int) -> None:
         self.marks = sorted(marks)
@@ -44,7 +45,7 @@ class Facts:
         self._lost = lost
 
     def revision_at(self, moment: int) -> int | None:
-        """Return the newest revision at a moment; None when that is not known."""
+        """Return the revision that was current at ``moment``, or None if it is unknown."""
         revision = max((each.revision for each in self._all if each.moment <= moment), default=-1)
         without_next = max((each.moment for each in self.marks if each.revision <= revision), default=moment)
         if revision < 0 or without_next >= moment:
@@ -54,7 +55,7 @@ class Facts:
         return revision if is_sure else None
 
     def nearest(self, moment: int) -> tuple[int, int]:
-        """Return the last known moment before and the first one after, as whole seconds if possible."""
+        """Return the nearest restorable times before and after ``moment``, as whole seconds if possible."""
         before = [each.moment for each in reversed(self.marks) if each.moment <= moment] or [moment]
         after = [each.moment for each in self.marks if each.moment > moment] or [moment]
         return (
@@ -66,7 +67,7 @@ class Facts:
 
 
 def revision_at(archive: Archive, moment: int) -> Dated:
-    """Return what was the newest revision.  Raises NotArchived where that is not known, with the nearest moments."""
+    """Return the revision that was current at ``moment``. Raises NotArchived with the nearest restorable times."""
     found, files = archive.timeline.around(moment)
     blocks = [block for each in files for _, block in archive.blocks(each)]
     marks = marks_of(blocks)
@@ -94,7 +95,7 @@ def arrivals_of(blocks: Iterable[ArchiveBlock]) -> list[Mark]:
 
 
 def is_late(block: ArchiveBlock) -> bool:
-    """Tell whether a change has arrived long after the last mark without it."""
+    """Return whether any change arrived long after the last mark that lacks it."""
     marks, known, newest = marks_of([block]), block.first - 1, 0
     for moment, revision in arrivals_of([block]):
         while newest + 1 < len(marks) and marks[newest + 1].revision <= known:

@@ -1,18 +1,18 @@
-"""What can go wrong with an archive; every text names the file or says what helps."""
+"""Archive errors. Every message names the file or says what to do next."""
 
 from __future__ import annotations
 
 
 class BackupError(Exception):
-    """Ends a command; the text is for the person who gave it."""
+    """An error that ends a command. The message is meant for the user."""
 
 
 class DamagedArchive(BackupError):
-    """A file of the archive does not hold what was written there."""
+    """A file in the archive is corrupt."""
 
 
 class ForeignArchive(BackupError):
-    """The place holds something else: files of others, the archive of another cluster, or one of a later version."""
+    """The location holds unrelated files, the archive of another cluster, or an archive in a later format."""
 
 
 class ArchiveInUse(BackupError):
@@ -20,13 +20,13 @@ class ArchiveInUse(BackupError):
 
 
 class WrongKey(BackupError):
-    """The key is missing, unreadable, or not the one of this archive."""
+    """The encryption key is missing or unreadable, or it does not match this archive."""
 
 
 class NotArchived(BackupError):
-    """The archive cannot tell how it was at that moment or revision; the text names the nearest ones it can.
+    """The archive cannot restore the requested time or revision. The message names the nearest that it can restore.
 
-    ``nearest``: moments that it can, in milliseconds since 1970.
+    ``nearest`` holds the nearest restorable times, as Unix time in milliseconds.
     """
 
     def __init__(self, text: str, *nearest: int) -> None:
@@ -35,4 +35,4 @@ class NotArchived(BackupError):
 
 
 class FileGone(BackupError):
-    """A file that was listed is not there any more, because files have been joined meanwhile: list them again."""
+    """A listed file no longer exists, because files were merged after the listing. List the files again."""

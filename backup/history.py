@@ -1,4 +1,4 @@
-"""Every change of some keys that an archive knows of, also of keys that are gone, and older than any compaction."""
+"""List all archived changes to selected keys, including deleted keys and revisions that the source has compacted."""
 
 from __future__ import annotations
 
@@ -14,11 +14,11 @@ from .blocks import changes_of
 from .names import Base
 
 Rows = Callable[[Path], Iterable[tuple[bool, KeyValue]]]
-"""Reads the changes of a snapshot file: whether it is a delete, and the key."""
+"""A function that reads the changes in a snapshot file, each as a deletion flag and a key-value pair."""
 
 
 class KeyChange(NamedTuple):
-    """A change of a key; ``moment`` is 0 when it was made before the archive began."""
+    """A change to a key. ``moment`` is 0 if the change happened before the archive began."""
 
     history: int
     revision: int
@@ -28,7 +28,7 @@ class KeyChange(NamedTuple):
 
 
 def history_of(archive: Archive, wanted: Callable[[bytes], bool], rows: Rows) -> Iterator[KeyChange]:
-    """Return all changes of the keys that are wanted, oldest first.  Raises DamagedArchive, FileGone, OSError."""
+    """Yield all changes to the selected keys, oldest first. Raises DamagedArchive, FileGone or OSError."""
     for history in sorted({base.history for base in archive.timeline.bases}):
         found = list(_in_changes(archive, history, wanted))
         known = {(each.revision, each.kv.key) for each in found}
@@ -61,8 +61,8 @@ def _in_block(history: int, path: str, block: ArchiveBlock, wanted: Callable[[by
 
 
 def dated_changes(block: ArchiveBlock, path: str) -> Iterator[tuple[int, int, list[Event]]]:
-    """Return each revision of a block with the moment of its arrival, and its events.  Raises DamagedArchive."""
-    arrived = 0  # the arrival that brought the present revision
+    """Yield each revision of a block with its arrival time and its events. Raises DamagedArchive."""
+    arrived = 0  # index of the arrival that contains the current revision
     for revision, events in changes_of(block, path):
         while block.arrived_revisions[arrived] < revision:
             arrived += 1

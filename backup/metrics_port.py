@@ -1,4 +1,4 @@
-"""Serves the numbers of a command to Prometheus."""
+"""Serve a command's metrics to Prometheus."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from .errors import BackupError
 
 @contextmanager
 def metrics_at(address: str) -> Iterator[CollectorRegistry]:
-    """Serve a new registry at ``[HOST]:PORT``, or nowhere when that is empty.  Raises BackupError."""
+    """Yield a new registry, and serve it on ``[HOST]:PORT`` unless ``address`` is empty. Raises BackupError."""
     registry = CollectorRegistry()
     with ExitStack() as serving:
         if address:

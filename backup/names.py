@@ -1,13 +1,16 @@
-"""The names of an archive's files.  They say which revisions and times are where, so a list of names is a time line.
+"""The file names in an archive. Names encode revisions and times, so a listing is enough to build the timeline.
+
+A base snapshot's name has the history, the revision, the compact revision, the auth state and the time:
 
     base_0001_000000001234_000000001000_2_20261223T093105.123Z.db
-         history, revision, compact revision, state of users and roles, moment
+
+A change file's name starts with ``changes_`` or ``late_``. It has the history, the first and last revision, and the
+times between which the changes arrived:
 
     changes_0001_000000001235_000000001300_20261223T093105.123Z_20261223T093106.140Z
-    late_…  history, first and last revision, moments between which they have come
 
-Revisions belong to a history.  A cluster that is restored from an older backup begins another one: its revisions are
-smaller again, and mean something else.
+Every revision belongs to a numbered history. Restoring a cluster from an older backup starts a new history, because the
+cluster then reuses revision numbers for different changes.
 """
 
 from __future__ import annotations
@@ -24,9 +27,10 @@ _CHANGES = re.compile(rf"(changes|late)_(\d+)_(\d+)_(\d+)_{_STAMP}_{_STAMP}")
 
 
 class Base(NamedTuple):
-    """A snapshot of the whole cluster, as its Maintenance API gives it.
+    """A base snapshot of the entire cluster, in the format of the Maintenance API.
 
-    ``auth``: twice the auth revision, and one more while authentication was on; 0 where the source did not say.
+    ``auth`` is twice the auth revision, plus one if authentication was enabled. It is 0 if the source did not report
+    it.
     """
 
     history: int
@@ -41,16 +45,15 @@ class Base(NamedTuple):
 
     @property
     def oldest(self) -> int:
-        """The first revision whose state it holds."""
+        """The oldest revision that can be restored from this snapshot."""
         return max(self.compacted, 1)
 
 
 class Changes(NamedTuple):
-    """All changes from the revision ``first`` to ``last``; none when ``last`` is smaller.
+    """A change file with all revisions from ``first`` to ``last``. It is empty if ``last`` is less than ``first``.
 
-    ``since``, ``until``: moments at which the source had got no further than to the one before, and than to ``last``.
-
-    ``late``: they came long after they were made, so only the revisions in between are known, not their times.
+    At time ``since``, the source had not reached ``first``. At time ``until``, it had not passed ``last``. If ``late``
+    is true, the changes arrived long after they were written, so their revisions are known but their times are not.
     """
 
     history: int
@@ -68,7 +71,7 @@ class Changes(NamedTuple):
 
 
 def parse_name(name: str) -> Base | Changes | None:
-    """Return what a name says; None for other files."""
+    """Parse a file name. Return None for a file that is neither a snapshot nor a change file."""
     if found := _BASE.fullmatch(name):
         history, revision, compacted, auth = map(int, found.groups()[:4])
         return Base(history, revision, compacted, auth, from_stamp(found[5]))
@@ -79,7 +82,7 @@ def parse_name(name: str) -> Base | Changes | None:
 
 
 def read_names(names: Iterable[str]) -> tuple[list[Base], list[Changes], list[Changes]]:
-    """Return snapshots, changes, and the spare changes that a longer file has too, each kind in its order."""
+    """Return three sorted lists: snapshots, change files, and redundant change files that a merged file contains."""
     named = [parse_name(name) for name in names]
     changes = [each for each in named if isinstance(each, Changes)]
     needed = _without_joined(changes)
@@ -87,7 +90,7 @@ def read_names(names: Iterable[str]) -> tuple[list[Base], list[Changes], list[Ch
 
 
 def _without_joined(changes: list[Changes]) -> list[Changes]:
-    """Order by revision, then time, and leave out each file that lies inside the one before."""
+    """Sort by revision and then by time, and drop each file that the preceding file contains."""
     kept: list[Changes] = []
     for each in sorted(changes, key=lambda c: (c.history, c.first, c.since, -c.last, -c.until)):
         if not (kept and _contains(kept[-1], each)):

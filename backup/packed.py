@@ -1,4 +1,4 @@
-"""Snapshot files as other programs leave them: plain, zip (k3s, RKE2), gzip or zlib (Gardener)."""
+"""Open snapshot files that other tools produce: uncompressed, zip (k3s, RKE2), gzip or zlib (Gardener)."""
 
 from __future__ import annotations
 
@@ -16,7 +16,10 @@ PIECE_BYTES = 1 << 16
 
 
 def unpacked(path: Path) -> AbstractContextManager[Path]:
-    """Have the snapshot in a file, which is told by its content and never changed.  Raises DamagedArchive, OSError."""
+    """Return a context manager that yields the path of the uncompressed snapshot.
+
+    The format is detected from the contents, and ``path`` is never modified. Raises DamagedArchive or OSError.
+    """
     with path.open("rb") as file:
         beginning = file.read(2)
     for magic, unpack in ((b"PK", _of_zip), (b"\x1f\x8b", _of_gzip), (b"\x78", _of_zlib)):

@@ -1,4 +1,4 @@
-"""The state at a revision: a snapshot, and what happened afterwards."""
+"""A restore point: a base snapshot and the changes up to a revision."""
 
 from __future__ import annotations
 
@@ -16,10 +16,10 @@ from .timeline import Way
 
 @dataclass
 class Leases:
-    """What was heard of leases after the base.
+    """The lease information that was recorded after the base snapshot.
 
-    ``seconds``: granted ones by id, also of leases that have ended.  ``living``: ids, where ``are_all`` says that there
-    were no others.
+    ``seconds`` maps lease IDs to granted TTLs, including those of ended leases. ``living`` holds the IDs of live
+    leases. If ``are_all`` is true, no other leases were live.
     """
 
     seconds: dict[int, int] = field(default_factory=dict)
@@ -38,15 +38,15 @@ class Leases:
         self.ended.update(block.ended_leases)
 
     def living_after(self, of_base: Set[int]) -> Set[int]:
-        """Return the ids of the leases there were, given those of the base."""
+        """Return the IDs of the leases that were live, given the IDs in the base snapshot."""
         return self.living if self.are_all else self.living | (of_base - self.ended)
 
 
 @dataclass(frozen=True)
 class Past:
-    """All that is needed to write or serve a state.
+    """Everything that is needed to write or serve the data at one revision.
 
-    ``base`` is a snapshot file of this machine; ``compacted``: how far the source had compacted.
+    ``base`` is the path of a local snapshot file. ``compacted`` is the source's compact revision at that point.
     """
 
     archive: Archive
@@ -60,9 +60,9 @@ class Past:
         return self.way.revision
 
     def changes(self) -> Iterator[Change]:
-        """Read the changes behind the base, as often as they are asked for.
+        """Yield the changes after the base snapshot. Each call reads them again.
 
-        Raises DamagedArchive, FileGone, OSError.
+        Raises DamagedArchive, FileGone or OSError.
         """
         known = self.way.base.revision
         for path, block in _blocks(self.archive, self.way):
@@ -75,12 +75,12 @@ class Past:
 
 @contextmanager
 def past(archive: Archive, way: Way) -> Iterator[Past]:
-    """Have all that leads to a state at hand.  Raises DamagedArchive, FileGone, OSError."""
+    """Open the restore point that ``way`` describes. Raises DamagedArchive, FileGone or OSError."""
     compacted, leases = way.base.compacted, Leases()
     for _, block in _blocks(archive, way):
         if min(block.first, block.last) <= way.revision:
             leases.take(block)
-        else:  # it may know a lease that was new
+        else:  # a later block may have the TTL of a lease that had just been granted
             leases.seconds = {each.ID: each.TTL for each in block.leases} | leases.seconds
         if block.first <= way.revision and block.compacted <= way.revision:
             compacted = max(compacted, block.compacted)
@@ -89,7 +89,7 @@ def past(archive: Archive, way: Way) -> Iterator[Past]:
 
 
 def _blocks(archive: Archive, way: Way) -> Iterator[tuple[str, ArchiveBlock]]:
-    """Read the blocks from the base up to the revision, and the one behind."""
+    """Yield the blocks from the base snapshot up to the revision, plus one more block."""
     is_there = False
     for changes in way.changes:
         for path, block in archive.blocks(changes):

@@ -5,11 +5,11 @@ from __future__ import annotations
 from .readable import shown_key
 
 PARTS = 2
-"""So many pieces of a key between slashes name its place: /registry/pods."""
+"""The number of slash-separated key components that form a prefix, as in /registry/pods."""
 
 
 def place_of(key: bytes) -> str:
-    """Return the part of the key space that a key is in; for Kubernetes that is its resource."""
+    """Return the prefix under which a key is counted. For Kubernetes, this is the resource type."""
     text = shown_key(key)
     pieces = text.split("/")
     has_api_group = text.startswith("/registry/") and "." in pieces[2]

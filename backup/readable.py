@@ -1,6 +1,6 @@
-"""Keys and values for people: text as it is, JSON in lines, and Kubernetes' objects field by field.
+"""Format keys and values for display: text unchanged, JSON indented, and Kubernetes objects field by field.
 
-Nothing of it can act on a terminal: what is no plain character is written as an escape.
+Unprintable characters are escaped, so the output cannot control a terminal.
 """
 
 from __future__ import annotations
@@ -14,22 +14,22 @@ from difflib import SequenceMatcher
 from .kubernetes.fields import MAGIC, object_lines
 
 _SECRETS = re.compile(rb"/?[^/]+/secrets/")
-"""API servers keep them below /registry, or what their ``--etcd-prefix`` says."""
+"""Matches Kubernetes Secrets, which API servers store under /registry or under their ``--etcd-prefix``."""
 HIDDEN = "(a Secret: --show-secrets shows it)"
 AROUND = 3
-"""So many unchanged lines stand before and behind what is different."""
+"""The number of context lines before and after each difference."""
 COMPARED_LINES = 3000
-"""Longer pieces without a common beginning or end are not searched for what they have in common: that takes minutes."""
+"""If the differing section has more lines than this, it is not searched for common lines, which would take minutes."""
 LINE_LENGTH = 1000
 
 
 def is_secret(key: bytes) -> bool:
-    """Tell whether a key is that of a Secret of Kubernetes."""
+    """Return whether a key holds a Kubernetes Secret."""
     return bool(_SECRETS.match(key))
 
 
 def shown_key(key: bytes) -> str:
-    """Write a key on one line."""
+    """Format a key on one line."""
     return _plain(key.decode(errors="backslashreplace"))
 
 
@@ -61,12 +61,12 @@ def _escaped(character: str) -> str:
 
 
 def _words_in(value: bytes) -> list[str]:
-    """Return what can be read of an object whose fields only its own program knows."""
+    """Return the printable strings in an object whose schema is unknown."""
     return [word.decode() for word in re.findall(rb"[ -~]{4,}", value)]
 
 
 def difference(before: list[str], after: list[str]) -> Iterator[str]:
-    """Return what tells two values of a key apart; all of the new one where they have little in common."""
+    """Yield a diff of two values. If either value has fewer than two lines, yield the entire new value."""
     if len(before) < 2 or len(after) < 2:
         yield from after
     else:
@@ -74,9 +74,9 @@ def difference(before: list[str], after: list[str]) -> Iterator[str]:
 
 
 def changed_lines(before: list[str], after: list[str]) -> Iterator[str]:
-    """Return the lines that went with "-", those that came with "+", and a few unchanged ones around them.
+    """Yield removed lines with "-", added lines with "+", and a few context lines.
 
-    "…" stands where others are left out.
+    "…" marks omitted lines.
     """
     begin = _common(before, after)
     end = _common(before[begin:][::-1], after[begin:][::-1])
@@ -95,7 +95,7 @@ def changed_lines(before: list[str], after: list[str]) -> Iterator[str]:
 
 
 def _common(one: list[str], other: list[str]) -> int:
-    """Return how many lines are the same at the beginning."""
+    """Return the number of leading lines that are equal."""
     pairs = enumerate(zip(one, other, strict=False))
     return next((at for at, (left, right) in pairs if left != right), min(len(one), len(other)))
 
@@ -121,7 +121,7 @@ def _unchanged(lines: list[str]) -> Iterator[str]:
 
 
 def cut(lines: list[str], most: int) -> list[str]:
-    """Return the first lines, and how much is left out."""
+    """Truncate to ``most`` lines, and add a line that says how many were omitted."""
     shown = [_cut_line(line) for line in lines[:most]]
     left = len(lines) - most
     return [*shown, f"(and {left} more lines)"] if left > 0 else shown

@@ -1,4 +1,4 @@
-"""The revisions and times of an archive, by the names of its files: what it can give back, and what is missing."""
+"""Derive an archive's restorable ranges and gaps from the names of its files."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from .times import next_second, shown
 
 
 class Quiet(NamedTuple):
-    """The source was still at this revision at a moment; no file of changes says so, because there were none."""
+    """An idle marker: the source was still at ``revision`` at time ``until``. No change file covers an idle period."""
 
     history: int
     revision: int
@@ -21,7 +21,7 @@ class Quiet(NamedTuple):
 
 
 class Way(NamedTuple):
-    """How to get to a revision: a snapshot, and the changes to add."""
+    """The plan for restoring a revision: a base snapshot, and the change files to apply."""
 
     base: Base
     changes: list[Changes]
@@ -29,7 +29,7 @@ class Way(NamedTuple):
 
 
 class Stretch(NamedTuple):
-    """Revisions without a gap, and between which moments they were the newest."""
+    """A restorable range: consecutive revisions, and the period in which they were current."""
 
     history: int
     first: int
@@ -39,9 +39,9 @@ class Stretch(NamedTuple):
 
 
 class Gap(NamedTuple):
-    """Moments of which the archive cannot tell the state.
+    """A period that cannot be restored by time.
 
-    ``first``, ``last``: revisions that are lost; none when ``last`` is smaller, and then only times are unknown.
+    Revisions ``first`` to ``last`` are lost. If ``last`` is less than ``first``, only the times are unknown.
     """
 
     since: int
@@ -51,14 +51,14 @@ class Gap(NamedTuple):
 
     @property
     def cause(self) -> str:
-        """Say why, for people."""
+        """A human-readable reason for the gap."""
         if self.last >= self.first:
             return f"revisions {self.first} to {self.last} are lost: they were compacted before they could be read"
         return "the changes came later, all at once: restore by revision"
 
 
 class Timeline:
-    """What is in an archive.  ``quiet``: the end of it, when nothing has changed since the last file."""
+    """The contents of an archive. ``quiet`` extends the timeline if nothing has changed since the last file."""
 
     def __init__(self, names: Iterable[str], quiet: Quiet | None = None) -> None:
         self.bases, self.changes, self.spare = read_names(names)
@@ -67,25 +67,25 @@ class Timeline:
 
     @property
     def history(self) -> int:
-        """The newest one, 0 when there is none."""
+        """The number of the newest history, or 0 if the archive is empty."""
         return max([each.history for each in self.bases[-1:]] + [each.history for each in self.changes[-1:]], default=0)
 
     @property
     def last(self) -> Changes | None:
-        """The newest changes."""
+        """The newest change file."""
         return self.changes[-1] if self.changes else None
 
     @property
     def until(self) -> int:
-        """The last moment whose state is safe, 0 when there is none."""
+        """The latest restorable time, or 0 if there is none."""
         return max(self.changes[-1].until if self.changes else 0, self.quiet.until if self.quiet else 0)
 
-    # -- a revision --------------------------------------------------------------------------------------------------
+    # -- restoring a revision ----------------------------------------------------------------------------------------
 
     def way_to(self, revision: int, history: int = 0, moment: int = 0) -> Way:
-        """Return how to make the state of a revision, in the newest history or in the given one.
+        """Return the plan for restoring a revision, in the given history or else in the newest history that has it.
 
-        Users and roles are those at ``moment``, when it is given.  Raises NotArchived.
+        If ``moment`` is set, users and roles are restored as of that time. Raises NotArchived.
         """
         histories = [history] if history else sorted({each.history for each in self.bases}, reverse=True)
         for each in histories:
@@ -102,7 +102,7 @@ class Timeline:
         return next((Way(base, [], revision) for base in bases if base.oldest <= revision < base.revision), None)
 
     def _changes_between(self, base: Base, revision: int) -> list[Changes] | None:
-        """Return the files that lead from a base to a revision, and the one that follows; None when none do."""
+        """Return the files from a base snapshot to a revision, plus the next file. Return None if there is a gap."""
         for run in self.runs:
             if run[0].history == base.history and run[0].first - 1 <= base.revision <= run[-1].last:
                 if revision > run[-1].last:
@@ -120,7 +120,7 @@ class Timeline:
         return f"the nearest one is {nearest}"
 
     def origins(self, history: int) -> list[Base]:
-        """Return the snapshots to which no changes lead from an earlier one."""
+        """Return the snapshots that cannot be reached by applying changes to an earlier snapshot."""
         found: list[Base] = []
         for base in self.bases:
             if base.history == history and not any(
@@ -129,10 +129,10 @@ class Timeline:
                 found.append(base)
         return found
 
-    # -- all of it ---------------------------------------------------------------------------------------------------
+    # -- restorable ranges and gaps ----------------------------------------------------------------------------------
 
     def stretches(self) -> list[Stretch]:
-        """Return what can be given back, oldest first."""
+        """Return the restorable ranges, oldest first."""
         found: list[Stretch] = []
         for each in sorted([*self._followed(), *self._alone()]):
             if found and found[-1].history == each.history and each.first <= found[-1].last + 1:
@@ -143,37 +143,37 @@ class Timeline:
         return found
 
     def _followed(self) -> Iterator[Stretch]:
-        """Return changes without a gap that have a snapshot; before the oldest one there is no state."""
+        """Yield each gapless run of changes that has a snapshot. A range starts at its oldest snapshot."""
         for run in self.runs:
             history, last = run[0].history, run[-1].last
             bases = [
                 base for base in self.bases if base.history == history and run[0].first - 1 <= base.revision <= last
             ]
             if bases:
-                since = run[0].since if run is self.runs[0] else run[0].until  # the first mark is from before the gap
+                since = run[0].since if run is self.runs[0] else run[0].until  # after a gap, ``since`` predates the gap
                 until = self.until if run is self.runs[-1] else run[-1].until
                 yield Stretch(history, min(base.oldest for base in bases), last, since, until)
 
     def _alone(self) -> Iterator[Stretch]:
-        """Return the states that a snapshot has by itself."""
+        """Yield the range that each snapshot can restore without any change files."""
         for base in self.bases:
             yield Stretch(base.history, base.oldest, base.revision, base.moment, base.moment)
 
     def gaps(self) -> list[Gap]:
-        """Return what is missing, oldest first."""
+        """Return the gaps, oldest first."""
         late = {Gap(each.since, self._mark_after(each.since)) for each in self.changes if each.late}
         stretches = self.stretches()
         return sorted([*late, *(gap for pair in pairwise(stretches) if (gap := _between(*pair)))])
 
     def _mark_after(self, moment: int) -> int:
-        """Return the next moment at which a file ends: a long backlog comes in several that all begin at one."""
+        """Return the next time at which a file ends. A long backlog spans several files with the same start time."""
         at = bisect_right(self.changes, moment, key=lambda each: each.until)
         return self.changes[at].until if at < len(self.changes) else self.until
 
-    # -- a moment ----------------------------------------------------------------------------------------------------
+    # -- restoring a point in time -----------------------------------------------------------------------------------
 
     def around(self, moment: int) -> tuple[Changes, list[Changes]]:
-        """Return the file that has a moment, and all that tell about it.  Raises NotArchived."""
+        """Return the file that covers ``moment``, and all files that are needed to resolve it. Raises NotArchived."""
         at = bisect_right(self.changes, moment, key=lambda each: each.since) - 1
         if at < 0:
             beginning = f"begins at {shown(next_second(self.changes[0].since))}" if self.changes else "is empty"
@@ -185,12 +185,12 @@ class Timeline:
         return found, [each for each in self.changes[max(begin, 0) : at + 2] if each.history == found.history]
 
     def is_behind_gap(self, changes: Changes) -> bool:
-        """Tell whether revisions are missing before these changes."""
+        """Return whether revisions are missing directly before this change file."""
         return any(run[0] is changes for run in self.runs[1:])
 
 
 def _runs(changes: list[Changes]) -> list[list[Changes]]:
-    """Split changes where revisions are missing.  Files overlap where one of a replaced writer has arrived late."""
+    """Split change files at missing revisions. Files can overlap if an upload from a replaced writer arrived late."""
     runs: list[list[Changes]] = []
     for each in changes:
         if runs and each.history == runs[-1][-1].history and each.first <= runs[-1][-1].last + 1:

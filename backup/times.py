@@ -1,4 +1,4 @@
-"""Moments as people type and read them.  Inside the archive all are milliseconds since 1970."""
+"""Parse and format times and durations. Inside the archive, every time is Unix time in milliseconds."""
 
 from __future__ import annotations
 
@@ -11,26 +11,27 @@ from .errors import BackupError
 
 UNITS = {"s": 1, "m": 60, "h": 3600, "d": 86400, "w": 604800}
 _LENGTH = re.compile(r"(\d+(?:\.\d+)?)\s*((?i:(?:second|sec|minute|min|hour|day|week)s?|[shdw])|m)\s*")
-"""One number with its unit; a capital M is none, since it means months to some."""
+"""Matches one number and its unit. A capital M is not accepted, because it sometimes means months."""
 _MINUTES_OR_MONTHS = re.compile(r"(\d+)\s*[mM]")
 _CLOCK = re.compile(r"(?:(today|yesterday)\s+)?(\d{1,2}):(\d{2})(?::(\d{2}(?:\.\d+)?))?", re.IGNORECASE)
 _STAMP = "%Y%m%dT%H%M%S"
 
 
 def now() -> int:
-    """Return the present moment."""
+    """Return the current Unix time in milliseconds."""
     return time.time_ns() // 1_000_000
 
 
 def steady() -> int:
-    """Return the milliseconds of a clock that nobody sets."""
+    """Return the monotonic time in milliseconds."""
     return time.monotonic_ns() // 1_000_000
 
 
 def parse_moment(text: str, present: int) -> int:
-    """Read a moment: "2026-12-23 10:31:05" (local), the same with Z, UTC or +01:00, "10:31", "10 minutes ago", "now".
+    """Parse a point in time. Raises BackupError.
 
-    A time of day is the latest one before ``present``.  Raises BackupError.
+    Examples are "2026-12-23 10:31:05" (local time, unless followed by Z, UTC or +01:00), "10:31", "10 minutes ago" and
+    "now". A time of day means its latest occurrence before ``present``.
     """
     if text.strip().lower() == "now":
         return present
@@ -43,7 +44,7 @@ def parse_moment(text: str, present: int) -> int:
 
 
 def _split_zone(text: str) -> tuple[str, timezone | None]:
-    """Take UTC or a name of this machine's time zone off the end; names tell 02:30 CEST from 02:30 CET."""
+    """Split off a trailing UTC or local time zone name. The name distinguishes 02:30 CEST from 02:30 CET."""
     offsets = {time.tzname[1]: -time.altzone, time.tzname[0]: -time.timezone, "UTC": 0, "GMT": 0}
     before, _, last = text.strip().rpartition(" ")
     if last.upper() not in offsets:
@@ -69,9 +70,9 @@ def _time_of_day(clock: re.Match[str], present: datetime) -> int:
 
 
 def parse_retention(text: str) -> int:
-    """Read how long something is kept, such as "30d" or "72h0m0s", as milliseconds.  Raises BackupError.
+    """Parse a retention period, such as "30d" or "72h0m0s", into milliseconds. Raises BackupError.
 
-    "6m" is refused: it is minutes to etcd and months to other backup programs, and what is older gets removed.
+    "6m" is rejected because it means minutes in etcd and months in other backup tools, and a mistake would delete data.
     """
     if unclear := _MINUTES_OR_MONTHS.fullmatch(text.strip()):
         raise BackupError(f"{text} may be minutes or months: say {unclear[1]}min or {int(unclear[1]) * 31}d")
@@ -81,7 +82,7 @@ def parse_retention(text: str) -> int:
 
 
 def _length(text: str) -> int | None:
-    """Return the milliseconds of "90 minutes" or "1h30m", the largest unit first; None for other texts."""
+    """Parse "90 minutes" or "1h30m", with the largest unit first, into milliseconds. Return None for other input."""
     parts = [(float(number), UNITS[unit[0].lower()]) for number, unit in _LENGTH.findall(text)]
     if not parts or _LENGTH.sub("", text).strip() or any(one[1] <= other[1] for one, other in pairwise(parts)):
         return None
@@ -93,27 +94,27 @@ def _not_understood(text: str) -> str:
 
 
 def _milliseconds(moment: datetime) -> int:
-    """Take one without a time zone as local."""
+    """Return Unix time in milliseconds. A naive datetime is treated as local time."""
     return round(moment.timestamp() * 1000)
 
 
 def next_second(moment: int) -> int:
-    """Return the first whole second that is not before a moment: people type no milliseconds."""
+    """Round a time up to a whole second, because users do not type milliseconds."""
     return -(-moment // 1000) * 1000
 
 
 def shown(moment: int) -> str:
-    """Write a moment for people: "2026-12-23 10:31:05 CET"."""
+    """Format a time in the local time zone: "2026-12-23 10:31:05 CET"."""
     return datetime.fromtimestamp(moment / 1000).astimezone().strftime("%Y-%m-%d %H:%M:%S %Z")
 
 
 def shown_in_utc(moment: int) -> str:
-    """Write a moment for people and programs: "2026-12-23T09:31:05Z"."""
+    """Format a time in UTC: "2026-12-23T09:31:05Z"."""
     return datetime.fromtimestamp(moment // 1000, UTC).strftime("%Y-%m-%dT%H:%M:%SZ")
 
 
 def shown_length(milliseconds: int) -> str:
-    """Write a length of time for people, by its largest unit: "42 seconds", "3 hours"."""
+    """Format a duration in a single unit: "42 seconds", "3 hours"."""
     seconds = milliseconds // 1000
     for size, unit in ((86400, "day"), (3600, "hour"), (60, "minute")):
         if seconds >= 2 * size:
@@ -122,10 +123,10 @@ def shown_length(milliseconds: int) -> str:
 
 
 def stamp(moment: int) -> str:
-    """Write a moment as file names have it: "20261223T093105.123Z"."""
+    """Format a time for a file name: "20261223T093105.123Z"."""
     return f"{datetime.fromtimestamp(moment // 1000, UTC).strftime(_STAMP)}.{moment % 1000:03}Z"
 
 
 def from_stamp(text: str) -> int:
-    """Read what ``stamp`` wrote.  Raises ValueError."""
+    """Parse the output of ``stamp``. Raises ValueError."""
     return _milliseconds(datetime.fromisoformat(text))

@@ -1,1 +1,1 @@
-"""What the backup knows of Kubernetes: its API server, and how it stores objects."""
+"""Kubernetes support for backups: running an API server, and decoding its stored objects."""

@@ -1,4 +1,4 @@
-"""A kube-apiserver on a past state, kept away from the cluster that the state describes."""
+"""A kube-apiserver that serves restored data and is isolated from the original cluster."""
 
 from __future__ import annotations
 
@@ -11,7 +11,10 @@ WEBHOOKS = "MutatingAdmissionWebhook,ValidatingAdmissionWebhook"
 
 
 class PastAPIServer(KubeAPIServer):
-    """Reaches only its etcd: the webhooks, aggregated APIs and nodes that its objects name may be alive."""
+    """An API server that can reach only its etcd.
+
+    The webhooks, aggregated APIs and nodes in its data may still be live.
+    """
 
     def __init__(self, etcd_url: str, program: str, flags: Sequence[str]) -> None:
         super().__init__(etcd_url, [program])

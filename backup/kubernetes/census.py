@@ -1,4 +1,4 @@
-"""Has an API server list its objects, which proves that it can decrypt and decode them."""
+"""List an API server's objects to verify that it can decrypt and decode them."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ def count_objects(server: KubeAPIServer) -> int:
         _count(server, f"{group}/{each['name']}")
         for group in GROUPS
         for each in _get(server, group)["resources"]
-        if "watch" in each["verbs"]  # the others are not stored
+        if "watch" in each["verbs"]  # resources that cannot be watched are not stored in etcd
     )
 
 

@@ -1,4 +1,4 @@
-"""The fields of an object that Kubernetes stores as protobuf: by name where all kinds agree, else by number."""
+"""Format protobuf-encoded Kubernetes objects. Fields common to all kinds are shown by name, and the rest by number."""
 
 from __future__ import annotations
 
@@ -18,11 +18,11 @@ METADATA = {
 }  # fmt: skip
 NAMES = {"1": "metadata"} | {f"metadata.{number}": f"metadata.{name}" for number, name in METADATA.items()}
 MANAGED_FIELDS = "metadata.17"
-"""Left out, as kubectl does."""
+"""This field is omitted from the output, as in kubectl."""
 
 
 def object_lines(value: bytes) -> list[str]:
-    """Return a line for each field that is set; none when the value is no such object."""
+    """Return one line for each field that is set, or no lines if the value is not a Kubernetes object."""
     envelope = dict(_fields(value.removeprefix(MAGIC)))
     kind = " ".join(_text(data) for _, data in _fields(envelope.get(1)))
     return [kind, *_lines("", envelope.get(2))] if kind else []
@@ -42,7 +42,10 @@ def _lines(path: str, data: Any) -> Iterator[str]:
 
 
 def _text(data: Any) -> str:
-    """Return a number or a string; nothing for a message, which mostly begins with the byte of a line feed."""
+    """Return a number or a string as text.
+
+    Return "" for a nested message, which usually starts with a line feed byte.
+    """
     if not isinstance(data, bytes):
         return str(data) if isinstance(data, int) else ""
     with suppress(UnicodeDecodeError):

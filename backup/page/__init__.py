@@ -1,1 +1,1 @@
-"""The page that looks into an archive: a time line, the keys at a moment, and what they were before."""
+"""The web UI for browsing an archive. It shows a timeline, the keys at any time, and the history of each key."""

@@ -1,4 +1,4 @@
-"""What the page is told, as JSON.  Keys go to and fro in base64, because they need not be text."""
+"""The JSON API of the web UI. Keys are base64-encoded in both directions, because they can be binary."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ from .versions import PAGE, KeyAt, Version, value_of, versions
 
 BARS = 240
 LINES = 2000
-"""Lines of a value that are shown."""
+"""The maximum number of lines shown for a value."""
 NEAREST = """
 SELECT changes.step FROM changes CROSS JOIN keys ON keys.id = changes.key
 WHERE changes.step {towards} AND keys.key >= :begin {until} ORDER BY changes.step {order} LIMIT 1
@@ -31,9 +31,10 @@ Given = Mapping[str, str]
 
 @dataclass(frozen=True)
 class Answers:
-    """Answers to what the page asks.  Each raises BackupError for what cannot be answered, ValueError for nonsense.
+    """The API's handlers. Each raises BackupError if it cannot serve the request, and ValueError for invalid
+    parameters.
 
-    ``name``: the archive, as it stands in commands.  ``key_at`` reads a snapshot file.
+    ``name`` is the archive as it is written in commands. ``key_at`` reads a key from a snapshot file.
     """
 
     name: str
@@ -41,10 +42,10 @@ class Answers:
     index: Index
     key_at: KeyAt
 
-    # -- the time line -----------------------------------------------------------------------------------------------
+    # -- timeline ----------------------------------------------------------------------------------------------------
 
     def timeline(self, given: Given) -> dict[str, Any]:
-        """Return how much changed when, between two moments (``since``, ``until``) or in all of the archive."""
+        """Return a histogram of the changes between ``since`` and ``until``, which default to the entire archive."""
         timeline, last = self.reading.archive.timeline, self.index.last
         stretches = timeline.stretches()
         if not stretches:
@@ -61,16 +62,16 @@ class Answers:
         }
 
     def _counts(self, since: int, until: int) -> list[int]:
-        """Return the number of revisions in equal parts of a time."""
+        """Return the number of revisions in each of BARS equal intervals."""
         if not self.index.last.number:
             return []
         edges = [self.index.step_at(since + (until - since) * part // BARS).number for part in range(BARS + 1)]
         return [after - before for before, after in itertools.pairwise(edges)]
 
-    # -- a moment ----------------------------------------------------------------------------------------------------
+    # -- keys at a point in time -------------------------------------------------------------------------------------
 
     def _place(self, given: Given) -> tuple[Step, dict[str, Any]]:
-        """Return the step that is meant by ``step``, ``at`` or ``time`` (as people type it), and as JSON."""
+        """Return the step that ``step``, ``at`` or the user-typed ``time`` selects, and its JSON description."""
         if given.get("step"):
             step = self.index.step(int(given["step"]))
             return step, self._told(step, step.moment, None)
@@ -91,7 +92,7 @@ class Answers:
         }
 
     def keys(self, given: Given) -> dict[str, Any]:
-        """Return a page of the keys at a moment, or of those that changed between it and the step ``since``."""
+        """Return a page of the keys at a point in time, or of the keys that changed between it and step ``since``."""
         step, place = self._place(given)
         question = _question(given, step.number)
         if not question.text:
@@ -105,7 +106,7 @@ class Answers:
         }
 
     def nearest(self, given: Given) -> dict[str, Any]:
-        """Return the nearest ``earlier`` or later change of a ``key``, or of what is below a ``prefix``."""
+        """Return the step of the next or ``earlier`` change to a ``key``, or to any key with a ``prefix``."""
         prefix, key = _bytes(given.get("prefix", "")), _bytes(given.get("key", ""))
         begin, end = (key, key + b"\0") if key else (prefix, end_of(prefix))
         towards, order = ("< :step", "DESC") if given.get("earlier") else ("> :step", "ASC")
@@ -113,7 +114,7 @@ class Answers:
         found = self.index.ask(query, {"step": int(given["step"]), "begin": begin, "end": end})
         return {"step": found[0][0] if found else 0}
 
-    # -- a key -------------------------------------------------------------------------------------------------------
+    # -- history of one key ------------------------------------------------------------------------------------------
 
     def versions(self, given: Given) -> dict[str, Any]:
         """Return the changes of a key up to a step, newest first."""
@@ -126,9 +127,9 @@ class Answers:
         }
 
     def value(self, given: Given) -> dict[str, Any]:
-        """Return the value that a step wrote to a key, and how it differs from the one before.
+        """Return the value that a step wrote to a key, and a diff against the previous value.
 
-        Of a key that was deleted it is the last one.
+        For a deleted key, return its last value.
         """
         key, show_secrets = _bytes(given["key"]), bool(given.get("secrets"))
         found = [each for each in versions(self.index, key, int(given["step"]), 3) if not each.is_deleted][:2]
@@ -145,7 +146,7 @@ class Answers:
             return []
         try:
             kv = value_of(self.reading.archive, key, version, self.key_at)
-        except FileGone:  # files have been joined since they were listed
+        except FileGone:  # files were merged after they were listed
             kv = value_of(Archive(self.reading.archive.storage), key, version, self.key_at)
         return readable(key, kv.value, show_secrets=show_secrets)
 
@@ -166,7 +167,7 @@ def _text(key: bytes) -> str:
 
 
 def _path(prefix: bytes) -> list[dict[str, str]]:
-    """Return the folders that lead to a prefix, each with the name that it adds."""
+    """Return the breadcrumbs for a prefix, each with the name component that it adds."""
     found, begin = [], 0
     while begin < len(prefix):
         end = prefix.find(SLASH, begin + 1) + 1 or len(prefix)

@@ -1,10 +1,10 @@
-"""What every key was when, without the values: any moment is looked up, none is put together.
+"""An index of every change to every key, without values, so that any point in time can be queried without a restore.
 
-Revisions follow each other as steps, also where the archive has a gap or the cluster was restored from an older backup
-and its revisions began anew.  A key is at a step what its last change up to there made of it.
+The index numbers revisions consecutively as steps, even across gaps and across restores that reuse revision numbers.
+The state of a key at a step is the result of its last change up to that step.
 
-SQLite keeps it in a file that has no name: it takes some 100 bytes of disk a change, CACHE_KIB of memory, and is gone
-with the process.
+SQLite stores the index in an unnamed temporary file, which is deleted when the process exits. The index uses about 100
+bytes of disk space per change, and CACHE_KIB of memory.
 """
 
 from __future__ import annotations
@@ -21,10 +21,10 @@ from ..errors import BackupError
 CACHE_KIB = 64 << 10
 QUERY_SECONDS = 5.0
 INSTRUCTIONS = 100_000
-"""SQLite looks at the clock after so many."""
+"""The number of SQLite instructions between checks of the query timeout."""
 GONE = -1
-"""The size of a key that is deleted."""
-UNNAMED = ""  # SQLite's word for a file without a name
+"""The size that marks a deleted key."""
+UNNAMED = ""  # an empty name makes SQLite use a temporary file
 
 TABLES = """
 CREATE TABLE keys (id INTEGER PRIMARY KEY, key BLOB NOT NULL UNIQUE);
@@ -49,10 +49,10 @@ WHERE size >= 0 AND step = (SELECT max(step) FROM changes WHERE key = last.key)
 
 
 class Step(NamedTuple):
-    """A revision of a history.
+    """One revision in one history.
 
-    ``moment``: when it came, in milliseconds since 1970; where that is not known (``is_dated``), the next known moment,
-    and 0 before the archive began.
+    ``moment`` is its arrival, as Unix time in milliseconds. If ``is_dated`` is false, the arrival is unknown, and
+    ``moment`` is the next known time, or 0 for a revision from before the archive began.
     """
 
     number: int
@@ -63,7 +63,7 @@ class Step(NamedTuple):
 
 
 class Change(NamedTuple):
-    """A key after a change; ``value`` is None when it is deleted."""
+    """A key after a change. ``value`` is None for a deletion."""
 
     key: bytes
     revision: int
@@ -71,7 +71,7 @@ class Change(NamedTuple):
 
 
 class Index:
-    """Steps and changes; one thread adds, and any may ask."""
+    """The steps and their changes. One thread writes, and any thread may query."""
 
     def __init__(self) -> None:
         self._lock = Lock()
@@ -85,10 +85,10 @@ class Index:
         with self._lock:
             self._rows.close()
 
-    # -- what is added -----------------------------------------------------------------------------------------------
+    # -- writing -----------------------------------------------------------------------------------------------------
 
     def add(self, revisions: Iterable[tuple[Step, Sequence[Change]]]) -> None:
-        """Add what follows the last step.  The numbers of the steps are given here."""
+        """Append revisions after the last step, and assign their step numbers."""
         steps, changes = [], []
         number = self.last.number
         for step, changed in revisions:
@@ -101,9 +101,9 @@ class Index:
             self.last = steps[-1]
 
     def add_state(self, step: Step, changes: Iterable[Change], slice_length: int = 10_000) -> None:
-        """Add a step after which there are just these keys: what is not among them is gone, as far as it was known.
+        """Append a step after which exactly these keys exist. Any other known key is recorded as deleted.
 
-        A key may come more than once; its last change counts.
+        If a key appears more than once, its last change applies.
         """
         number = self.last.number + 1
         rows: list[tuple[Any, ...]] = []
@@ -140,10 +140,10 @@ class Index:
             self._rows.execute(ADD_GONE, {"step": number, "revision": revision})
             self._rows.execute("DROP TABLE present")
 
-    # -- what is asked -----------------------------------------------------------------------------------------------
+    # -- queries -----------------------------------------------------------------------------------------------------
 
     def ask(self, query: str, given: dict[str, Any]) -> list[Any]:
-        """Return all rows of a query.  Raises BackupError when it takes long."""
+        """Return all rows of a query. Raises BackupError if the query times out."""
         with self._lock:
             self._give_up = time.monotonic() + QUERY_SECONDS
             try:
@@ -157,14 +157,14 @@ class Index:
         return bool(self._give_up) and time.monotonic() > self._give_up
 
     def step_at(self, moment: int) -> Step:
-        """Return the last step up to a moment, or the first one."""
+        """Return the last step at or before ``moment``, or the first step if there is none."""
         found = self.ask(
             "SELECT * FROM steps WHERE moment <= :at ORDER BY moment DESC, step DESC LIMIT 1", {"at": moment}
         )
         return Step(*found[0]) if found else self.step(1)
 
     def step(self, number: int) -> Step:
-        """Return the step that has this number, or the nearest one.  Raises BackupError when there is none."""
+        """Return the step with this number, or the nearest step. Raises BackupError if the index is empty."""
         nearest = max(1, min(number, self.last.number))
         found = self.ask("SELECT * FROM steps WHERE step = :step", {"step": nearest})
         if not found:

@@ -1,4 +1,4 @@
-"""The keys at a step, as folders and pages: a slash ends the name of a folder."""
+"""List the keys at a step in pages, grouped into folders at each slash."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from .index import GONE, Index
 
 PAGE = 100
 COUNTED = 1000
-"""Keys of a folder are counted up to here."""
+"""The keys in a folder are counted up to this limit."""
 SLASH = b"/"
 
 FOUND = """
@@ -28,13 +28,14 @@ EARLIER = "SELECT size FROM changes WHERE key = :key AND step <= :since ORDER BY
 
 @dataclass(frozen=True)
 class Question:
-    """The keys that are wanted.
+    """A query for keys.
 
-    step       as they were there
-    prefix     how they begin
-    text       which is somewhere in them; then all are listed without folders
-    with_gone  also keys that were deleted by then
-    since      only what has changed after this step, 0 for everything; deleted keys belong to it
+    Attributes:
+        step: List the keys as of this step.
+        prefix: List only the keys with this prefix.
+        text: List only the keys that contain this substring, without grouping them into folders.
+        with_gone: Include the keys that were deleted by that step.
+        since: List only the keys that changed after this step, including deleted keys. 0 disables this filter.
     """
 
     step: int
@@ -45,9 +46,9 @@ class Question:
 
 
 class Entry(NamedTuple):
-    """A key, or a folder with the number of keys below it (``keys``, at most COUNTED).
+    """A key, or a folder with the number of keys in it (``keys``, at most COUNTED).
 
-    ``what``: "" for a key that is there, else "new", "changed", "deleted" or "passing", which came and went.
+    ``what`` is "" for an existing key, or "new", "changed", "deleted" or "passing" (created and then deleted).
     """
 
     name: bytes
@@ -58,7 +59,7 @@ class Entry(NamedTuple):
 
 
 def entries(index: Index, question: Question, begin: bytes = b"") -> tuple[list[Entry], bytes | None]:
-    """Return a page of what is below a prefix, and where the next one begins; None after the last one."""
+    """Return one page of the entries under a prefix, and the start of the next page or None."""
     found: list[Entry] = []
     for entry in _entries(index, question, max(begin, question.prefix)):
         if len(found) == PAGE:
@@ -68,7 +69,7 @@ def entries(index: Index, question: Question, begin: bytes = b"") -> tuple[list[
 
 
 def only_folder(index: Index, question: Question) -> bytes:
-    """Return the prefix below which the first choice is: a folder that is alone is opened at once."""
+    """Descend through folders that are the only entry of their parent, and return the resulting prefix."""
     prefix = question.prefix
     while True:
         below, _ = entries(index, Question(question.step, prefix, b"", question.with_gone, question.since))
@@ -78,7 +79,7 @@ def only_folder(index: Index, question: Question) -> bytes:
 
 
 def _entries(index: Index, question: Question, begin: bytes) -> Iterator[Entry]:
-    """Return entries from a key on."""
+    """Yield the entries starting at the key ``begin``."""
     end = end_of(question.prefix)
     while found := _ask(index, question, begin, end, "keys.key, now.step, now.size, keys.id", 1):
         key = found[0][0]
@@ -91,7 +92,7 @@ def _entries(index: Index, question: Question, begin: bytes) -> Iterator[Entry]:
 
 
 def _ask(index: Index, question: Question, begin: bytes, end: bytes, what: str, limit: int) -> list[Any]:
-    """Return ``what`` of the wanted keys from one on; without an ``end`` up to the last one."""
+    """Return the columns ``what`` of the matching keys from ``begin`` to ``end``. An empty ``end`` is unbounded."""
     given = {"begin": begin, "end": end, "text": question.text, "limit": limit, "step": question.step}
     with_gone = question.with_gone or question.since > 0
     query = FOUND.format(what=what, until=UNTIL if end else "")
@@ -99,7 +100,7 @@ def _ask(index: Index, question: Question, begin: bytes, end: bytes, what: str, 
 
 
 def _folder_of(key: bytes, length: int) -> bytes:
-    """Return the folder right below a prefix of this length that has the key; nothing when it lies there itself."""
+    """Return the key's folder directly below a prefix of this length, or b"" if the key is not in a subfolder."""
     slash = key.find(SLASH, length + 1)
     return key[: slash + 1]
 
@@ -115,6 +116,6 @@ def _entry(index: Index, question: Question, row: Any) -> Entry:
 
 
 def end_of(prefix: bytes) -> bytes:
-    """Return the first key behind all that begin with a prefix; nothing when there is none."""
+    """Return the end of the range of all keys with a prefix, or b"" if the range is unbounded."""
     short = prefix.rstrip(b"\xff")
     return short[:-1] + bytes((short[-1] + 1,)) if short else b""

@@ -1,4 +1,4 @@
-"""Fills the index from an archive, oldest changes first, and goes on as the archive grows."""
+"""Build the index from an archive, oldest changes first, and keep it updated as the archive grows."""
 
 from __future__ import annotations
 
@@ -19,15 +19,16 @@ from .index import Change, Index, Step
 
 POLL_SECONDS = 2.0
 WORK = "reading the archive"
-SLICE = 1000  # revisions of a snapshot that are added at a time
+SLICE = 1000  # number of a snapshot's revisions that are added in one batch
 Row = tuple[bool, KeyValue]
-"""A change in a snapshot file: whether it is a delete, and the key."""
+"""A change in a snapshot file, as a deletion flag and a key-value pair."""
 
 
 class Reading:
-    """Reads on a thread of its own until ``stop``.
+    """Indexes the archive on its own thread until ``stop`` is called.
 
-    ``rows`` reads a snapshot file.  ``archive``: as it was listed last.  ``is_done``: all that was listed is read.
+    ``rows`` reads a snapshot file. ``archive`` is the most recent listing. ``is_done`` is true once a listing has been
+    indexed completely.
     """
 
     def __init__(self, storage: Storage, index: Index, rows: Rows, troubles: Troubles) -> None:
@@ -42,17 +43,17 @@ class Reading:
         self._work.start()
 
     def stop(self) -> None:
-        """Return when nothing is read any more, or after some seconds."""
+        """Stop indexing, and wait up to 10 seconds for the thread to exit."""
         self._work.stop()
         self._work.has_ended(10)
 
     @property
     def problem(self) -> str:
-        """The reason why nothing is read now; empty when there is none."""
+        """The reason why indexing is stalled, or "" if it is not stalled."""
         return self._work.stands_still
 
     def read(self) -> None:
-        """Read what is new.  Raises FileGone when files have been joined meanwhile: what was read counts."""
+        """Index the new files. Raises FileGone if files were merged in the meantime, but keeps what was indexed."""
         self.archive = Archive(self._storage)
         for part in parts_behind(self.archive.timeline, self.index.last):
             if self._work.stopped.is_set():
@@ -73,9 +74,9 @@ class Reading:
         return self.index.last.revision if self.index.last.history == history else 0
 
     def _take_base(self, base: Base) -> None:
-        """Add the oldest state of a snapshot that is new, and each revision behind it."""
+        """Add the oldest state in a snapshot that is not indexed yet, and then each later revision."""
         known, moment = self._known_in(base.history), base.moment if self.index.last.number else 0
-        goes_back = bool(moment) and not known  # its older revisions are those of the history before
+        goes_back = bool(moment) and not known  # the older revisions belong to the previous history
         oldest = base.revision if goes_back else max(base.oldest, known)
         with self.archive.storage.opened(base.name) as path:
             rows, first_newer = iter(self._rows(path)), list[Row]()
@@ -86,12 +87,12 @@ class Reading:
             revisions = _by_revision(base.history, moment, newer)
             while found := list(islice(revisions, SLICE)):
                 self.index.add(found)
-        if self.index.last.revision < base.revision:  # the last ones have left no row
+        if self.index.last.revision < base.revision:  # the last revisions left no rows in the snapshot
             self.index.add([(Step(0, base.history, base.revision, moment, is_dated=False), [])])
 
 
 def parts_behind(timeline: Timeline, last: Step) -> Iterator[Base | Changes]:
-    """Return what leads on from a step: changes, and a snapshot wherever changes are missing."""
+    """Yield the files that follow a step: change files, and a snapshot wherever changes are missing."""
     history, revision = last.history, last.revision
     for run in timeline.runs:
         first, end = run[0], run[-1].last
@@ -124,7 +125,7 @@ def _as_change(is_delete: bool, kv: KeyValue) -> Change:
 
 
 def _up_to(revision: int, rows: Iterator[Row], following: list[Row]) -> Iterator[Row]:
-    """Return the rows up to a revision; the first one behind it is put into ``following``."""
+    """Yield the rows up to a revision, and append the first row after it to ``following``."""
     for row in rows:
         if row[1].mod_revision > revision:
             following.append(row)
@@ -133,7 +134,7 @@ def _up_to(revision: int, rows: Iterator[Row], following: list[Row]) -> Iterator
 
 
 def _by_revision(history: int, moment: int, rows: Iterable[Row]) -> Iterator[tuple[Step, list[Change]]]:
-    """Put the rows of each revision together."""
+    """Group the rows by revision."""
     revision, changes = 0, list[Change]()
     for is_delete, kv in rows:
         if kv.mod_revision != revision and changes:

@@ -1,7 +1,7 @@
-"""The page's HTTP server.  Nothing can be changed through it.
+"""The read-only HTTP server of the web UI.
 
-GET /            the page, without anything in it
-GET /NAME?…      what Answers has under this name, as JSON   (key)
+- ``GET /`` returns the HTML document, which contains no data.
+- ``GET /NAME?...`` returns the result of the ``Answers`` method NAME as JSON. It requires the access token.
 """
 
 from __future__ import annotations
@@ -25,9 +25,9 @@ OFFERED = ("timeline", "keys", "nearest", "versions", "value")
 
 
 class Site:
-    """Answers browsers on threads of its own until ``close``.  ``url`` has the key.  Raises PageError.
+    """Serves the web UI on background threads until ``close`` is called. Raises PageError.
 
-    ``tell`` hears of unforeseen errors.
+    ``url`` includes the access token. ``tell`` receives unexpected errors.
     """
 
     def __init__(self, address: str, answers: Answers, tell: Callable[[BaseException | None], object]) -> None:
@@ -43,7 +43,7 @@ class Site:
         return _Handler(*self._given, *arguments)
 
     def close(self) -> None:
-        """Let nobody in any more."""
+        """Stop serving and close the port."""
         self._server.shutdown()
         self._server.server_close()
 

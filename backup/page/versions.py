@@ -1,4 +1,4 @@
-"""What a key was: its changes, and the value that each of them wrote."""
+"""The history of one key: its changes, and the value that each change wrote."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from .index import GONE, Index, Step
 
 PAGE = 50
 KeyAt = Callable[[Path, int, bytes], KeyValue | None]
-"""Reads what a revision wrote to a key out of a snapshot file; None when the file has nothing of it."""
+"""A function that reads from a snapshot file what a revision wrote to a key. It returns None if the file lacks it."""
 
 VERSIONS = """
 SELECT changes.revision, changes.size, steps.* FROM changes JOIN steps USING (step)
@@ -24,7 +24,10 @@ WHERE key = (SELECT id FROM keys WHERE key = :key) AND step <= :step ORDER BY st
 
 
 class Version(NamedTuple):
-    """A key since a step; ``revision`` is that of its value, which is older where a gap lies before."""
+    """A version of a key, from ``step`` on.
+
+    ``revision`` wrote the value, and can be older than the step after a gap.
+    """
 
     revision: int
     size: int
@@ -42,7 +45,7 @@ def versions(index: Index, key: bytes, step: int, limit: int = PAGE) -> list[Ver
 
 
 def value_of(archive: Archive, key: bytes, version: Version, key_at: KeyAt) -> KeyValue:
-    """Read a value.  Raises NotArchived when it has been removed meanwhile, DamagedArchive, FileGone, OSError."""
+    """Read a value. Raises NotArchived if retention has deleted it, and also DamagedArchive, FileGone or OSError."""
     history, revision = version.step.history, version.revision
     for changes in archive.timeline.changes:
         if changes.history == history and changes.first <= revision <= changes.last:

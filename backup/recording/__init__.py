@@ -1,1 +1,1 @@
-"""Follows a living cluster, writes what comes into an archive, and keeps that archive in shape."""
+"""Continuous backup: watch a running cluster, write its changes to an archive, and maintain the archive."""

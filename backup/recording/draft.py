@@ -1,4 +1,4 @@
-"""What has come from the source and is not in the archive yet."""
+"""A buffer for data that was received from the source but is not in the archive yet."""
 
 from __future__ import annotations
 
@@ -13,15 +13,17 @@ from ..dating import Mark, is_late
 from ..names import Changes
 
 FULL_BYTES = 2 << 20
-"""So much is written at once, and twice as much has room: then the watch waits, and the source keeps the rest."""
+"""A buffer of this size is written immediately.
+
+At twice this size, the watch blocks and the source retains the rest.
+"""
 
 
 class Draft:
-    """Collects whole revisions, marks and leases; any thread may add.
+    """A thread-safe buffer of complete revisions, marks and leases.
 
-    ``last``: the newest revision that has come; it is the last one in ``newest``, a WatchResponse or nothing.
-
-    ``opening``: the newest mark that is written.
+    ``last`` is the newest revision received. ``newest`` is empty, or is a serialized WatchResponse that ends with that
+    revision. ``opening`` is the newest mark that has been written.
     """
 
     def __init__(self, history: int, last: int, opening: Mark, newest: bytes = b"") -> None:
@@ -45,10 +47,10 @@ class Draft:
         self._has_all_leases = False
         self._hashes: list[SourceHash] = []
 
-    # -- what comes --------------------------------------------------------------------------------------------------
+    # -- input -------------------------------------------------------------------------------------------------------
 
     def add(self, moment: int, last: int, body: bytes) -> None:
-        """Add a WatchResponse with all revisions up to ``last``; waits while there is no room."""
+        """Add a WatchResponse with all revisions up to ``last``. Blocks while the buffer is full."""
         with self.changed:
             self.changed.wait_for(lambda: self.bytes < 2 * FULL_BYTES or self.closed)
             if self.closed:
@@ -62,9 +64,9 @@ class Draft:
                 self.changed.notify_all()
 
     def ends_with(self, events: Iterable[Any]) -> bool:
-        """Tell whether these are events of the last revision, as far as both are known.
+        """Return whether ``events`` match the buffered events of the last revision, as far as both are known.
 
-        Some may be missing in their order: a compaction at that revision has dropped them at the source.
+        ``events`` may be a subsequence, because a compaction at that revision can drop events at the source.
         """
         known = rpc.WatchResponse.FromString(self._newest).events
         here = [event for event in known if event.kv.mod_revision == self.last]
@@ -72,52 +74,52 @@ class Draft:
         return not here or all(event in rest for event in events if event.kv.mod_revision == self.last)
 
     def mark(self, mark: Mark) -> None:
-        """Note where the source was."""
+        """Record the source's revision at a point in time."""
         with self.changed:
             self._marks.append(mark)
 
     def compacted(self, revision: int) -> None:
-        """Note how far the source has compacted."""
+        """Record the source's compact revision."""
         with self.changed:
             self._compacted = revision
 
     def leases(self, granted: dict[int, int], ended: Iterable[int], *, are_all: bool = False) -> None:
-        """Note leases: granted seconds by id, and ids of those that have ended."""
+        """Record the TTLs of granted leases by ID, and the IDs of ended leases."""
         with self.changed:
             self._leases |= granted
             self._ended = self._ended.difference(granted).union(ended)
             self._has_all_leases |= are_all
 
     def hash(self, answer: SourceHash) -> None:
-        """Note a hash that the source has answered."""
+        """Record a hash that the source returned."""
         with self.changed:
             self._hashes.append(answer)
 
     def close(self) -> None:
-        """Let nobody wait for room any more: what does not fit is left to the next watch."""
+        """Unblock ``add`` and discard further input. The next watch receives the discarded changes again."""
         with self.changed:
             self.closed = True
             self.changed.notify_all()
 
-    # -- what is written ---------------------------------------------------------------------------------------------
+    # -- output ------------------------------------------------------------------------------------------------------
 
     @property
     def safe_until(self) -> Mark:
-        """The newest mark that has nothing outstanding."""
+        """The newest mark whose revision has been received."""
         with self.changed:
             return max((each for each in self._marks if each.revision <= self.last), default=self.opening)
 
     def cut(self, *, always: bool = False) -> tuple[Changes, ArchiveBlock] | None:
-        """Take out what has come, as a block with its name.
+        """Remove the buffered data, and return it as a block with its file name.
 
-        None when nothing has happened at the source, unless a block is wanted ``always``.
+        Returns None if nothing has happened at the source, unless ``always`` is true.
         """
         with self.changed:
             marks = [self.opening, *(each for each in self._marks if each.revision <= self.last)]
             self._marks = self._marks[len(marks) - 1 :]
             self.opening = marks[-1]
             facts = self._compacted, self._leases, self._ended, self._has_all_leases, self._hashes
-            has_length = marks[-1].moment > marks[0].moment  # else its name would lie within that of a neighbour
+            has_length = marks[-1].moment > marks[0].moment  # otherwise a neighboring file's range would contain it
             if not (always or self._bodies or (has_length and any(facts))):
                 return None
             block = self._block(marks)
@@ -135,7 +137,7 @@ class Draft:
             marked_revisions=[each.revision for each in marks],
             arrived_at=[each.moment for each in self._arrivals],
             arrived_revisions=[each.revision for each in self._arrivals],
-            changes=b"".join(self._bodies),  # messages behind each other are one message
+            changes=b"".join(self._bodies),  # concatenated protobuf messages parse as one message
             compacted=self._compacted,
             leases=[ArchivedLease(ID=each, TTL=seconds) for each, seconds in self._leases.items()],
             ended_leases=sorted(self._ended),

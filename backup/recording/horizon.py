@@ -1,4 +1,4 @@
-"""Tells what is old enough to be removed, also when the clock jumps ahead."""
+"""Compute the retention cutoff in a way that tolerates forward jumps of the system clock."""
 
 from __future__ import annotations
 
@@ -6,19 +6,19 @@ from collections import deque
 
 
 class Horizon:
-    """The moment before which everything is older than ``keep`` milliseconds.
+    """The retention cutoff, before which all data is older than ``keep`` milliseconds.
 
-    A clock that jumps a year ahead would make the whole archive look old.  So a jump counts only when it has lasted for
-    ``keep``; until then the time is that of a steady clock, which nobody sets.
+    If the system clock jumped a year ahead, the entire archive would look expired. A jump therefore takes effect only
+    after it has lasted for ``keep``. Until then, the cutoff follows the monotonic clock.
     """
 
     def __init__(self, keep: int) -> None:
         self._keep = keep
         self._leads: deque[tuple[int, int]] = deque()
-        """When, by the steady clock, the other one was how far ahead of it; the smallest lead first."""
+        """Pairs of a monotonic time and the system clock's offset from it, with the smallest offset first."""
 
     def at(self, present: int, steady: int) -> int:
-        """Return the horizon for a reading of both clocks, in milliseconds."""
+        """Return the cutoff for a reading of the system clock and the monotonic clock, in milliseconds."""
         lead, leads = present - steady, self._leads
         while leads and leads[-1][1] >= lead:
             leads.pop()

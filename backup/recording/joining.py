@@ -1,4 +1,4 @@
-"""A file a second would be 86,400 a day: they are joined, a hundred at a time or up to twelve megabytes."""
+"""Merge small change files, up to 100 files or 12 MiB at a time. One file per second would be 86,400 per day."""
 
 from __future__ import annotations
 
@@ -11,18 +11,18 @@ from ..timeline import Timeline
 
 COUNT = 100
 FEWEST = 10
-"""So many are worth joining where no more can follow."""
+"""The minimum number of files to merge in a group that cannot grow any more."""
 SMALL_BYTES = 1 << 17
-"""Files of this size are joined again and again."""
+"""Files up to this size are merged repeatedly."""
 SECOND_BYTES, SECOND_MILLISECONDS = 1 << 20, 5000
-"""Larger ones are joined once, as the recorder has written them."""
+"""Larger files, up to this size and duration, are merged only once, as the backup process wrote them."""
 JOINED_BYTES = 12 << 20
 
 
 def join_small(storage: Storage) -> None:
-    """Join small files where there are many.  Raises BackupError, OSError; then nothing is lost.
+    """Merge groups of small files. Raises BackupError or OSError, in which case no data is lost.
 
-    The parts are removed at the next call: a reader whose listing has just missed the joined file still finds them.
+    The original files are deleted by the next call, so a reader whose listing missed the merged file still finds them.
     """
     sizes = storage.sizes()
     timeline = Timeline(sizes)
@@ -36,7 +36,10 @@ def join_small(storage: Storage) -> None:
 
 
 def _groups(run: list[Changes], sizes: dict[str, int]) -> Iterator[list[Changes]]:
-    """Return small neighbours, without the late ones and the first of a run: their names tell where gaps end."""
+    """Yield groups of adjacent small files.
+
+    Late files and the first of a run are skipped, because their names mark gaps.
+    """
     group: list[Changes] = []
     for each in run[1:]:
         if is_small := _is_small(each, sizes[each.name]):

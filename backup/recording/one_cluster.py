@@ -1,4 +1,4 @@
-"""A client that takes no answer from another cluster which has come to stand behind an address."""
+"""A client that rejects responses if a different cluster appears at one of its addresses."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ T = TypeVar("T")
 
 
 class OneCluster(ClusterClient):
-    """Raises WrongCluster, and goes on to the next endpoint, when an answer has another id than the first one."""
+    """Raises WrongCluster and switches endpoints if a response's cluster ID differs from that of the first response."""
 
     _cluster = 0
 
@@ -21,7 +21,7 @@ class OneCluster(ClusterClient):
         self, path: str, request: Any, answer: Callable[[bytes], T], *, endpoint: str = "", timeout: float = TIMEOUT
     ) -> T:
         body = super().call(path, request, bytes, endpoint=endpoint, timeout=timeout)
-        cluster = rpc.CompactionResponse.FromString(body).header.cluster_id  # every answer begins like this one
+        cluster = rpc.CompactionResponse.FromString(body).header.cluster_id  # every response starts with a header
         self._cluster = self._cluster or cluster
         if cluster not in (0, self._cluster):
             self.next_endpoint(endpoint or self.endpoint)
@@ -29,7 +29,7 @@ class OneCluster(ClusterClient):
         return answer(body)
 
     def download(self, path: str, request: Any, endpoint: str) -> Iterator[bytes]:
-        """Ask who is there before and after, because a snapshot does not name its cluster."""
+        """Check the cluster ID before and after the download, because snapshot responses do not include it."""
         self.status(endpoint)
         yield from super().download(path, request, endpoint)
         self.status(endpoint)

@@ -1,4 +1,4 @@
-"""What a watch does not tell, asked for each second: how far the source is, compactions, leases, changed users."""
+"""Poll every second for what a watch does not report: the current revision, compactions, leases and auth changes."""
 
 from __future__ import annotations
 
@@ -23,9 +23,9 @@ HASH_SECONDS = 15.0
 
 
 class Questions:
-    """Asks ``source``, and notes the answers in ``draft``.
+    """Polls ``source`` and records the results in ``draft``.
 
-    ``compacted``: as far as the source is known to have compacted.  ``clock`` gives the present moment.
+    ``compacted`` is the source's last known compact revision. ``clock`` returns the current time.
     """
 
     def __init__(self, source: OneCluster, draft: Draft, clock: Callable[[], int], compacted: int) -> None:
@@ -36,12 +36,15 @@ class Questions:
         self._leases: set[int] | None = None
 
     def ask(self) -> None:
-        """Ask for all but the users.  Raises OtherHistory, SourceError, grpc.RpcError."""
+        """Poll everything except the auth state. Raises OtherHistory, SourceError or grpc.RpcError."""
         self._mark()
         self._ask_for_leases()
 
     def _mark(self) -> None:
-        """Note where the source is.  A slow answer may count changes made long after the question, and is left out."""
+        """Record the source's revision.
+
+        A slow response is ignored if it may include changes from long after the request.
+        """
         moment, reached = self.clock(), self.draft.last
         revision = self._revision()
         if revision < reached:
@@ -50,7 +53,7 @@ class Questions:
             self.draft.mark(Mark(moment, revision))
 
     def _revision(self) -> int:
-        """Return it by a read that also fails when the source has been compacted meanwhile."""
+        """Return the source's revision, using a read that also detects a new compaction."""
         try:
             header = self._header(max(self.compacted, 1))
         except grpc.RpcError as refusal:
@@ -66,7 +69,7 @@ class Questions:
         return self.source.range(rpc.RangeRequest(key=b"\0", revision=revision, count_only=True)).header
 
     def _compact_revision(self) -> int:
-        """Return it from the refusal of a watch in the compacted past."""
+        """Return the compact revision, which the source reports when it cancels a watch on a compacted revision."""
         create = rpc.WatchCreateRequest(key=b"\0", start_revision=max(self.compacted, 1))
         request = rpc.WatchRequest(create_request=create).SerializeToString()
         call = self.source.stream(WATCH, iter([request]), timeout=WATCH_SECONDS)
@@ -77,7 +80,7 @@ class Questions:
             call.cancel()
 
     def ask_for_hash(self) -> None:
-        """Note the hash of the newest revision: the source reads all it holds for it.  Raises as ``ask`` does."""
+        """Record the hash at the newest revision, for which the source reads all its data. Raises like ``ask``."""
         revision = self.draft.last
         answer = self.source.call(
             HASH_KV, rpc.HashKVRequest(revision=revision), rpc.HashKVResponse.FromString, timeout=HASH_SECONDS
@@ -96,9 +99,9 @@ class Questions:
 
 
 def auth_state(source: ClusterClient) -> int:
-    """Return a number that changes when users and roles do; 0 where the source does not say (before 3.5).
+    """Return a number that changes whenever users or roles change, or 0 if the source is older than 3.5.
 
-    Raises SourceError, grpc.RpcError.
+    Raises SourceError or grpc.RpcError.
     """
     status = auth_status(source)
     return 0 if status is None else 2 * status[1] + status[0]

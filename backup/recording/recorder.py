@@ -1,6 +1,6 @@
-"""``pyetcd backup run``: follows a cluster for as long as the process lives, and writes down what comes each second.
+"""``pyetcd backup run``: watch a cluster continuously, and write its changes once a second.
 
-What is on the disk decides everything: a killed recorder goes on behind the last file, and a gap shows in the names.
+The archive is the only state. A killed backup process resumes after the last file, and the file names show any gap.
 """
 
 from __future__ import annotations
@@ -27,12 +27,12 @@ ARCHIVE = "the archive"
 
 
 class Recorder:
-    """Records the cluster with the id ``cluster`` into ``storage``, which has to be owned.
+    """Backs up the cluster with ID ``cluster`` to ``storage``, which the caller must have locked for writing.
 
-    ``revisions_of`` reads a snapshot file.  ``gaps``: those that the archive had at the start, and all since.
-    ``safe_until``: the last moment that can be restored from ``storage``, in milliseconds since 1970.
+    ``revisions_of`` reads a snapshot file. ``gaps`` counts the archive's gaps, including those that existed at startup.
+    ``safe_until`` is the latest time that can be restored from ``storage``, as Unix time in milliseconds.
 
-    Raises DamagedArchive, OSError when the archive cannot be read, and SourceError without a source.
+    Raises DamagedArchive or OSError if the archive cannot be read, and SourceError if the source is unreachable.
     """
 
     def __init__(
@@ -57,7 +57,7 @@ class Recorder:
         self.session = self._resumed()
 
     def run(self, tell: Callable[[], object]) -> None:
-        """Record until ``stopped`` is set; ``tell`` is called after each second."""
+        """Run the backup until ``stopped`` is set. ``tell`` is called about once a second."""
         while not self.stopped.is_set():
             self._wait()
             self.troubles.attempt(ARCHIVE, self._write)
@@ -69,14 +69,14 @@ class Recorder:
         tell()
 
     def clock(self) -> int:
-        """Return the present moment; when the system's clock is set back it stands still."""
+        """Return the current time. If the system clock is set back, the result stays constant until it catches up."""
         self._latest = max(self._latest, times.now())
         return self._latest
 
-    # -- pieces of history -------------------------------------------------------------------------------------------
+    # -- sessions ----------------------------------------------------------------------------------------------------
 
     def _resumed(self) -> Session:
-        """Go on behind the last file, or begin."""
+        """Return a session that resumes after the last file, or that starts a new backup."""
         archive = Archive(self.storage)
         timeline, newest = archive.timeline, archive.timeline.last
         if newest is None:
@@ -97,9 +97,9 @@ class Recorder:
         )
 
     def _begin_anew(self) -> None:
-        """Begin the next piece, once what has come of this one is written.
+        """Write the remaining data of the ended session, and start the next session.
 
-        Raises OSError, SourceError, grpc.RpcError.
+        Raises OSError, SourceError or grpc.RpcError.
         """
         ended, ending = self.session, self.session.ending
         ended.stop()
@@ -112,11 +112,12 @@ class Recorder:
             draft = Draft(ended.draft.history + 1, self.source.revision(), Mark(opening.moment, 0))
             cause = f"the source was restored from an older backup: its revisions begin anew at {draft.last}"
         self.session = self._session(draft, None)
-        if (draft.history, draft.last) != (ended.draft.history, last + 1):  # that one is in the new snapshot
+        # If only one revision was missed, the new snapshot contains it.
+        if (draft.history, draft.last) != (ended.draft.history, last + 1):
             self._report_gap(cause)
 
     def _report_late(self, changes: Changes) -> None:
-        if changes.since != self._late_since:  # a long backlog comes in several files
+        if changes.since != self._late_since:  # a long backlog spans several files
             self._late_since = changes.since
             since = times.shown(changes.since)
             self._report_gap(f"changes since {since} came late: their revisions are known, their times are not")
@@ -125,11 +126,11 @@ class Recorder:
         self.gaps += 1
         self.troubles.record("a gap", cause)
 
-    # -- what is written ---------------------------------------------------------------------------------------------
+    # -- writing -----------------------------------------------------------------------------------------------------
 
     def _wait(self) -> None:
-        """Return after a second, or when much has come."""
-        if self.troubles.why(ARCHIVE):  # a full draft would end each wait at once
+        """Wait for one second, or until the buffer is full."""
+        if self.troubles.why(ARCHIVE):  # while writes fail, the full buffer would end every wait immediately
             self.stopped.wait(WRITE_SECONDS)
             return
         draft = self.session.draft
@@ -143,7 +144,7 @@ class Recorder:
 
 
 def _last_changes(archive: Archive) -> bytes:
-    """Return the last changes as a WatchResponse, by which the source's history is recognised."""
+    """Return the last archived changes as a WatchResponse, which is used to recognize the source's history."""
     for changes in reversed(archive.timeline.runs[-1]):
         if changes.last >= changes.first:
             return [block.changes for _, block in archive.blocks(changes) if block.changes][-1]

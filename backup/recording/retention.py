@@ -1,6 +1,6 @@
-"""What is older than wanted leaves the archive, once a newer snapshot stands in its place.
+"""Delete data that is older than the retention period, after a newer snapshot has replaced it.
 
-That snapshot is made of an older one and the changes behind it; the cluster is not asked.
+The new snapshot is built from an older snapshot and the changes after it, without contacting the cluster.
 """
 
 from __future__ import annotations
@@ -16,15 +16,16 @@ from ..storage.storage import Storage
 from ..timeline import Timeline
 
 MakeBase = Callable[[Base, Path], int]
-"""Writes the state that a base of the archive is to have, as a file; returns its compact revision."""
+"""A function that writes the snapshot file for a new base and returns its compact revision."""
 BASE_REVISIONS = 500_000
-"""After so many a new snapshot is made, which bounds what a restore has to read."""
+"""A new snapshot is built after this many revisions, which limits how much a restore has to read."""
 
 
 def add_base(storage: Storage, before: int, auth: int | None, make_base: MakeBase) -> None:
-    """Make a snapshot of a moment just ``before`` when the newest one is far behind.  Raises BackupError, OSError.
+    """Build a snapshot as of just before the time ``before``, if the newest snapshot is far behind.
 
-    ``auth``: the source's state of users and roles.  With another one it would hide a snapshot that is on its way.
+    ``auth`` is the source's current auth state. No snapshot is built with a different auth state, because it would hide
+    a snapshot that is being downloaded. Raises BackupError or OSError.
     """
     archive = Archive(storage)
     base = _newest_before(archive.timeline, before)
@@ -35,9 +36,9 @@ def add_base(storage: Storage, before: int, auth: int | None, make_base: MakeBas
 
 
 def thin_out(storage: Storage, oldest: int, leeway: int, make_base: MakeBase) -> None:
-    """Remove what only moments before ``oldest`` need, when that is more than ``leeway`` (both in milliseconds).
+    """Delete the files that only times before ``oldest`` need, once they span more than ``leeway`` milliseconds.
 
-    Raises BackupError, OSError; then nothing is lost, and the next attempt goes on.
+    Raises BackupError or OSError. In that case no data is lost, and the next attempt resumes the cleanup.
     """
     archive = Archive(storage)
     begin = _newest_before(archive.timeline, oldest)
@@ -48,7 +49,7 @@ def thin_out(storage: Storage, oldest: int, leeway: int, make_base: MakeBase) ->
 
 
 def _newest_before(timeline: Timeline, oldest: int) -> Base | None:
-    """Return the snapshot with which the archive can begin: just before the file that tells of that moment."""
+    """Return the snapshot with which the archive could begin, just before the file that covers ``oldest``."""
     for changes, following in reversed([pair for run in timeline.runs for pair in pairwise(run)]):
         if following.since <= oldest and changes.last > 0:
             try:
@@ -60,7 +61,7 @@ def _newest_before(timeline: Timeline, oldest: int) -> Base | None:
 
 
 def _made(archive: Archive, base: Base, make_base: MakeBase) -> Base:
-    """Have the snapshot in the archive."""
+    """Build the snapshot and add it to the archive."""
     incoming = archive.storage.incoming(f"made-{base.moment}")
     incoming.unlink(missing_ok=True)
     try:
@@ -72,7 +73,7 @@ def _made(archive: Archive, base: Base, make_base: MakeBase) -> Base:
 
 
 def _remove_before(archive: Archive, base: Base) -> None:
-    """Remove what the snapshot replaces, snapshots first and the oldest first: no gap can be seen at any time."""
+    """Delete the files that ``base`` replaces. Snapshots go first, oldest first, so that readers never see a gap."""
     timeline, place = archive.timeline, (base.history, base.revision)
     bases = [each for each in timeline.bases if (each.history, each.revision) <= place and each.moment < base.moment]
     files = [*timeline.spare, *timeline.changes]

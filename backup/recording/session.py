@@ -1,4 +1,4 @@
-"""One unbroken piece of history while it is recorded: a watch, the questions beside it, and the base that it needs."""
+"""The backup of one gapless range of revisions, which consists of a watch, polling and a base snapshot."""
 
 from __future__ import annotations
 
@@ -24,12 +24,12 @@ from .watching import OtherHistory, Overtaken, Watching
 
 ASK_SECONDS = 1.0
 END_SECONDS = 1.0
-"""The time that a question has to end; one that waits for a source that is away is left alone."""
+"""How long ``stop`` waits for a request. A request that is waiting for an unreachable source is abandoned."""
 HASH_SECONDS = 6 * 3600.0
 
 
 class Revisions(Protocol):
-    """How far a snapshot file goes, and how far it is compacted."""
+    """The revision and the compact revision of a snapshot file."""
 
     @property
     def revision(self) -> int: ...
@@ -39,7 +39,7 @@ class Revisions(Protocol):
 
 
 class _Download(Progress):
-    """Ends a download that is not needed any more."""
+    """A progress tracker that aborts the download once it is no longer needed."""
 
     is_given_up = False
 
@@ -50,10 +50,10 @@ class _Download(Progress):
 
 
 class Session:
-    """Records into ``draft`` until ``ending`` says that another session is needed, or until ``stop``.
+    """Records into ``draft`` until ``stop`` is called, or until ``ending`` shows that a new session is needed.
 
-    ``auth``: the state of users and roles in the last base; None when there is no base yet for this piece.
-    ``auth_of_source``: the same as the source told it last.  ``revisions_of`` reads a snapshot file.
+    ``auth`` is the auth state in the last base snapshot, or None if this session has no base yet. ``auth_of_source`` is
+    the auth state that the source last reported. ``revisions_of`` reads a snapshot file.
     """
 
     def __init__(
@@ -94,7 +94,7 @@ class Session:
         return self.auth is not None
 
     def stop(self) -> None:
-        """Return when nothing comes any more; a snapshot that is under way is given up."""
+        """Stop receiving data, and abort any snapshot download."""
         self._asking.stop()
         self._basing.stop()
         self.progress.is_given_up = True
@@ -110,15 +110,15 @@ class Session:
             self._asking.stop()
 
     def _have_proof(self) -> None:
-        """Have a base, and now and then a hash, against which `pyetcd backup check` holds what it restores."""
+        """Ensure that a base snapshot exists, and periodically record a hash for ``pyetcd backup check`` to verify."""
         self._have_base()
         if time.monotonic() >= self._hash_due:
             self._hash_due = time.monotonic() + HASH_SECONDS
-            with suppress(grpc.RpcError):  # a member that is a little behind does not know the revision
+            with suppress(grpc.RpcError):  # a member that lags slightly does not have the revision yet
                 self._questions.ask_for_hash()
 
     def _have_base(self) -> None:
-        """Get a snapshot when there is none yet, and when users have changed: their passwords are in snapshots only."""
+        """Download a snapshot if there is none yet or if users have changed. Only snapshots contain the passwords."""
         auth = self.auth_of_source = auth_state(self.source)
         if self.auth is not None and auth in (self.auth, 0):
             return
@@ -133,7 +133,7 @@ class Session:
 
     def _take(self, incoming: Path, auth: int, moment: int) -> None:
         found = self.revisions_of(incoming)
-        if found.revision < self._begin:  # of a member that is behind
+        if found.revision < self._begin:  # the snapshot came from a lagging member
             self.source.next_endpoint(self.source.endpoint)
             raise SourceError(f"the snapshot ends at revision {found.revision}, and {self._begin} is needed")
         self.storage.take(incoming, Base(self.draft.history, found.revision, found.compacted, auth, moment).name)

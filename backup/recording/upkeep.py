@@ -1,4 +1,4 @@
-"""Keeps an archive in shape beside the recorder: joins small files, adds snapshots, removes what is old."""
+"""Background maintenance of an archive: merging small files, adding snapshots and applying retention."""
 
 from __future__ import annotations
 
@@ -15,15 +15,19 @@ from .retention import MakeBase, add_base, thin_out
 
 ROUND_SECONDS = 100.0
 LEEWAY = 10
-"""A tenth more than wanted is kept, so that a new snapshot is not needed all the time."""
+"""Data is kept up to a tenth longer than the retention period, so that new snapshots are not needed constantly."""
 SETTLED_MILLISECONDS = 60_000
-"""A change of users that is so old has been noticed."""
+"""An auth change of this age has certainly been detected."""
 
 
 def upkeep(
     storage: Storage, keep: int, make_base: MakeBase, auth: Callable[[], int | None], troubles: Troubles
 ) -> Supervised:
-    """Return the work, not started.  ``keep``: milliseconds, 0 for ever.  ``auth`` gives what add_base needs."""
+    """Return the maintenance thread without starting it.
+
+    ``keep`` is the retention period in milliseconds, or 0 to keep everything. ``auth`` returns the auth state for
+    ``add_base``.
+    """
     leeway, horizon = keep // LEEWAY, Horizon(keep)
 
     def one_round() -> None:

@@ -1,4 +1,4 @@
-"""The watch that brings every change: one after the other, at whichever endpoint answers."""
+"""The watch that receives every change in order, from any endpoint that responds."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ EVERYTHING = b"\0"
 
 
 class Overtaken(Exception):
-    """The source has compacted revisions that had not come yet; ``compacted`` is the first that it still has."""
+    """The source has compacted revisions that were not received yet. ``compacted`` is its oldest remaining revision."""
 
     def __init__(self, compacted: int) -> None:
         super().__init__(f"the source has compacted up to revision {compacted}")
@@ -27,13 +27,13 @@ class Overtaken(Exception):
 
 
 class OtherHistory(Exception):
-    """The source was restored from an older backup: its revisions mean something else from now on."""
+    """The source was restored from an older backup, so it now reuses revision numbers for different changes."""
 
 
 class Watching:
-    """Fills ``draft`` on a thread of its own, until ``stop``, or until ``ending`` says why a new base is needed.
+    """Fills ``draft`` on its own thread until ``stop`` is called, or until ``ending`` shows that a new base is needed.
 
-    ``cluster``: the id that every answer must have.  ``clock`` gives the present moment.
+    ``cluster`` is the cluster ID that every response must have. ``clock`` returns the current time.
     """
 
     def __init__(
@@ -51,7 +51,7 @@ class Watching:
         self._work.start()
 
     def stop(self) -> None:
-        """Return when nothing comes any more."""
+        """Cancel the watch, and wait for its thread to exit."""
         self._work.stop()
         self.draft.close()
         if self._call is not None:
@@ -74,20 +74,21 @@ class Watching:
                 self._call.cancel()
 
     def _go_elsewhere(self, problem: Exception) -> float:
-        self.source.forget_login()  # it may be what is wrong
+        self.source.forget_login()  # the auth token may be the cause
         return AGAIN_SECONDS
 
     def _watch(self, endpoint: str) -> None:
-        """Take all that one watch brings.
+        """Process the responses of one watch.
 
-        It begins at the last revision and not behind it: if that one is compacted, the next may have lost parts.
+        The watch starts at the last received revision and not after it. If that revision is compacted, the next
+        revision may be incomplete.
         """
         self._is_sure, self._begun = True, []
         create = rpc.WatchCreateRequest(
             key=EVERYTHING, range_end=EVERYTHING, start_revision=max(self.draft.last, 1), fragment=True
         )
         self._call = self.source.bulk(WATCH, rpc.WatchRequest(create_request=create))
-        if self._work.stopped.is_set():  # too early for ``stop`` to cancel it
+        if self._work.stopped.is_set():  # ``stop`` ran before there was a watch to cancel
             return
         for bodies in self._call:
             moment = self.clock()
@@ -111,20 +112,23 @@ class Watching:
             if not self._is_sure:
                 self._refuse_compacted(endpoint)
             self._take_many(moment, events)
-        self._is_sure = response.fragment  # the next one may have been read later
+        self._is_sure = response.fragment  # the member may read the next response from its history
 
     def _whole_revisions(self, events: Sequence[Any], is_fragment: bool) -> Sequence[Any]:
-        """Return the events whose revisions are complete.  A fragment may end in the middle of one, which waits."""
+        """Return the events of complete revisions.
+
+        If a fragment ends within a revision, keep those events for later.
+        """
         events = [*self._begun, *events]
         end = events[-1].kv.mod_revision if is_fragment else events[-1].kv.mod_revision + 1
         self._begun = [event for event in events if event.kv.mod_revision >= end]
         return [event for event in events if event.kv.mod_revision < end]
 
     def _refuse_compacted(self, endpoint: str) -> None:
-        """Raise SourceLost when revisions that were read later may have lost parts; then a new watch tells how many.
+        """Raise SourceLost if compaction may have truncated the received revisions. A new watch then finds the gap.
 
-        A member whose watch could not take them in time reads them out of its history.  Where that was compacted up to
-        the next one meanwhile, it says nothing, and leaves out what the compaction has dropped of it.
+        A member serves a lagging watcher from its history. If the history was just compacted up to the watcher's next
+        revision, the member reports no error and omits the events that the compaction dropped.
         """
         request = rpc.RangeRequest(key=b"\0", revision=self.draft.last, count_only=True, serializable=True)
         try:
@@ -135,7 +139,10 @@ class Watching:
             raise
 
     def _take_many(self, moment: int, events: Sequence[Any]) -> None:
-        """Take several revisions; those that are there already tell whether it is still the same history."""
+        """Buffer several revisions.
+
+        Revisions that were already received are used to check that the history is the same.
+        """
         known, last, fresh = [], self.draft.last, []
         for event in events:
             revision = event.kv.mod_revision

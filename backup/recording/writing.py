@@ -1,4 +1,4 @@
-"""What has come is put on the disk."""
+"""Write buffered changes to storage."""
 
 from __future__ import annotations
 
@@ -14,10 +14,10 @@ from .draft import Draft
 
 
 class Writer:
-    """Writes drafts into an owned place.
+    """Writes buffers to a storage that is locked for writing.
 
-    ``bytes``: since the start.  ``safe_until``: the last moment that is written.
-    ``tell_late`` hears of changes that came long after they were made.
+    ``bytes`` counts the bytes written since startup. ``safe_until`` is the latest time that has been written.
+    ``tell_late`` is called for changes that arrived long after they happened.
     """
 
     def __init__(self, storage: Storage, tell_late: Callable[[Changes], object]) -> None:
@@ -25,12 +25,12 @@ class Writer:
         self.tell_late = tell_late
         self.bytes = 0
         self.safe_until = 0
-        self._waiting: tuple[Changes, bytes] | None = None  # a file that the disk has not taken yet
+        self._waiting: tuple[Changes, bytes] | None = None  # a file that has not been written successfully yet
 
     def write(self, draft: Draft, *, ends: bool = False) -> None:
-        """Write all that has come; with ``ends`` also until when the source was still at the last revision.
+        """Write all buffered data. If ``ends`` is true, also write until when the source stayed at the last revision.
 
-        Raises OSError; then it is written the next time, before anything else.
+        Raises OSError, in which case the next call writes this data first.
         """
         self._write_waiting()
         if cut := draft.cut(always=ends):
@@ -49,7 +49,7 @@ class Writer:
                 self.tell_late(changes)
 
     def _note_quiet(self, quiet: Quiet) -> None:
-        """Note that nothing has happened, which no file of changes says."""
+        """Write the idle marker, because no change file covers a period without changes."""
         if quiet.until > self.safe_until:
             self.storage.note(LATEST, json.dumps(quiet._asdict()).encode() + b"\n")
             self.safe_until = quiet.until

@@ -1,1 +1,1 @@
-"""Where the files of an archive are kept, and whose they are."""
+"""Storage backends for archives, with locking and ownership checks."""

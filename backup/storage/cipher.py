@@ -20,7 +20,7 @@ PIECE_BYTES = 1 << 20
 
 
 class Cipher:
-    """Binds each file to its name and to the id of its ``archive``, so that none can stand in for another."""
+    """Binds each file to its name and to the ``archive`` ID, so that no file can be substituted for another."""
 
     def __init__(self, key: bytes, archive: str) -> None:
         self._key = key
@@ -28,7 +28,7 @@ class Cipher:
 
     @property
     def key_check(self) -> str:
-        """A public value that tells a wrong key from a damaged file."""
+        """A public value that distinguishes a wrong key from a corrupt file."""
         return self._derived(None, "key check").hex()
 
     def encrypted(self, name: str, plain: BinaryIO) -> Iterator[bytes]:
@@ -39,7 +39,10 @@ class Cipher:
             yield aes.encrypt(nonce, piece, HEADING)
 
     def decrypted(self, name: str, file: BinaryIO, place: object) -> Iterator[bytes]:
-        """Return the pieces of a file in ``place``.  Raises DamagedArchive."""
+        """Yield the decrypted chunks of a file.
+
+        ``place`` is its location, for error messages. Raises DamagedArchive.
+        """
         heading = file.read(len(HEADING))
         aes = AESGCM(self._derived(file.read(SALT_BYTES), name))
         try:
@@ -53,7 +56,7 @@ class Cipher:
 
 
 def _pieces(file: BinaryIO, size: int) -> Iterator[tuple[bytes, bytes]]:
-    """Return each piece with its nonce.  The last one is shorter and marked, so that a missing end is noticed."""
+    """Yield each chunk with its nonce. The last chunk is shorter and is flagged, so that truncation is detected."""
     for number in count():
         piece = file.read(size)
         is_last = len(piece) < size

@@ -1,4 +1,4 @@
-"""Temporary copies of snapshots that cannot be read where they are."""
+"""Temporary local copies of snapshots that cannot be read in place."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from .storage import Layer, Storage
 
 @contextmanager
 def temporary_copy(name: str, pieces: Iterable[bytes]) -> Iterator[Path]:
-    """Have these bytes as a file that only this user can read."""
+    """Yield the path of a temporary file that contains ``pieces`` and that only this user can read."""
     with TemporaryDirectory(prefix="pyetcd-backup-") as folder:
         path = Path(folder, name)
         with naming(path), path.open("wb") as file:
@@ -24,7 +24,7 @@ def temporary_copy(name: str, pieces: Iterable[bytes]) -> Iterator[Path]:
 
 
 class KeptOpen(Layer):
-    """Keeps each opened file until ``close``, so that it is downloaded and decrypted once."""
+    """Keeps each opened file until ``close``, so that it is downloaded and decrypted only once."""
 
     def __init__(self, inner: Storage) -> None:
         super().__init__(inner)

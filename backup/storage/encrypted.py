@@ -1,4 +1,4 @@
-"""An archive whose files are all encrypted, except for its record."""
+"""An archive in which every file except ``archive.json`` is encrypted."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ from .storage import Layer, Storage
 
 
 class Encrypted(Layer):
-    """Lets nothing reach ``inner`` in the clear: new snapshots are made in the ``local`` folder."""
+    """Encrypts all data before it reaches ``inner``. New snapshots are built in the ``local`` directory."""
 
     def __init__(self, inner: Storage, cipher: Cipher, local: Folder) -> None:
         super().__init__(inner)
@@ -62,6 +62,6 @@ class Encrypted(Layer):
 
 
 def unlocked(storage: Storage, key: bytes, local: Folder) -> Storage:
-    """Return an archive's files in the clear.  Raises WrongKey, and as must_exist does."""
+    """Return a Storage that decrypts the archive if necessary. Raises WrongKey, and the errors of ``must_exist``."""
     cipher = cipher_of(storage, must_exist(storage), key)
     return Encrypted(storage, cipher, local) if cipher else storage

@@ -1,4 +1,4 @@
-"""A folder as the place of an archive: its files appear whole, survive a power cut, and only their owner reads them."""
+"""Store an archive in a directory. Files are written atomically, survive power loss, and are private to their owner."""
 
 from __future__ import annotations
 
@@ -15,11 +15,11 @@ from ..errors import ArchiveInUse, FileGone
 from .storage import INCOMING, LOCK
 
 OF_FILE_SYSTEMS = frozenset(("lost+found",))
-"""Names that an empty disk has."""
+"""Names that exist on an empty file system."""
 
 
 class Folder:
-    """Files by name.  Every method raises OSError with the file's path."""
+    """A Storage in a local directory. Every method can raise OSError with the file's path."""
 
     def __init__(self, path: Path) -> None:
         self.path = path
@@ -31,7 +31,7 @@ class Folder:
         found = {}
         with suppress(FileNotFoundError), os.scandir(self.path) as entries:
             for entry in entries:
-                with suppress(FileNotFoundError):  # it was joined with others
+                with suppress(FileNotFoundError):  # the file was merged and deleted
                     found[entry.name] = entry.stat().st_size
         return {name: size for name, size in found.items() if name not in OF_FILE_SYSTEMS}
 
@@ -47,7 +47,7 @@ class Folder:
             raise FileGone(f"{self.path / name} is not there any more")
         yield self.path / name
 
-    # -- for the one who writes -------------------------------------------------------------------------------------
+    # -- writing ----------------------------------------------------------------------------------------------------
 
     @contextmanager
     def claimed(self) -> Iterator[None]:

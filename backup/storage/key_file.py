@@ -1,4 +1,4 @@
-"""Reads the key of an encrypted archive, however an editor or a shell has saved it."""
+"""Read an archive's encryption key, in any text encoding that an editor or a shell may have used."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ _BASE64 = re.compile(r"[0-9a-zA-Z+/_-]{43}=")
 
 
 def read_key(path: str) -> bytes:
-    """Return the 32 bytes that a file has in hex or base64.  Raises WrongKey, OSError."""
+    """Return the 32-byte key that a file contains in hex or base64. Raises WrongKey or OSError."""
     with open(path, "rb") as file:
         text = "".join(_decoded(file.read(LONGEST)).split())
     if _HEX.fullmatch(text):
@@ -28,5 +28,5 @@ def read_key(path: str) -> bytes:
 
 
 def _decoded(content: bytes) -> str:
-    is_wide = content.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE))  # as PowerShell's > writes
+    is_wide = content.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE))  # PowerShell's > writes UTF-16
     return content.decode("utf-16" if is_wide else "utf-8-sig", errors="replace")

@@ -1,4 +1,4 @@
-"""Whose an archive is: known before anything in its place is written or removed."""
+"""Check which cluster an archive belongs to, before anything in its location is written or deleted."""
 
 from __future__ import annotations
 
@@ -14,11 +14,14 @@ from .storage import INCOMING, LOCK, Storage
 
 RECORD = "archive.json"
 PLAIN, ENCRYPTED = 1, 2
-"""The formats."""
+"""The archive format numbers."""
 
 
 class Record(NamedTuple):
-    """What an archive says of itself.  Early ones have no ``id``, and only encrypted ones have a ``key_check``."""
+    """The contents of ``archive.json``.
+
+    Early archives have no ``id``, and only encrypted archives have a ``key_check``.
+    """
 
     cluster: int
     id: str
@@ -26,7 +29,7 @@ class Record(NamedTuple):
 
 
 def record_of(storage: Storage) -> Record | None:
-    """Return None for an empty place.  Raises ForeignArchive, DamagedArchive."""
+    """Return the archive's metadata, or None for an empty location. Raises ForeignArchive or DamagedArchive."""
     with suppress(FileGone):
         return _parsed(storage.read(RECORD), f"{storage}/{RECORD}")
     if stranger := stranger_among(storage.sizes(), RECORD):
@@ -35,12 +38,12 @@ def record_of(storage: Storage) -> Record | None:
 
 
 def stranger_among(names: Collection[str], record: str) -> str:
-    """Return a file that no process leaves before it has written its ``record``; empty when there is none."""
+    """Return the name of a file that pyetcd would not create before the ``record`` file, or "" if there is none."""
     return "" if record in names else min(set(names) - {LOCK, f"{INCOMING}-{record}"}, default="")
 
 
 def cluster_of(storage: Storage) -> int | None:
-    """Return the id of the cluster whose archive this is; None for an empty place.  Raises as record_of does."""
+    """Return the ID of the archive's cluster, or None for an empty location. Raises like ``record_of``."""
     record = record_of(storage)
     return record.cluster if record else None
 
@@ -57,7 +60,7 @@ def _parsed(data: bytes, where: str) -> Record:
 
 
 def must_exist(storage: Storage) -> Record:
-    """Raises ForeignArchive for a place without an archive, and as record_of does."""
+    """Return the archive's metadata. Raises ForeignArchive if there is no archive, and the errors of ``record_of``."""
     record = record_of(storage)
     if record is None:
         raise ForeignArchive(f"{storage} is no archive: there is no {RECORD}")
@@ -65,7 +68,7 @@ def must_exist(storage: Storage) -> Record:
 
 
 def cipher_of(storage: Storage, record: Record, key: bytes) -> Cipher | None:
-    """Return None for an archive that is not encrypted, whose key is empty.  Raises WrongKey."""
+    """Return the archive's cipher, or None for an unencrypted archive and an empty key. Raises WrongKey."""
     if key and not record.key_check:
         raise WrongKey(f"{storage} is not encrypted: leave out --key-file, or begin a new archive with it")
     if record.key_check and not key:
@@ -78,9 +81,9 @@ def cipher_of(storage: Storage, record: Record, key: bytes) -> Cipher | None:
 
 @contextmanager
 def owned(storage: Storage, cluster: int, key: bytes = b"") -> Iterator[Record]:
-    """Be the only writer of this cluster's archive; an empty place becomes one.
+    """Lock this cluster's archive for writing, and create the archive if the location is empty.
 
-    Raises ForeignArchive, DamagedArchive, WrongKey, ArchiveInUse.
+    Raises ForeignArchive, DamagedArchive, WrongKey or ArchiveInUse.
     """
     refuse_other(storage, cluster, key)
     with storage.claimed():
@@ -98,7 +101,7 @@ def _begin(storage: Storage, cluster: int, key: bytes) -> Record:
 
 
 def refuse_other(storage: Storage, cluster: int | None, key: bytes) -> Record | None:
-    """Return the record if it fits the key, and the cluster once that is known.  Raises as ``owned`` does."""
+    """Return the metadata after checking it against the key and, if it is known, the cluster. Raises like ``owned``."""
     record = record_of(storage)
     if record is None:
         return None

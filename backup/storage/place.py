@@ -1,4 +1,4 @@
-"""Puts the parts of a Storage together for an ARCHIVE as people name it."""
+"""Build the Storage for an ARCHIVE argument, which is a path or a URL."""
 
 from __future__ import annotations
 
@@ -26,7 +26,10 @@ SCHEMES = ("s3://", "gs://", "az://")
 
 
 class Writable(NamedTuple):
-    """An owned ``archive``.  New files go to ``inbox``, which for a bucket leads through a ``spool``."""
+    """An ``archive`` that is locked for writing.
+
+    New files go to ``inbox``, which passes through a ``spool`` for a bucket.
+    """
 
     archive: Storage
     inbox: Storage
@@ -34,9 +37,10 @@ class Writable(NamedTuple):
 
 
 class Place:
-    """A folder or the URL of a bucket, with the ``key`` of an encrypted archive.  Raises BackupError, OSError.
+    """An archive location, which is a directory or a bucket URL. Raises BackupError or OSError.
 
-    ``spool``: the writer's own folder.  ``tell`` hears why a writer waits.
+    ``key`` is the encryption key, if any. ``spool`` is the writer's local directory. ``tell`` receives a message when a
+    writer has to wait.
     """
 
     def __init__(self, name: str, key: bytes = b"", spool: str = "", tell: Callable[[str], object] = print) -> None:
@@ -47,18 +51,18 @@ class Place:
         self._files: Storage = self._bucket or Folder(Path(name))
 
     def readable(self) -> Storage:
-        """Raises ForeignArchive, DamagedArchive, WrongKey, OSError."""
+        """Open the archive for reading. Raises ForeignArchive, DamagedArchive, WrongKey or OSError."""
         return unlocked(self._files, self.key, self._local)
 
     def refuse_other(self, cluster: int | None = None) -> None:
-        """Raise as ``readable`` does, except for an empty place."""
+        """Raise the same errors as ``readable``, but accept an empty location."""
         refuse_other(self._files, cluster, self.key)
 
     @contextmanager
     def writable(
         self, cluster: int, limit: int, troubles: Troubles, give_up: Callable[[], object]
     ) -> Iterator[Writable]:
-        """Be the only writer; ``limit`` is that of Spool, ``give_up`` that of Uploading.  Raises as ``owned`` does."""
+        """Lock the archive for writing. ``limit`` goes to Spool and ``give_up`` to Uploading. Raises like ``owned``."""
         with self._owned(cluster):
             archive = self.readable()
             if self._bucket is None:

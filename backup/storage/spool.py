@@ -1,4 +1,4 @@
-"""Files wait on the local disk until a distant archive has them, so that recording never waits for the network."""
+"""Queue files on the local disk until they are uploaded, so that the backup never waits for the network."""
 
 from __future__ import annotations
 
@@ -13,9 +13,9 @@ from .storage import Layer, Storage
 
 
 class Spool(Layer):
-    """Keeps what is written in ``local`` until it is sent, up to ``limit`` bytes of changes and as many of snapshots.
+    """Queues files in ``local`` until they are uploaded. Changes and snapshots are each limited to ``limit`` bytes.
 
-    ``safe_until``: the last moment given to ``reached`` before which everything is in the archive.
+    ``safe_until`` is the latest time passed to ``reached`` for which all files have been uploaded.
     """
 
     def __init__(self, inner: Storage, local: SpoolFolder, limit: int) -> None:
@@ -40,7 +40,7 @@ class Spool(Layer):
         return self.safe_until == self._reached and not self.waiting_bytes
 
     def sizes(self) -> dict[str, int]:
-        return self.local.waiting() | self.inner.sizes()  # in this order a file that moves is not missed
+        return self.local.waiting() | self.inner.sizes()  # this order cannot miss a file that is being uploaded
 
     def read(self, name: str) -> bytes:
         try:
@@ -74,12 +74,12 @@ class Spool(Layer):
                 raise OSError(ENOSPC, f"--spool-bytes={self._limit} is reached", str(self.local.path))
 
     def reached(self, moment: int) -> None:
-        """Note that all which this moment needs has been written here."""
+        """Record that all files needed to restore ``moment`` have been written to the spool."""
         self._reached = moment
         self.has_news.set()
 
     def send_changes(self) -> None:
-        """Send changes in their order, so that the archive never has a hole, and then the notes that follow them."""
+        """Upload the change files in order, so that the archive never has a gap. Then upload the idle marker."""
         with self._lock:
             moment, names = self._reached, list(self._changes)
             notes = dict(self._notes.items() - self._sent_notes.items())
@@ -103,7 +103,7 @@ class Spool(Layer):
 
 
 def _waiting(local: SpoolFolder, kind: type[Base | Changes]) -> dict[str, int]:
-    """Return the bytes of the files of one kind that an earlier run has left, oldest first."""
+    """Return the sizes of the files of one kind that an earlier run left in the spool, oldest first."""
     sizes = local.waiting()
     return {
         each.name: sizes[each.name]

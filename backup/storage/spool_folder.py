@@ -1,4 +1,4 @@
-"""The recorder's own folder, for files that are not uploaded or not encrypted yet."""
+"""The local directory of a backup process, for files that are not yet uploaded or encrypted."""
 
 from __future__ import annotations
 
@@ -19,13 +19,13 @@ RECORD = "spool.json"
 
 
 def default_spool(archive: str) -> Path:
-    """Return a folder for this archive alone that outlives a reboot."""
+    """Return a directory that is specific to this archive and survives a reboot."""
     state = os.environ.get("XDG_STATE_HOME") or os.path.expanduser("~/.local/state")
     return Path(state, "pyetcd", "backup", hashlib.sha256(os.fsencode(archive)).hexdigest()[:16])
 
 
 class SpoolFolder(Folder):
-    """Once it is claimed, ``writer`` names all processes that have it one after the other."""
+    """A spool directory. Once it is locked, ``writer`` is an ID shared by all processes that use it in turn."""
 
     writer = ""
     _archive = ""
@@ -35,7 +35,7 @@ class SpoolFolder(Folder):
 
     @contextmanager
     def claimed(self) -> Iterator[None]:
-        """Raises ArchiveInUse, ForeignArchive, DamagedArchive."""
+        """Lock the directory. Raises ArchiveInUse, ForeignArchive or DamagedArchive."""
         if stranger := stranger_among(self.sizes(), RECORD):
             raise ForeignArchive(f"{self} has files of others, such as {stranger}: give --spool an empty folder")
         with super().claimed():
@@ -44,11 +44,11 @@ class SpoolFolder(Folder):
             yield
 
     def waiting(self) -> dict[str, int]:
-        """Return the bytes of the files that belong into the archive, by name."""
+        """Return the size of each file that is waiting for upload, by name."""
         return {name: size for name, size in self.sizes().items() if parse_name(name)}
 
     def dedicate(self, record: Record) -> None:
-        """Note the archive that files here are for.  Raises ForeignArchive while some wait for another one."""
+        """Record which archive this spool belongs to. Raises ForeignArchive if it has files for another archive."""
         archive = f"{record.cluster:x}/{record.id}"
         if archive != self._archive and self.waiting():
             raise ForeignArchive(f"{self} has files that wait for another archive: give --spool an empty folder")

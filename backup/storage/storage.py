@@ -1,4 +1,4 @@
-"""The place of an archive: a folder, or a bucket of an object storage."""
+"""The interface to an archive's location, which is a directory or an object storage bucket."""
 
 from __future__ import annotations
 
@@ -7,50 +7,50 @@ from pathlib import Path
 from typing import Protocol
 
 LOCK, INCOMING = "lock", "incoming"
-"""The file that tells who writes, and the beginning of names that count for nothing yet."""
+"""The name of the writer's lock file, and the name prefix of incomplete files, which are ignored."""
 
 
 class Storage(Protocol):
-    """Files by name, each whole or not there.  Its text is what messages call the place.
+    """A flat set of named files, each written atomically. ``str(storage)`` is the location for use in messages.
 
-    Every method raises OSError with the name of the file, or of the place when that cannot be reached.
+    Every method can raise OSError with the name of the file, or of the location if it is unreachable.
     """
 
     def sizes(self) -> dict[str, int]:
-        """Return the bytes of every file by its name; nothing where no archive is."""
+        """Return the size of every file by name. The result is empty if the location does not exist."""
 
     def read(self, name: str) -> bytes:
-        """Return what a file holds.  Raises FileGone."""
+        """Return the contents of a file. Raises FileGone."""
 
     def opened(self, name: str) -> AbstractContextManager[Path]:
-        """Have a file as one of this machine for a while.  Raises FileGone."""
+        """Return a context manager that provides the file at a local path. Raises FileGone."""
 
-    # -- for the one who writes -------------------------------------------------------------------------------------
+    # -- writing ----------------------------------------------------------------------------------------------------
 
     def claimed(self) -> AbstractContextManager[None]:
-        """Be the only writer.  Raises ArchiveInUse."""
+        """Return a context manager that holds the single-writer lock. Raises ArchiveInUse."""
 
     def remove_leftovers(self) -> None:
-        """Remove what a killed writer was about to write."""
+        """Delete the incomplete files that a killed writer left behind."""
 
     def incoming(self, name: str) -> Path:
-        """Return where on this machine a large file can be made that ``take`` is to have."""
+        """Return a local path at which to build a large file that will be passed to ``take``."""
 
     def write(self, name: str, data: bytes) -> None:
-        """Write a file that outlives a power cut from then on."""
+        """Write a file durably, so that it survives power loss."""
 
     def note(self, name: str, data: bytes) -> None:
-        """Write a small file in the place of the one before; the last seconds of it may be lost."""
+        """Replace a small file without syncing it. The updates of the last few seconds can be lost."""
 
     def take(self, file: Path, name: str) -> None:
-        """Move ``file``, which was made at ``incoming`` and is synced, into the archive."""
+        """Move ``file`` into the archive. The file must be at a path from ``incoming`` and must be synced."""
 
     def remove(self, name: str) -> None:
-        """Remove a file; nothing when it is gone."""
+        """Delete a file if it exists."""
 
 
 class Layer:
-    """A Storage that passes everything on to ``inner``; subclasses change a part of it."""
+    """A Storage that delegates everything to ``inner``. Subclasses override individual methods."""
 
     def __init__(self, inner: Storage) -> None:
         self.inner = inner

@@ -1,1 +1,1 @@
-"""Archives in object storage, by way of the library obstore."""
+"""Archives in object storage, using the obstore library."""

@@ -1,4 +1,4 @@
-"""A prefix of a bucket as the place of an archive."""
+"""Store an archive under a prefix of an object storage bucket."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from .objects import Objects
 
 
 class Bucket:
-    """Files by name, changed only under the lock.  ``local`` is used for writing, and has to be claimed first."""
+    """A Storage in a bucket. Every change requires the bucket lock. Lock the ``local`` directory before writing."""
 
     def __init__(self, url: str, local: SpoolFolder, tell: Callable[[str], object]) -> None:
         self._objects = Objects(url)
@@ -46,7 +46,7 @@ class Bucket:
             self.lock.release()
 
     def remove_leftovers(self) -> None:
-        """Do nothing: an object appears whole or not at all."""
+        """Do nothing, because objects are written atomically."""
 
     def incoming(self, name: str) -> Path:
         return self._local.incoming(name)

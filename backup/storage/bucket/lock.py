@@ -1,6 +1,6 @@
-"""One writer for a bucket: an object that its holder renews with conditional writes.
+"""The single-writer lock of a bucket, which is an object that its holder renews with conditional writes.
 
-Another machine takes it over after watching it stand still, so no two clocks are ever compared.
+Another machine takes over the lock after observing that it is no longer renewed, so clocks are never compared.
 """
 
 from __future__ import annotations
@@ -24,12 +24,15 @@ if TYPE_CHECKING:
 
 SECONDS = 30.0
 RENEWALS = 6
-"""The lock is renewed so many times within its seconds."""
+"""The number of renewals within each lock duration."""
 ATTEMPTS = 3
 
 
 class Holder(NamedTuple):
-    """The content of the lock: ``writer`` outlives a restart, ``run`` does not.  With 0 ``seconds`` it is free."""
+    """The contents of the lock.
+
+    ``writer`` survives a restart and ``run`` does not. If ``seconds`` is 0, the lock is free.
+    """
 
     writer: str
     run: str
@@ -39,7 +42,7 @@ class Holder(NamedTuple):
 
 
 class BucketLock:
-    """The lock of one run of ``writer``.  ``tell`` hears why ``acquire`` waits."""
+    """The lock of one run of ``writer``. ``tell`` receives a message when ``acquire`` has to wait."""
 
     def __init__(self, objects: Objects, writer: str, tell: Callable[[str], object]) -> None:
         self._objects = objects
@@ -49,7 +52,7 @@ class BucketLock:
         self._renewing = Lock()
 
     def acquire(self) -> None:
-        """Raises ArchiveInUse, BackupError, OSError."""
+        """Acquire the lock. Raises ArchiveInUse, BackupError or OSError."""
         for _ in range(ATTEMPTS):  # the last renewal of a killed run may still arrive
             holder, version = self._read()
             if holder and holder.writer != self._own.writer and holder.seconds:
@@ -59,7 +62,10 @@ class BucketLock:
         raise ArchiveInUse(f"{self._objects.url} is being claimed by another process")
 
     def hold(self) -> None:
-        """Make sure of the lock before a write.  Raises ArchiveInUse when it is lost, OSError when that is unknown."""
+        """Renew the lock if it is due, before a write.
+
+        Raises ArchiveInUse if it is lost, or OSError if that is unknown.
+        """
         with self._renewing:
             if not self._own.seconds:
                 raise ArchiveInUse(f"{self._objects.url} is not claimed any more")
@@ -67,7 +73,10 @@ class BucketLock:
                 self._renew()
 
     def release(self) -> None:
-        """Let the next writer begin at once; if that fails it has to wait."""
+        """Release the lock so that the next writer can start immediately.
+
+        If this fails, the next writer has to wait.
+        """
         with self._renewing, suppress(OSError, BackupError):
             self._own = self._own._replace(seconds=0)
             self._renew()
@@ -98,7 +107,7 @@ class BucketLock:
 
     def _write(self, version: UpdateVersion | None) -> bool:
         begun = time.monotonic()
-        self._own = self._own._replace(renewal=self._own.renewal + 1)  # other bytes make another version
+        self._own = self._own._replace(renewal=self._own.renewal + 1)  # different contents produce a new object version
         is_written = self._objects.swap(LOCK, self._content(), version) or self._read()[0] == self._own
         if is_written:
             self._due = begun + self._own.seconds / RENEWALS
@@ -110,7 +119,7 @@ class BucketLock:
     def _read(self) -> tuple[Holder | None, UpdateVersion | None]:
         try:
             data, version = self._objects.get(LOCK)
-            is_of_a_folder = data.strip().isdigit()  # the archive was copied here
+            is_of_a_folder = data.strip().isdigit()  # the archive was copied from a directory, whose lock holds a PID
             return None if is_of_a_folder else Holder(**json.loads(data)), version
         except FileGone:
             return None, None

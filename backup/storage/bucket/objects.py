@@ -1,4 +1,4 @@
-"""The objects below a prefix of a bucket, with obstore's errors as those of a Storage."""
+"""Access the objects under a bucket prefix, and convert obstore's errors to those of a Storage."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ if TYPE_CHECKING:
 
 RETRIES: RetryConfig = {"max_retries": 5, "retry_timeout": timedelta(seconds=60)}
 PIECE_BYTES = 5 << 20
-"""Large files travel in pieces, because each request has 30 seconds."""
+"""Large files are transferred in chunks, because each request times out after 30 seconds."""
 PIECES_AT_ONCE = 2
 _QUERY = re.compile(r"(https?://[^\s?]+)\?\S+")
 _CAUSE = re.compile(r'\b(?:message: "([^"]+)"|(TimedOut|InvalidCertificate|BadScheme))')
@@ -29,7 +29,10 @@ MEANINGS = {"BadScheme": "an endpoint without TLS needs AWS_ALLOW_HTTP=true, or 
 
 
 class Objects:
-    """Takes endpoint and credentials from the environment.  Every method raises OSError."""
+    """The objects under a URL.
+
+    The endpoint and credentials come from the environment. Every method can raise OSError.
+    """
 
     def __init__(self, url: str) -> None:
         self.url = url
@@ -37,23 +40,23 @@ class Objects:
             self._store = from_url(url, retry_config=RETRIES)
 
     def sizes(self) -> dict[str, int]:
-        """Return the bytes of each object by its name, and 0 for each deeper prefix."""
+        """Return the size of each object by name, and 0 for each nested prefix."""
         with self._naming():
             found = self._store.list_with_delimiter()
-        sizes = {each["path"]: each["size"] for each in found["objects"] if each["path"]}  # not the folder's marker
+        sizes = {each["path"]: each["size"] for each in found["objects"] if each["path"]}  # skip the directory marker
         return sizes | {f"{each}/": 0 for each in found["common_prefixes"]}
 
     def get(self, name: str) -> tuple[bytes, UpdateVersion]:
-        """Raises FileGone."""
+        """Return an object's contents and version. Raises FileGone."""
         with self._reading(name):
             found = self._store.get(name)
             version: UpdateVersion = {"e_tag": found.meta["e_tag"]}
-            if found.meta["version"]:  # a write refuses None here
+            if found.meta["version"]:  # a conditional write rejects a version of None
                 version["version"] = found.meta["version"]
             return bytes(found.bytes()), version
 
     def pieces(self, name: str) -> Iterator[bytes]:
-        """Raises FileGone."""
+        """Yield an object's contents in chunks. Raises FileGone."""
         with self._reading(name):
             size = self._store.head(name)["size"]
             for start in range(0, size, PIECE_BYTES):
@@ -64,9 +67,9 @@ class Objects:
             self._store.put(name, content, chunk_size=PIECE_BYTES, max_concurrency=PIECES_AT_ONCE)
 
     def swap(self, name: str, data: bytes, version: UpdateVersion | None) -> bool:
-        """Write an object if it has this version, or with None if it is missing; return whether that was confirmed.
+        """Write an object if it has ``version``, or if it is missing for None. Return whether the write was confirmed.
 
-        A write whose answer was lost is repeated and then refused: it has happened although False is returned.
+        If a response is lost, the retry is rejected, so the write can have succeeded even if the result is False.
         """
         with self._naming(name), suppress(AlreadyExistsError, PreconditionError):
             self._store.put(name, data, mode=version or "create")
@@ -94,7 +97,7 @@ class Objects:
 
 
 def _one_line(problem: Exception) -> str:
-    """Return the error with its deepest cause, without durations, and without queries, which may hold a signature."""
+    """Return the error with its root cause. Remove durations, and URL queries because they can contain a signature."""
     text, _, details = str(problem).partition("Debug source:")
     text = re.sub(r" in [\d.]+\w?s\b.*? - ", ": ", _QUERY.sub(r"\1", " ".join(text.split())))
     text = re.sub(r"<\?xml.*?<Code>(.*?)</Code>.*", r"\1", text)

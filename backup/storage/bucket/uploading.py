@@ -1,4 +1,4 @@
-"""Empties the spool into the bucket, and keeps the lock alive meanwhile."""
+"""Upload the spool to the bucket, and keep the bucket lock renewed."""
 
 from __future__ import annotations
 
@@ -15,11 +15,14 @@ from .lock import BucketLock
 
 PAUSE_SECONDS = 0.5
 END_SECONDS = 10.0
-"""The time that the last files get; what is left waits for the next start."""
+"""The time allowed for final uploads at shutdown. Any remaining files are uploaded after the next start."""
 
 
 class Uploading:
-    """Sends snapshots beside the changes, which they would hold up.  ``give_up`` is called when the lock is lost."""
+    """Uploads snapshots and changes on separate threads, so that a snapshot does not delay the changes.
+
+    ``give_up`` is called if the lock is lost.
+    """
 
     def __init__(self, spool: Spool, lock: BucketLock, troubles: Troubles, give_up: Callable[[], object]) -> None:
         self._spool = spool
@@ -35,7 +38,7 @@ class Uploading:
 
     @contextmanager
     def running(self) -> Iterator[None]:
-        """Raises ArchiveInUse at its end when the lock was lost."""
+        """Upload during the ``with`` block. Raises ArchiveInUse on exit if the lock was lost."""
         for each in self._work:
             each.start()
         try:
