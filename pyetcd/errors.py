@@ -156,6 +156,10 @@ class LearnerRefuses(StateConflict):
     """
 
 
+NotSupportedForLearner = LearnerRefuses
+"""The preferred name of ``LearnerRefuses``."""
+
+
 class NotEnoughStarted(StateConflict):
     """After the membership change, too few started voting members would remain for a quorum."""
 

@@ -30,6 +30,7 @@ from pyetcd.errors import (
     LeaseTTLTooLarge,
     NoLeader,
     NoSpace,
+    NotSupportedForLearner,
     PermissionDenied,
     ProposalDropped,
     RequestTooLarge,
@@ -63,6 +64,7 @@ from .core.transactions import (
     create_revision,
     delete,
     delete_all,
+    delete_prefix,
     get,
     items,
     mod_revision,
@@ -73,6 +75,15 @@ from .core.transactions import (
 from .sync.client import Client, Txn
 from .sync.resources import Lease, LiveMapping, Lock, Observation, Office, Registration, Watch
 
+# Each alias is the same class object as the original, so ``except``, ``isinstance`` and ``__name__`` are unaffected.
+Leadership = Office
+"""The preferred name of ``Office``, which ``Client.campaign`` returns."""
+AsyncLeadership = AsyncOffice
+"""The preferred name of ``AsyncOffice``, which ``AsyncClient.campaign`` returns."""
+OutcomeUnknown = Unanswered
+"""The preferred name of ``Unanswered``: a write was sent, and it may or may not have been applied."""
+
+# Each pair of a synchronous and an asyncio class is listed once, under its original names.
 __all__ = [
     "AsyncClient",
     "AsyncLease",
@@ -117,9 +128,11 @@ __all__ = [
     "NoSpace",
     "NotAcquired",
     "NotHeld",
+    "NotSupportedForLearner",
     "Observation",
     "Office",
     "Outcome",
+    "OutcomeUnknown",
     "PermissionDenied",
     "ProposalDropped",
     "Registration",
@@ -139,6 +152,7 @@ __all__ = [
     "create_revision",
     "delete",
     "delete_all",
+    "delete_prefix",
     "get",
     "items",
     "mod_revision",

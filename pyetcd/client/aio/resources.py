@@ -228,9 +228,18 @@ class AsyncLease(AsyncReusable):
         return self._grant.ttl
 
     @property
+    def remaining(self) -> float:
+        """The seconds until the lease expires unless it is renewed, or 0 if it has ended. No request is sent."""
+        return self.left
+
+    @property
     def left(self) -> float:
         """The seconds until the lease expires. This is the original name of ``remaining``."""
         return self._grant.left
+
+    def keep_alive(self) -> None:
+        """Renew the lease in a background task until ``close`` is called or the lease is lost."""
+        self.keep()
 
     def keep(self) -> None:
         """Renew the lease in the background. This is the original name of ``keep_alive``."""

@@ -87,6 +87,25 @@ class Store:
 
         return await self._write(put, ttl, write)
 
+    async def put_if_absent(self, key: Text, value: Text, *, lease: LeaseOrId = None, ttl: int | None = None) -> bool:
+        """Create a key if it does not exist.
+
+        Args:
+            key: Key to create.
+            value: Value to store.
+            lease: Lease or lease ID to attach, as for ``put``.
+            ttl: Seconds after which the key expires, as for ``put``.
+
+        Returns:
+            True if the key was created, or False if it already existed. An existing key is not modified.
+
+        Raises:
+            ValueError: If both ``lease`` and ``ttl`` are set, or if ``ttl`` is less than 1.
+            LeaseNotFound: If the lease has expired or does not exist.
+            OutcomeUnknown: If the request was sent and no response arrived.
+        """
+        return await self.put_new(key, value, lease=lease, ttl=ttl)
+
     async def put_new(self, key: Text, value: Text, *, lease: LeaseOrId = None, ttl: int | None = None) -> bool:
         """Create a key if it does not exist. This is the original name of ``put_if_absent``."""
         request = exchange(self._names.full(key), encoded(value), 0)
@@ -137,6 +156,20 @@ class Store:
             OutcomeUnknown: If the request was sent and no response arrived.
         """
         return bool(await self._delete(Range(self._names.full(key))))
+
+    async def delete_prefix(self, prefix: Text) -> int:
+        """Delete all keys with a prefix.
+
+        Args:
+            prefix: Key prefix. An empty prefix deletes all keys in the client's namespace.
+
+        Returns:
+            The number of deleted keys.
+
+        Raises:
+            OutcomeUnknown: If the request was sent and no response arrived.
+        """
+        return await self.delete_all(prefix)
 
     async def delete_all(self, prefix: Text) -> int:
         """Delete all keys with a prefix. This is the original name of ``delete_prefix``."""

@@ -223,6 +223,18 @@ def delete(key: Text) -> Operation:
     return lambda names: rpc.RequestOp(request_delete_range=rpc.DeleteRangeRequest(key=names.full(given)))
 
 
+def delete_prefix(prefix: Text) -> Operation:
+    """Create a transaction operation that deletes all keys with a prefix.
+
+    Args:
+        prefix: Key prefix. An empty prefix deletes all keys in the client's namespace.
+
+    Returns:
+        An operation whose result is in ``Result.deleted``.
+    """
+    return delete_all(prefix)
+
+
 def delete_all(prefix: Text) -> Operation:
     """Create a transaction operation that deletes all keys with a prefix.
 

@@ -1,0 +1,82 @@
+"""The preferred names of the client API behave like the original names, which stay unchanged."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Iterator
+
+import pytest
+
+import pyetcd.client
+from pyetcd import errors
+from pyetcd.client import delete_prefix
+from pyetcd.testing import Etcd
+
+
+@pytest.fixture
+def server() -> Iterator[Etcd]:
+    with Etcd() as running:
+        yield running
+
+
+@pytest.mark.parametrize(
+    ("alias", "original"),
+    [
+        ("Leadership", "Office"),
+        ("AsyncLeadership", "AsyncOffice"),
+        ("OutcomeUnknown", "Unanswered"),
+        ("NotSupportedForLearner", "LearnerRefuses"),
+    ],
+)
+def test_class_alias_is_the_original_class_with_its_original_name(alias: str, original: str) -> None:
+    kind = getattr(pyetcd.client, alias)
+    assert kind is getattr(pyetcd.client, original)
+    assert kind.__name__ == original
+
+
+def test_errors_module_exports_the_learner_alias() -> None:
+    assert errors.NotSupportedForLearner is errors.LearnerRefuses
+
+
+def test_put_if_absent_keeps_an_existing_key_and_attaches_the_lease(server: Etcd) -> None:
+    client = server.client()
+    lease = client.lease(60)
+    assert client.put_if_absent("a", "1", lease=lease)
+    assert not client.put_if_absent("a", "2")
+    assert client.put_if_absent("b", "1", ttl=60)
+    first, second = client.items()
+    assert (first.text, first.lease) == ("1", lease.id)
+    assert second.lease not in (0, lease.id)
+
+
+def test_delete_prefix_deletes_only_matching_keys(server: Etcd) -> None:
+    client = server.client()
+    for key in ("a/1", "a/2", "b/1", "c"):
+        client.put(key, "")
+    assert client.delete_prefix("a/") == 2
+    assert client.txn().then(delete_prefix("b/")).commit().results[0].deleted == 1
+    assert [item.key for item in client.items()] == ["c"]
+
+
+def test_keep_alive_detects_an_expired_lease(server: Etcd) -> None:
+    lease = server.client().lease(60)
+    assert 0 < lease.remaining <= 60
+    lease.keep_alive()
+    server.advance(61)
+    assert lease.lost.wait(10)
+    assert lease.remaining == 0
+
+
+def test_async_client_has_working_aliases(server: Etcd) -> None:
+    async def scenario() -> None:
+        async with server.async_client() as client:
+            lease = await client.lease(60)
+            assert await client.put_if_absent("a/1", "1", lease=lease)
+            assert not await client.put_if_absent("a/1", "2")
+            assert await client.delete_prefix("a/") == 1
+            assert 0 < lease.remaining <= 60
+            lease.keep_alive()
+            server.advance(61)
+            await asyncio.wait_for(lease.lost.wait(), 10)
+
+    asyncio.run(scenario())
