@@ -1,7 +1,7 @@
-"""Move a live etcd cluster into pyetcd without losing a revision, and back.
+"""Migrate a running etcd cluster to pyetcd without losing a revision, with rollback.
 
-A leaf: it reads the source as any client does and drives the member that mirrors it (member.py), so it knows nothing of
-how that member is built.
+This package is separate from the server. It reads the source through the client API, and it controls the mirroring
+member only through the interfaces in member.py.
 """
 
 if __name__ != "pyetcd.migrate":

@@ -1,4 +1,4 @@
-"""Reach the running migration from other commands: one line of JSON each way over a socket in its data directory."""
+"""The control socket of a running migration, in its data directory. Requests and responses are single JSON lines."""
 
 from __future__ import annotations
 
@@ -24,14 +24,14 @@ from .journal import FOLDER
 Verb = Callable[[dict[str, Any]], dict[str, Any]]
 NAME = "control"
 LAST_SECONDS = 2.0
-REQUEST_SECONDS = 0.5  # for one request
+REQUEST_SECONDS = 0.5  # how long ``handle_request`` waits for a connection
 ANSWER_SECONDS = 30
 END_SECONDS = 60
 CLOSED = {"ok": False, "error": "the migration is ending: nothing was done", "closed": True}
 
 
 class Control:
-    """Serves ``verbs`` until ``close``; only the owner of the data directory gets in."""
+    """Serves the commands in ``verbs`` until ``close``. Only the owner of the data directory can connect."""
 
     def __init__(self, data_dir: Path, verbs: dict[str, Verb], troubles: Troubles) -> None:
         folder = data_dir / FOLDER
@@ -55,18 +55,15 @@ class Control:
         Supervised("the control socket", self._server.handle_request, troubles).start()
 
     def close(self) -> None:
-        """Let requests under way be answered before the process ends, and refuse later ones.
-
-        The effect of a later one would be lost.
-        """
+        """Finish the requests in flight and reject later ones, whose effects would be lost when the process exits."""
         with suppress(FileNotFoundError):
-            if os.path.samestat(self._path.lstat(), self._file):  # else the directory is another one by now
+            if os.path.samestat(self._path.lstat(), self._file):  # otherwise the directory has been replaced
                 self._path.unlink()
         self._answering.close(LAST_SECONDS)
 
 
 class _Count:
-    """Counts the requests under way; each is told whether the socket is still open."""
+    """Counts the requests in flight. Entering it returns whether the socket still accepts requests."""
 
     def __init__(self) -> None:
         self._inside = 0
@@ -84,7 +81,7 @@ class _Count:
             self._changed.notify_all()
 
     def close(self, seconds: float) -> None:
-        """Admit no more requests, and wait for those under way."""
+        """Stop accepting requests, and wait up to ``seconds`` for those in flight."""
         with self._changed:
             self._open = False
             self._changed.wait_for(lambda: not self._inside, seconds)
@@ -96,14 +93,14 @@ class _Server(socketserver.ThreadingUnixStreamServer):
     troubles: Troubles
 
     def handle_error(self, request: Any, client_address: Any) -> None:
-        """Report errors, but not that a command was interrupted."""
+        """Report an error, unless the calling command just disconnected."""
         problem = sys.exception()
         if not isinstance(problem, OSError):
             self.troubles.record("a command was not answered", problem)
 
 
 class _Short:
-    """A folder under a name short enough for a socket's address, whatever its path."""
+    """Provides a path to a directory that is short enough for a Unix socket address, however long its real path is."""
 
     def __init__(self, folder: Path) -> None:
         self._folder = folder
@@ -117,31 +114,31 @@ class _Short:
 
 
 def answer(verbs: dict[str, Verb], line: bytes) -> dict[str, Any]:
-    """Answer one request line; errors are part of the answer, not raised."""
+    """Handle one request line. Errors are returned in the response instead of being raised."""
     try:
         request = json.loads(line)
         verb = verbs.get(request.get("verb", ""))
         if verb is None:
             raise MigrateError(f"the running migration knows no verb {request.get('verb')!r}")
         return {"ok": True, **verb(request)}
-    except Exception as error:  # the process behind the socket goes on
+    except Exception as error:  # a failed request must not stop the process
         return {"ok": False, "error": described(error)}
 
 
 def ask(data_dir: Path, verb: str, timeout: float | None = None, **arguments: Any) -> dict[str, Any]:
-    """Return the answer of the process that runs on ``data_dir``.
+    """Send a command to the process that runs on ``data_dir``, and return its response.
 
-    Raises MigrateError when there is none, or as it says.
+    Raises MigrateError if no process is running or if the command fails.
     """
     with _reached(data_dir, timeout) as connection:
         return _answered(connection, {"verb": verb, **arguments})
 
 
 def end(data_dir: Path) -> dict[str, Any]:
-    """Stop the process that runs on ``data_dir``; return its answer once it has ended, so that the next one may start.
+    """Stop the process that runs on ``data_dir``, wait until it has exited, and return its response.
 
-    Raises as ``ask``.  Where the kernel does not show that process, as that of another container, its end is not waited
-    for.
+    Raises the same errors as ``ask``. If the process is not visible, for example because it is in another container,
+    this function does not wait for it.
     """
     with _reached(data_dir, ANSWER_SECONDS) as connection, _process_behind(connection) as process:
         reply = _answered(connection, {"verb": "stop"})
@@ -159,7 +156,7 @@ def _has_exited(process: int, timeout: float) -> bool:
 
 @contextmanager
 def _reached(data_dir: Path, timeout: float | None) -> Iterator[socket.socket]:
-    """Connect to the process that runs there.  Raises NotRunning, also for what breaks the connection later."""
+    """Connect to the migration in ``data_dir``. Raises NotRunning if the connection fails, now or later."""
     try:
         with _Short(data_dir / FOLDER) as place, socket.socket(socket.AF_UNIX) as connection:
             connection.settimeout(timeout)
@@ -183,7 +180,7 @@ def _answered(connection: socket.socket, request: dict[str, Any]) -> dict[str, A
 
 @contextmanager
 def _process_behind(connection: socket.socket) -> Iterator[int]:
-    """Return a descriptor that is ready to be read when the process has ended; 0 where there is none to be had."""
+    """Yield a descriptor that becomes readable when the peer process exits, or 0 if none is available."""
     id, _, _ = struct.unpack("3i", connection.getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, 12))
     try:
         descriptor = os.pidfd_open(id)
@@ -197,8 +194,8 @@ def _process_behind(connection: socket.socket) -> Iterator[int]:
 
 
 class NotRunning(MigrateError):
-    """No process listens: there is no migration, or its process was stopped."""
+    """No process is listening. Either there is no migration, or its process was stopped."""
 
 
 class CutShort(NotRunning):
-    """The process ended before it answered: whether it has carried out the request is not known."""
+    """The process exited before it responded, so the request may or may not have been executed."""

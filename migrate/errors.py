@@ -1,8 +1,8 @@
-"""Refusals of a migration."""
+"""Migration errors."""
 
 from __future__ import annotations
 
 from pyetcd.source.errors import SourceError
 
 MigrateError = SourceError
-"""The refusal of a migration or of one of its clusters: a command ends in the same way with both."""
+"""An error from a migration or from one of its clusters. Commands handle both in the same way."""

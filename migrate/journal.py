@@ -1,11 +1,14 @@
-"""Remember how far a migration is: one JSON file, replaced whole, so that a killed process leaves no half step.
+"""The state file of a migration. It is replaced atomically, so a killed process never leaves a partial update.
 
-DATA_DIR/migrate/state.json     this
-DATA_DIR/migrate/control        socket of the running process
-DATA_DIR/migrate/base.db        the snapshot being copied
-DATA_DIR/migrate/next/          the data directory being made of it
-DATA_DIR/migrate/verify.json    the last comparison
-DATA_DIR/migrate/replaced.jsonl keys that others wrote to the old cluster after the switch, before they were replaced
+The directory DATA_DIR/migrate/ contains:
+
+- ``state.json``: the state file.
+- ``control``: the control socket of the running process.
+- ``base.db``: the snapshot that is being copied.
+- ``next/``: the data directory that is being built from the snapshot.
+- ``verify.json``: the last verification.
+- ``replaced.jsonl``: keys that other clients wrote to the old cluster after the cutover, saved before they were
+  overwritten.
 """
 
 from __future__ import annotations
@@ -30,10 +33,10 @@ VERIFIED = "verify.json"
 
 
 class Journal:
-    """The facts of a migration by name; every ``note`` is on disk when it returns.
+    """The named values in a migration's state file. Every ``note`` is durable when it returns.
 
-    The journal never knows more than its file: a note that the disk does not take raises OSError, and then ``state``
-    says what the next start would find.  Raises MigrateError for a file that does not say how far the migration is.
+    This object is never ahead of its file. If a write fails with OSError, ``state`` is what the next start would read.
+    Raises MigrateError if the file does not contain a valid state.
     """
 
     def __init__(self, data_dir: Path) -> None:
@@ -41,7 +44,7 @@ class Journal:
         self.folder = data_dir / FOLDER
         self.path = self.folder / "state.json"
         self._own: int | None = None
-        self._lock = RLock()  # of those who write; readers must not wait for a disk
+        self._lock = RLock()  # for writers only, so that readers never wait for the disk
         self._record = read_record(self.path) if self.path.exists() else {"state": State.PLANNED.value}
 
     @property
@@ -52,15 +55,16 @@ class Journal:
         return self._record.get(name, default)
 
     def enter(self, state: State, **facts: Any) -> None:
-        """Go to another state.  Raises MigrateError when the table has no such step, OSError as ``note``."""
+        """Change the state. Raises MigrateError for an invalid transition, and OSError as ``note`` does."""
         with self._lock:
             check_step(self.state, state)
             self.note(state=state.value, **facts)
 
     def decide(self, state: State, **facts: Any) -> None:
-        """Enter the state that ends a switch: the file decides, as the next start goes by it.
+        """Enter the state that commits a cutover or rollback. It is committed once the file is replaced.
 
-        Should the disk fail right behind that, the next note does the rest.
+        The next start reads that file, so a disk error just after the replacement is ignored. The next ``note``
+        finishes the remaining steps.
         """
         try:
             self.enter(state, **facts)
@@ -69,12 +73,15 @@ class Journal:
                 raise
 
     def note(self, **facts: Any) -> None:
-        """Remember facts; None forgets one.  Raises OSError; repeated it does what was left to do."""
+        """Save values, and delete those that are None.
+
+        Raises OSError, and a repeated call finishes the remaining steps.
+        """
         with self._lock:
             self._must_be_ours()
             record = {name: fact for name, fact in {**self._record, **facts}.items() if fact is not None}
             fenced, takes_writes = self.folder / FENCED, State(record["state"]) in TAKES_WRITES
-            if not takes_writes and not fenced.exists():  # there before the state that needs it, gone after it
+            if not takes_writes and not fenced.exists():  # create the marker before the state that needs it
                 write_whole(fenced, "")
             with naming(self.path):
                 replace(self.path, json.dumps(record, indent=1, sort_keys=True))
@@ -84,13 +91,13 @@ class Journal:
                 fenced.unlink(missing_ok=True)
 
     def _must_be_ours(self) -> None:
-        """Raise OSError when another directory has the name by now.
+        """Raise OSError if the directory has been moved or replaced.
 
-        A fence in that one would keep its member from starting.
+        Writing the fence marker to a different directory would prevent that directory's member from starting.
         """
         if self._own is None:
             self.folder.mkdir(mode=0o700, parents=True, exist_ok=True)
-            self._own = os.open(self.folder, os.O_RDONLY)  # and open: a number that is free may be the next one's
+            self._own = os.open(self.folder, os.O_RDONLY)  # kept open, so that the inode number cannot be reused
             finalize(self, os.close, self._own)
         elif not self.folder.exists() or not os.path.samestat(self.folder.stat(), os.fstat(self._own)):
             raise OSError(ESTALE, "moved, removed or replaced while the migration ran", str(self.folder))
@@ -100,7 +107,7 @@ class Journal:
 
 
 def read_record(path: Path) -> dict[str, Any]:
-    """Return the facts in a journal's file.  Raises MigrateError when it does not say how far the migration is."""
+    """Return the contents of a state file. Raises MigrateError if it does not contain a valid state."""
     try:
         record: dict[str, Any] = json.loads(path.read_text())
         State(record["state"])

@@ -1,7 +1,8 @@
-"""Declare everything that a migration may ask of the member that mirrors.
+"""The interfaces through which a migration controls the mirroring member.
 
-The server's own class (pyetcd/server/mirror/control.py) fits without knowing this file; mypy compares the two where the
-command joins them.  The two smaller protocols are what an export has, too, which runs without a member.
+The server's implementation (pyetcd/server/mirror/control.py) does not import this module. mypy checks it against these
+protocols where the command connects the two. An export runs without a member and implements only the two smaller
+protocols.
 """
 
 from __future__ import annotations
@@ -17,18 +18,18 @@ from .follow.forward import Forward
 
 
 class Replica(Protocol):
-    """Follows a source: a member, or the target of an export."""
+    """The target of replication, which is a member or the target cluster of an export."""
 
     @property
     def revision(self) -> int:
-        """The last revision that is complete, and on disk."""
+        """The last revision that is completely applied and on disk."""
 
     @property
     def compact_revision(self) -> int:
-        """The revision it is compacted at; -1 when it never was."""
+        """The compact revision, or -1 if there has been no compaction."""
 
     def mirror(self, requests: Sequence[bytes]) -> list[str]:
-        """Carry out MirrorRequests in this order; return the keys (hex) that came out otherwise than at the source."""
+        """Apply MirrorRequests in order. Return the hex-encoded keys whose result differs from the source."""
 
     def compact(self, revision: int) -> None:
         """Compact at this revision, as the source did."""
@@ -38,7 +39,7 @@ class Replica(Protocol):
 
 
 class Original(Protocol):
-    """The state to which another cluster is kept equal."""
+    """The source of truth to which another cluster is synchronized."""
 
     @property
     def revision(self) -> int:
@@ -48,20 +49,20 @@ class Original(Protocol):
         """Return a RangeResponse without its header.  Raises Compacted."""
 
     def leases(self) -> dict[int, int]:
-        """Return the granted seconds by lease id."""
+        """Return the granted TTL of each lease, by ID."""
 
 
 class FencedMember(Replica, Original, Protocol):
-    """A running member behind its fence.  Every call is done when it returns, and may come from any thread.
+    """A running member whose client writes can be fenced. All methods are synchronous and thread-safe.
 
-    Raises EtcdError as the member does, TimeoutError when it does not answer.
+    The methods raise the member's EtcdError, or TimeoutError if the member does not respond.
     """
 
     def clear_alarms(self) -> None:
-        """Clear the alarms that came with a snapshot: they belong to members of the other cluster."""
+        """Clear the alarms that came with a snapshot, because they belong to members of the source cluster."""
 
     def set_remaining(self, seconds: dict[int, float]) -> None:
-        """Let leases end in so many seconds."""
+        """Set the remaining TTL of leases, by ID."""
 
     def auth(self) -> mirror.MirroredAuth:
         """Return users and roles."""
@@ -73,46 +74,46 @@ class FencedMember(Replica, Original, Protocol):
         """
 
     def fence(self, state: str) -> None:
-        """Handle clients' writes in this way: ``refuse``, ``hold`` or ``forward`` them."""
+        """Set how client writes are handled: ``refuse``, ``hold`` or ``forward``."""
 
     def slow(self, per_second: float) -> None:
-        """Let writes pass at this pace, until ``open`` or ``close``."""
+        """Limit the rate of client writes until ``open`` or ``close`` is called."""
 
     def forward_to(self, outbound: Forward) -> None:
-        """Set the way on which ``forward`` sends writes."""
+        """Set the destination for writes in the ``forward`` state."""
 
     def forwarded(self) -> int:
-        """Return how many forwarded calls are not answered; those that wait for other clients are ended."""
+        """Return the number of forwarded requests in flight, and abort those that wait for other clients."""
 
     def open(self, remaining: dict[int, float]) -> int:
-        """Take the writes, with leases that end in so many seconds; return the revision writes begin after."""
+        """Start accepting writes, with the given remaining lease TTLs. Return the revision before the first write."""
 
     def close(self, state: str = "refuse") -> int:
-        """Take no more writes; return the last revision, with everything before the fence applied."""
+        """Stop accepting writes. Apply all earlier writes, and return the last revision."""
 
     def status(self) -> rpc.StatusResponse:
-        """Return its size, its quota and its problems, as it tells clients."""
+        """Return the member's size, quota and errors, as clients see them."""
 
     def delete(self, key: bytes) -> None:
-        """Delete a key as a client does, once the member takes writes."""
+        """Delete a key with a normal write. The member must be accepting writes."""
 
     def admit_others(self) -> None:
-        """Mirror nothing from now on, so that other members may be added."""
+        """Stop mirroring permanently, so that other members can be added."""
 
     def stop(self) -> None:
-        """End the server; its process goes on with what comes after it."""
+        """Stop the server without exiting the process."""
 
 
 class Builder(Protocol):
-    """Makes data directories before the member runs."""
+    """Builds data directories before the member starts."""
 
     def has_member(self, data_dir: Path) -> bool:
-        """Return whether a member is there, and not just its folders."""
+        """Return whether ``data_dir`` contains a member's data, and not just empty directories."""
 
     def from_snapshot(self, snapshot: Path, data_dir: Path) -> dict[bytes, int]:
-        """Make a data directory with the snapshot's state; it is removed again when that fails.
+        """Build a data directory from a snapshot. On failure, the directory is deleted.
 
-        Returns the latest changes that still stand: revisions by key, the latest is the last.
+        Returns the mod revisions of the most recently changed keys, with the newest last.
         """
 
     def from_keys(
@@ -122,7 +123,7 @@ class Builder(Protocol):
         leases: Mapping[int, int],
         data_dir: Path,
     ) -> dict[bytes, int]:
-        """Make a data directory from (main, sub, KeyValue) in order, with everything before ``revision`` compacted.
+        """Build a data directory from ordered (main, sub, KeyValue) rows, compacted at ``revision``.
 
         Returns the same as ``from_snapshot``.
         """

@@ -1,9 +1,10 @@
-"""Lead one migration from the first copy to its end, and carry out what it is asked for.
+"""Coordinate one migration from the initial copy to completion, and execute its commands.
 
-prepare   before the member runs: there is a complete data directory afterwards
-begin     the member serves, fenced: follow the source
-(again)   the source has compacted beyond the mirror, or they differ: copy anew beside the running member, end it,
-          and let the process start once more
+- ``prepare`` runs before the member starts and produces a complete data directory.
+- ``begin`` runs once the fenced member serves clients, and starts replicating from the source.
+
+If the source compacts past the mirror or the two diverge, the data is copied again while the member keeps serving. The
+member is then stopped, and the process restarts.
 """
 
 from __future__ import annotations
@@ -45,21 +46,21 @@ from .switch.terms import Terms
 LEASE_SECONDS = 5.0
 COMPACTION_SECONDS = 2.0
 AUTH_SECONDS = 5.0
-REFRESH_SECONDS = 60.0  # what tells the source from other clusters
+REFRESH_SECONDS = 60.0  # interval for refreshing the source's identity
 HEALTH, PRESENCE = "the look at how both clusters are", "the sign of life at the old cluster"
 BEGINNING = "the beginning of the mirror"
-BEGIN_SECONDS = 120.0  # from the journal's word that the source is followed to the thread that does it
-FENCE_SECONDS = 1.0  # a fence of a switch that was undone is lowered
-END_SECONDS = 14.0  # less than the process has to end
+BEGIN_SECONDS = 120.0  # how long a command waits for replication to start after the state file says it should
+FENCE_SECONDS = 1.0  # interval for lowering the fence of an aborted cutover
+END_SECONDS = 14.0  # less than the shutdown timeout of the process
 FOLLOWS = frozenset((State.FOLLOWING,))
 
 
 class Migration:
     """One migration.
 
-    ``restart_needed``: the process has to start once more after the member has ended, unless it was ``told_to_end``.
-    ``end_copying`` ends it before the member serves.  ``replication`` and ``verification``: None until the member
-    serves.
+    ``restart_needed`` means that the process must restart after the member stops, unless ``told_to_end`` is set.
+    ``end_copying`` stops the process while the member is not serving yet. ``replication`` and ``verification`` are None
+    until the member serves.
     """
 
     def __init__(self, options: Options, journal: Journal, builder: Builder, log: Log) -> None:
@@ -98,18 +99,18 @@ class Migration:
             effect = "the mirror becomes its copy"
         return f"Check --from; with --overwrite that cluster is taken all the same, and {effect}"
 
-    # -- its life ----------------------------------------------------------------------------------------------------
+    # -- lifecycle ---------------------------------------------------------------------------------------------------
 
     def prepare(self) -> None:
-        """Make a data directory to start on.  Raises MigrateError."""
+        """Build the data directory that the member starts with. Raises MigrateError."""
         self.fence.presence.begin()
         self._open_what_was_left_closed()
         self.preparation.run()
 
     def _open_what_was_left_closed(self) -> None:
-        """Let writers back to a source that the last process left fenced, before a copy that may take hours.
+        """Unfence a source that the previous process left fenced, before a copy that may take hours.
 
-        What cannot be done now is a chore as soon as the member serves.
+        If this fails, a periodic task retries it once the member serves.
         """
         if closed := left_closed(self.journal):
             self.troubles.record("writers are let back", closed)
@@ -118,12 +119,12 @@ class Migration:
             self.source.patience = PATIENCE
 
     def begin(self, member: FencedMember) -> None:
-        """Start to mirror with the member, which serves now; called on its reactor's thread."""
+        """Start replicating to the member, which is now serving. Called on the member's reactor thread."""
         work = BEGINNING, partial(self._run, member), self.troubles
         threading.Thread(target=until_done, args=work, name="migration", daemon=True).start()
 
     def end(self) -> None:
-        """Prepare for the end of the member: a switch that is half done is undone first, which may take END_SECONDS."""
+        """Prepare for shutdown. A cutover or rollback in progress is aborted first, which can take END_SECONDS."""
         self._lock.end(self.source, END_SECONDS)
         for chore in self._chores:
             chore.stop()
@@ -136,7 +137,7 @@ class Migration:
     def _run(self, member: FencedMember) -> None:
         self.source.has_our_history = self.journal.get("base") != "range"
         replication = self.switches.replication = self._replicate(member)
-        self.identity.doubt()  # from now on there is a history to compare
+        self.identity.doubt()  # verify again, now that there is a history to compare
         member.forward_to(Forward(self.source))
         if self.journal.state not in TAKES_WRITES:
             replication.fence_member()
@@ -165,10 +166,10 @@ class Migration:
         self.restart_needed = True
         member.stop()
 
-    # -- chores ------------------------------------------------------------------------------------------------------
+    # -- periodic tasks ----------------------------------------------------------------------------------------------
 
     def _start_chores(self, replication: Replication) -> None:
-        """Carry over at intervals what the watch does not tell: leases, compactions, users."""
+        """Start the periodic tasks that replicate what the watch does not report: leases, compactions and users."""
         follower = replication.follower
         compactions = partial(follow_compaction, self.source, replication.member)
         chores: list[tuple[str, float, Callable[[], object], Container[State]]] = [
@@ -180,7 +181,8 @@ class Migration:
         ]
         for name, period, chore, states in chores:
             self._chores.append(Supervised(name, partial(self._chore, chore, states), self.troubles, every=period))
-        # Beside a switch: these change nothing, and may take long where a cluster is away.
+        # These tasks also run during a cutover or rollback. They change no data, and they can be slow if a cluster is
+        # down.
         for name, work in ((HEALTH, self._poll_health), (PRESENCE, self.fence.presence.renew)):
             self._chores.append(Supervised(name, work, self.troubles, every=RENEW_SECONDS))
         for each in self._chores:
@@ -191,10 +193,10 @@ class Migration:
             self.replication.health.poll()
 
     def _chore(self, chore: Callable[[], object], states: Container[State]) -> None:
-        """Do a chore in these states only, and not during a switch."""
+        """Run a periodic task if the migration is in one of ``states``, and never during a cutover or rollback."""
         with self._lock.mutex:
             if self.journal.state in states:
-                if states is FOLLOWS:  # what it hears from the source is carried over
+                if states is FOLLOWS:  # these tasks copy data from the source
                     self.identity.make_sure()
                 chore()
 
@@ -202,17 +204,17 @@ class Migration:
         if users.refresh():
             self.log.info("mirror has the users and roles of now")
 
-    # -- what it can be asked to do ----------------------------------------------------------------------------------
+    # -- commands ----------------------------------------------------------------------------------------------------
 
     def _wait_for_the_beginning(self) -> None:
-        """Wait for the member: it serves some time after the journal says so.  Raises MigrateError."""
+        """Wait for the member, which starts serving some time after the state file changes. Raises MigrateError."""
         serves_soon = self.journal.state in (State.FOLLOWING, State.CUTTING_OVER, State.REVERSING)
         if serves_soon and not self._has_begun.wait(BEGIN_SECONDS):
             why = self.troubles.why(BEGINNING) or "it has not finished its start"
             raise MigrateError(f"this member does not serve yet: {why}")
 
     def verify(self, request: dict[str, Any]) -> dict[str, Any]:
-        """Compare everything; return the outcome.  Raises MigrateError."""
+        """Compare the mirror with the source, and return the result. Raises MigrateError."""
         self._wait_for_the_beginning()
         if self.verification is None or self.journal.state is not State.FOLLOWING:
             raise MigrateError(f"nothing to verify while the migration is {self.journal.state.value}")
@@ -222,7 +224,7 @@ class Migration:
             raise MigrateError(f"the verification was cut short, start it again: {details(error)}") from None
 
     def cutover(self, request: dict[str, Any]) -> dict[str, Any]:
-        """Switch over; return the report.  With ``dry_run`` return the steps and the obstacles only."""
+        """Cut over and return the report. With ``dry_run``, return only the steps and the blockers."""
         terms = Terms.from_json({name: value for name, value in request.items() if name not in ("verb", "dry_run")})
         self._wait_for_the_beginning()
         if request.get("dry_run"):
@@ -230,7 +232,7 @@ class Migration:
         return self.switches.cutover(terms)
 
     def rollback(self, request: dict[str, Any]) -> dict[str, Any]:
-        """Switch back; return the report.  With ``dry_run`` return the obstacles only."""
+        """Roll back and return the report. With ``dry_run``, return only the blockers."""
         limits = {name: request[name] for name in ("max_lag", "max_pause") if name in request}
         self._wait_for_the_beginning()
         if request.get("dry_run"):
@@ -238,7 +240,7 @@ class Migration:
         return self.switches.rollback(**limits)
 
     def stop(self, request: dict[str, Any]) -> dict[str, Any]:
-        """End the process, to be started again; with ``complete`` end the migration instead, and go on serving."""
+        """Stop the process, which can be resumed later. With ``complete``, finalize the migration and keep serving."""
         if request.get("complete"):
             self._wait_for_the_beginning()
             return self.switches.complete(bool(request.get("unfence")))
@@ -250,5 +252,5 @@ class Migration:
         return {"state": self.journal.state.value}
 
     def is_told_to_end(self) -> None:
-        """Keep the process from starting again, whatever it was about to do."""
+        """Prevent the process from restarting, even if a restart is pending."""
         self.told_to_end = True

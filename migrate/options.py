@@ -1,4 +1,4 @@
-"""Options of a migration, as the command line has them."""
+"""The command-line options of a migration."""
 
 from __future__ import annotations
 
@@ -10,17 +10,17 @@ from pyetcd.source.client import Access
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Options:
-    """The wishes of the person who starts a migration; durations in seconds."""
+    """The options of a migration. Durations are in seconds."""
 
     endpoints: tuple[str, ...]
-    name: str = ""  # of the new member
+    name: str = ""  # name of the new member
     serves: tuple[str, ...] = ()  # URLs at which clients reach the new member
     data_dir: Path
     access: Access = field(default_factory=Access)
-    max_rate: float = 0.0  # bytes a second of the base copy, 0 for no limit
-    patience: float = 3600.0  # how long a base copy is tried while no endpoint answers
-    copy: str = "auto"  # or snapshot, range
-    overwrite: bool = False  # another cluster may take the source's place
-    forward_writes: bool = False  # while the source is followed
-    ui: str = ""  # [HOST]:PORT of the web page
+    max_rate: float = 0.0  # bytes per second for the initial copy, or 0 for no limit
+    patience: float = 3600.0  # how long the initial copy is retried while no endpoint responds
+    copy: str = "auto"  # "auto", "snapshot" or "range"
+    overwrite: bool = False  # whether to accept a different cluster as the source
+    forward_writes: bool = False  # whether the mirror forwards client writes to the source
+    ui: str = ""  # [HOST]:PORT of the web UI
     afterwards: str = ""  # the command that starts the member once the migration is complete

@@ -1,4 +1,4 @@
-"""Plan a migration: look at both sides, change nothing, and say what will be kept and what stands in the way."""
+"""Plan a migration. Inspect both sides without changing them, and report what is preserved and what blocks it."""
 
 from __future__ import annotations
 
@@ -24,9 +24,9 @@ from .errors import MigrateError
 OK, WARNING, BLOCKER = "ok", "warning", "blocker"
 RELIABLE_PROGRESS = (3, 5, 13)
 OLDEST = (3, 4, 0)
-COPIES = 3  # times the source's size: the snapshot, the directory made of it, and what stands there
+COPIES = 3  # disk space as a multiple of the source's size: the snapshot, the new data directory and the old one
 SHORT_TTL = 10
-PATIENCE = 5.0  # seconds: a person waits for the plan
+PATIENCE = 5.0  # short, because a user is waiting for the plan
 SILENT, REFUSES = "does not answer: ", "refuses to say how it is: "
 DEFAULT_QUOTA = 2 << 30
 KEPT = (
@@ -52,7 +52,7 @@ FENCES = {
 
 @dataclass(frozen=True, slots=True)
 class Finding:
-    """A fact that the plan depends on: ``level`` is ok, warning or blocker."""
+    """The result of one check. ``level`` is ok, warning or blocker."""
 
     what: str
     level: str
@@ -60,7 +60,7 @@ class Finding:
 
 
 class Verdict:
-    """The findings of a plan, and whether it is possible with them."""
+    """The findings of a plan, and whether they allow the migration."""
 
     __slots__ = ()
     findings: Sequence[Finding]
@@ -70,12 +70,12 @@ class Verdict:
         return all(each.level != BLOCKER for each in self.findings)
 
     def verdict(self) -> dict[str, Any]:
-        """Return the first fields of ``as_dict``."""
+        """Return the leading fields of ``as_dict``."""
         shown = [{"what": each.what, "level": each.level, "text": each.text} for each in self.findings]
         return {"possible": self.possible, "findings": shown}
 
     def text_around(self, lines: Iterable[str]) -> str:
-        """Return the findings, ``lines``, and the verdict as text."""
+        """Format the findings, then ``lines``, and then the overall result."""
         found = [f"{each.level:8} {each.what}: {each.text}" for each in self.findings]
         end = "possible" if self.possible else "not possible: see the blockers"
         return "\n".join([*found, "", *lines, "", end])
@@ -116,10 +116,10 @@ def cutover_steps(fence: str) -> list[str]:
 
 
 def make_plan(source: ClusterClient, data_dir: Path, quota_bytes: int, fence: str, obstacle: str = "") -> Plan:
-    """Look at the source and this machine, and change nothing.
+    """Inspect the source and this machine without changing anything.
 
-    quota_bytes  --quota-backend-bytes of the member
-    obstacle     why its directory cannot be used, if it cannot
+    ``quota_bytes`` is the member's --quota-backend-bytes. ``obstacle`` is the reason why its data directory is
+    unusable, if there is one.
     """
     findings = [Finding("directory", BLOCKER, obstacle)] if obstacle else []
     source.patience = PATIENCE
@@ -131,7 +131,7 @@ def make_plan(source: ClusterClient, data_dir: Path, quota_bytes: int, fence: st
 
 
 def _closed(members: Sequence[Finding]) -> str:
-    """Return the reason why nothing more can be read; empty when a member has told how it is."""
+    """Return the reason why the source cannot be inspected, or "" if any member has reported its status."""
     if not all(each.text.startswith((SILENT, REFUSES)) for each in members):
         return ""
     refusals = (each.text.removeprefix(REFUSES) for each in members if each.text.startswith(REFUSES))
@@ -139,7 +139,7 @@ def _closed(members: Sequence[Finding]) -> str:
 
 
 def _behind_the_members(source: ClusterClient, data_dir: Path, quota_bytes: int) -> list[Finding]:
-    """Check everything behind the members."""
+    """Run all checks other than the member checks."""
     findings: list[Finding] = []
     for check in (_snapshot, _alarms, _auth, _leases):
         try:
@@ -153,7 +153,7 @@ def _behind_the_members(source: ClusterClient, data_dir: Path, quota_bytes: int)
 
 
 def _members(source: ClusterClient) -> list[Finding]:
-    """Ask all members at once: one that is away costs the time of one."""
+    """Query all members concurrently, so that unreachable members cost only one timeout."""
     with ThreadPoolExecutor(len(source.endpoints)) as asked:
         return list(asked.map(partial(_member, source), source.endpoints))
 
@@ -180,7 +180,7 @@ def _member(source: ClusterClient, endpoint: str) -> Finding:
 
 
 def _snapshot(source: ClusterClient) -> Iterator[Finding]:
-    """Begin a snapshot and cancel it: that proves the RPC is there and that we may call it."""
+    """Start a snapshot and cancel it, to verify that the RPC exists and that the user may call it."""
     stream = source.download(SNAPSHOT, rpc.SnapshotRequest(), source.endpoint)
     try:
         first = next(iter(map(rpc.SnapshotResponse.FromString, stream)))
@@ -197,7 +197,7 @@ def _snapshot(source: ClusterClient) -> Iterator[Finding]:
 
 
 def raised_alarms(client: ClusterClient) -> list[str]:
-    """Return the names of the alarms that are raised, each once."""
+    """Return the distinct names of the active alarms."""
     answer = client.call(ALARM, rpc.AlarmRequest(), rpc.AlarmResponse.FromString)
     return sorted({rpc.AlarmType.Name(each.alarm) for each in answer.alarms})
 
@@ -213,7 +213,7 @@ def _alarms(source: ClusterClient) -> Iterator[Finding]:
 
 
 def is_root(client: ClusterClient) -> bool:
-    """Return whether the client's user has the role root."""
+    """Return whether the client's user has the ``root`` role."""
     request = rpc.AuthUserGetRequest(name=client.access.user)
     return "root" in client.call(AUTH + "UserGet", request, rpc.AuthUserGetResponse.FromString).roles
 
@@ -244,7 +244,7 @@ def _leases(source: ClusterClient) -> Iterator[Finding]:
 
 
 def free_space(folder: Path) -> tuple[Path, int]:
-    """Return the nearest folder that exists, and the bytes free there."""
+    """Return the nearest existing directory at or above ``folder``, and its free space in bytes."""
     existing = next(each for each in (folder, *folder.parents) if each.exists())
     return existing, shutil.disk_usage(existing).free
 
@@ -266,7 +266,7 @@ def _room(source: ClusterClient, data_dir: Path, quota_bytes: int) -> Iterator[F
 
 
 def parse_version(text: str) -> tuple[int, int, int] | None:
-    """Return ``3.7.1`` as numbers; None for text that is no version of etcd."""
+    """Parse a version such as ``3.7.1``. Return None if ``text`` is not an etcd version."""
     parts = text.split("-")[0].split(".")
     if len(parts) != 3 or not all(part.isdigit() for part in parts):
         return None

@@ -1,4 +1,4 @@
-"""Turn the direction of the changes: from the source to this member, or since the switch from it to the old cluster."""
+"""Control the direction of replication: from the source to this member, or back to the old cluster after a cutover."""
 
 from __future__ import annotations
 
@@ -19,10 +19,10 @@ from .switch.standing_fence import StandingFence
 
 
 class Replication:
-    """The parts that a switch turns round.
+    """The components that a cutover or rollback reverses.
 
-    ``fence``: the one at the source.  ``forwards``: writes that come here while the source is followed go there.
-    ``reverse``: keeps the old cluster current after the switch; None before it.
+    ``fence`` is the fence at the source. If ``forwards`` is true, the mirror forwards client writes to the source.
+    ``reverse`` replicates to the old cluster after the cutover, and is None before it.
     """
 
     def __init__(self, follower: Follower, fence: StandingFence, lock: SwitchLock, *, forwards: bool) -> None:
@@ -39,11 +39,11 @@ class Replication:
         self.reverse: Reverse | None = None
 
     def fence_member(self) -> None:
-        """Refuse or forward writes here while the source is followed."""
+        """Make the member reject or forward client writes while it mirrors the source."""
         self.member.fence("forward" if self.forwards else "refuse")
 
     def undo_cutover(self) -> None:
-        """Go back to following the source."""
+        """Abort the cutover and resume replication from the source."""
         self.lock.finish(self._undo_cutover)
 
     def _undo_cutover(self) -> None:
@@ -54,17 +54,17 @@ class Replication:
             self.journal.enter(State.FOLLOWING)
 
     def start_reverse(self) -> None:
-        """Keep the old cluster current, now that this member takes the writes."""
+        """Start replicating to the old cluster, now that this member accepts writes."""
         self.reverse = Reverse(self.source, self.member, self.journal, self.troubles)
         self.fence.lower_soon()
         self.reverse.start()
 
     def keep(self, **facts: Any) -> None:
-        """Note facts for which nothing waits, as soon as the disk takes them."""
+        """Save values that nothing depends on. If the write fails, retry it in the background."""
         until_done(JOURNAL, partial(self.journal.note, **facts), self.troubles)
 
     def shares_history(self, cluster: ClusterClient) -> bool | None:
-        """Return whether a cluster has the history it should have; None when that cannot be known."""
+        """Return whether a cluster has the expected history, or None if that cannot be determined."""
         state, member = self.journal.state, self.member
         if state is State.REVERSING:
             return self.reverse.shares_history(cluster) if self.reverse is not None else None

@@ -1,4 +1,4 @@
-"""Names of what can stand still in a migration, as the log, the status and the page show them."""
+"""The names of the components that can stall, as they appear in the log, the status output and the web UI."""
 
 JOURNAL = "the journal"
 FENCE = "the fence of the source"

@@ -1,8 +1,10 @@
-"""The states of a migration and their order: one table.
+"""The states of a migration and the allowed transitions.
 
-planned ──▶ copying ──▶ following ──▶ cutting over ──▶ reversing ──▶ done
-               ▲  ◀── compacted ┘ ◀──── undone ┘           │
-               └───────────────── rolled back ◀────────────┘
+The normal sequence is planned, copying, following, cutting over, reversing and done. Three transitions go back:
+
+- If the source compacts past the mirror, following returns to copying.
+- An aborted cutover returns to following.
+- A rollback returns from reversing to following, or to copying if the revision numbers have diverged.
 """
 
 from __future__ import annotations
@@ -13,13 +15,13 @@ from .errors import MigrateError
 
 
 class State(Enum):
-    PLANNED = "planned"  # nothing is copied yet
-    COPYING = "copying"  # a base of the source is on its way
-    FOLLOWING = "following"  # the member is the source's mirror, fenced
-    CUTTING_OVER = "cutting over"  # the source is being fenced; until the next state all can be undone
-    REVERSING = "reversing"  # the member takes the writes, the old cluster is its mirror
+    PLANNED = "planned"  # nothing has been copied yet
+    COPYING = "copying"  # the initial copy is in progress
+    FOLLOWING = "following"  # the member is a fenced mirror of the source
+    CUTTING_OVER = "cutting over"  # the source is being fenced, and the cutover can still be aborted
+    REVERSING = "reversing"  # the member accepts writes and replicates them to the old cluster
     DONE = "done"
-    FAILED = "failed"  # stands still until it is started again
+    FAILED = "failed"  # stopped until the migration is started again
 
 
 FOLLOWS: dict[State, frozenset[State]] = {

@@ -1,4 +1,4 @@
-"""Describe a migration as JSON: while it runs, and when its process has ended."""
+"""The JSON status of a migration, whether or not its process is running."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ KEPT = ("cutover", "rollback", "failure")
 
 
 def status_of(migration: Migration) -> dict[str, Any]:
-    """Return everything worth knowing, as JSON has it, without fields that have no value."""
+    """Return the status of a running migration for JSON output. Fields without a value are omitted."""
     return {name: fact for name, fact in _facts(migration) if fact is not None}
 
 
@@ -52,7 +52,7 @@ def _replicated(replication: Replication, state: State) -> Iterator[tuple[str, A
 
 
 def recorded_status(data_dir: Path) -> dict[str, Any]:
-    """Return the journal's facts about a migration whose process does not run, without passwords."""
+    """Return the state file of a migration that is not running, with passwords redacted."""
     journal = Journal(data_dir)
     if not journal.path.exists():
         raise MigrateError(f"{data_dir} knows of no migration")
@@ -60,11 +60,11 @@ def recorded_status(data_dir: Path) -> dict[str, Any]:
 
 
 def without_passwords(record: dict[str, Any]) -> dict[str, Any]:
-    """Return a record without its passwords, however deep they are in it."""
+    """Return a record with its passwords redacted, at any depth."""
     return {name: _shown(name, value) for name, value in record.items()}
 
 
 def _shown(name: str, value: Any) -> Any:
-    if name in ("password", "command", "undo") and value:  # an operator's command may hold one
+    if name in ("password", "command", "undo") and value:  # a user-supplied command can contain a password
         return "not shown"
     return without_passwords(value) if isinstance(value, dict) else value

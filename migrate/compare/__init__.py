@@ -1,1 +1,1 @@
-"""Compare two clusters: by hashes where the history is the same, else key by key."""
+"""Compare two clusters, by hash if they have the same history and otherwise key by key."""

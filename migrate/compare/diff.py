@@ -1,4 +1,4 @@
-"""Compare every key of both sides at one pinned revision, page by page, while traffic goes on."""
+"""Compare all keys of both sides in pages at one pinned revision, while clients keep writing."""
 
 from __future__ import annotations
 
@@ -14,21 +14,21 @@ from pyetcd.source.client import RANGE, ClusterClient, is_compacted
 
 from ..member import FencedMember
 
-PAGE = 2000  # keys at most
-PAGE_BYTES = 4 << 20  # about
-SAMPLES = 10  # of each kind
+PAGE = 2000  # maximum number of keys per page
+PAGE_BYTES = 4 << 20  # approximate size of a page
+SAMPLES = 10  # number of samples kept for each kind of difference
 
 
 @dataclass
 class Diff:
-    """The progress and the findings of a comparison; ``next_key`` (hex) is where it goes on.
+    """The progress and results of a comparison. ``next_key`` is the hex-encoded key at which it resumes.
 
-    ``revisions``: those it was pinned to, one after the other, because a compaction may overtake it.
+    ``revisions`` lists the pinned revisions. A new revision is pinned whenever the previous one is compacted.
     """
 
     next_key: str = "00"
     compared: int = 0
-    total: int = 0  # keys there will be to compare, as far as the source's last answer tells
+    total: int = 0  # expected number of keys, according to the source's last response
     missing: int = 0  # at the source only
     extra: int = 0  # in the mirror only
     different: int = 0
@@ -45,9 +45,9 @@ class Diff:
 
 
 def run_diff(diff: Diff, source: ClusterClient, member: FencedMember, keep: Callable[[Diff], object]) -> None:
-    """Compare what is left; ``keep`` is called after every page, and may raise to end it.
+    """Compare the remaining keys. Raises grpc.RpcError, SourceLost or EtcdError.
 
-    Raises grpc.RpcError, SourceLost, EtcdError.
+    ``keep`` is called after every page, and can raise an exception to stop the comparison.
     """
     page = PAGE
     revision = _pin(diff, member)
@@ -73,12 +73,12 @@ def _pin(diff: Diff, member: FencedMember) -> int:
 
 
 def next_size(page: int, size: int) -> int:
-    """Return how many keys the next page should have, to have about PAGE_BYTES."""
+    """Return the number of keys that makes the next page about PAGE_BYTES in size."""
     return min(PAGE, max(1, page * PAGE_BYTES // max(size, 1)))
 
 
 def compare_pages(diff: Diff, theirs: bytes, ours: bytes) -> None:
-    """Count the differences of two pages that begin at the same key, and go on behind them."""
+    """Count the differences between two pages that start at the same key, and advance past them."""
     there = rpc.RangeResponse.FromString(theirs)
     diff.total = diff.compared + there.count
     if theirs == ours:
@@ -96,7 +96,7 @@ def compare_pages(diff: Diff, theirs: bytes, ours: bytes) -> None:
 
 def _compare(diff: Diff, key: bytes, there: Any, here: Any) -> None:
     diff.compared += 1
-    if there is not None and here is not None and not there.version:  # another store, without versions
+    if there is not None and here is not None and not there.version:  # an implementation without versions
         there.version, there.create_revision = here.version, there.create_revision or here.create_revision
     if there == here:
         return
@@ -113,7 +113,7 @@ def _advance(diff: Diff, bound: bytes | None) -> None:
 
 
 def shown(kv: Any) -> dict[str, Any] | None:
-    """Return a KeyValue as a person reads it: of the value the size only."""
+    """Describe a KeyValue for display, with the size of the value in place of the value."""
     if kv is None:
         return None
     return {
@@ -126,6 +126,6 @@ def shown(kv: Any) -> dict[str, Any] | None:
 
 
 def readable(key: bytes) -> str:
-    """Return a key as text, or in hex where it is none."""
+    """Return a key as text, or in hex if it is not printable."""
     text = key.decode("utf-8", "backslashreplace")
     return text if text.isprintable() else key.hex()

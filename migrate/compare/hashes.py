@@ -1,4 +1,4 @@
-"""Compare the HashKV of both sides at one revision: equal hashes mean equal history, down to the bytes."""
+"""Compare the HashKV of both sides at one revision. Equal hashes indicate byte-identical histories."""
 
 from __future__ import annotations
 
@@ -19,16 +19,16 @@ from .diff import PAGE, Diff, compare_pages
 
 HASH_KV = "/etcdserverpb.Maintenance/HashKV"
 TRIES = 8
-FIRST = 100  # keys that are compared one by one
+FIRST = 100  # number of keys that are compared individually
 
 
 def same_history(cluster: ClusterClient, member: FencedMember, revision: int, *, compact: bool) -> bool | None:
-    """Return whether a cluster is at this revision what the member was; None when that cannot be known.
+    """Return whether a cluster matches the member at ``revision``, or None if that cannot be determined.
 
-    Its first keys are compared, and where that is possible the hashes.  With ``compact`` the member is compacted as far
-    as the cluster is for that, once the keys are the same.
+    The first keys are compared, and then the hashes if possible. If ``compact`` is true and the keys match, the member
+    is compacted to the cluster's compact revision so that the hashes are comparable.
     """
-    if revision <= 1:  # every cluster began like this
+    if revision <= 1:  # all clusters are identical at revision 1
         return None
     first = _same_page(cluster, member, revision)
     if first is None:
@@ -40,7 +40,7 @@ def same_history(cluster: ClusterClient, member: FencedMember, revision: int, *,
 
 
 def _same_page(cluster: ClusterClient, member: FencedMember, revision: int) -> bool | None:
-    """Compare the first keys; None when one side has compacted that revision, or holds nothing there."""
+    """Compare the first keys. Return None if either side has compacted the revision, or if there are no keys."""
     diff, request = Diff(), rpc.RangeRequest(key=b"\0", range_end=b"\0", limit=FIRST, revision=revision)
     try:
         compare_pages(diff, without_header(cluster.call(RANGE, request, bytes)), member.range(request))
@@ -56,7 +56,7 @@ def _same_page(cluster: ClusterClient, member: FencedMember, revision: int) -> b
 
 
 def _same_survivors(cluster: ClusterClient, member: FencedMember, revision: int) -> bool | None:
-    """Compare the first keys that the cluster has not changed since; None when there is none."""
+    """Compare the first keys that the cluster has not modified since ``revision``. Return None if there are none."""
     start: bytes | None = b"\0"
     while start is not None:
         page = cluster.range(rpc.RangeRequest(key=start, range_end=b"\0", limit=PAGE))
@@ -80,7 +80,7 @@ def _are_here(member: FencedMember, kvs: Iterable[Any], revision: int) -> bool |
 
 
 def equal_hashes(one: ClusterClient, other: ClusterClient, revision: int) -> bool | None:
-    """Compare the hashes of two clusters that are both called; None when they cannot be compared."""
+    """Compare the hashes of two remote clusters. Return None if they are not comparable."""
     request = rpc.HashKVRequest(revision=revision)
     try:
         found = [each.call(HASH_KV, request, rpc.HashKVResponse.FromString, timeout=60.0) for each in (one, other)]
@@ -94,11 +94,11 @@ def equal_hashes(one: ClusterClient, other: ClusterClient, revision: int) -> boo
 
 
 def compare_hashes(source: ClusterClient, replica: Replica, revision: int, *, compact: bool = True) -> dict[str, Any]:
-    """Compare the hashes of both at a revision.
+    """Compare the hashes of both sides at a revision.
 
-    ``equal`` is True or False, or None with a ``reason`` when the two cannot be compared.  Hashes only compare under
-    the same compact revision, so a compaction that comes in between means another try, for which the mirror is
-    compacted, too, unless ``compact`` says no.
+    In the result, ``equal`` is True or False, or None with a ``reason`` if the hashes are not comparable. Hashes are
+    comparable only at the same compact revision. After a concurrent compaction, the comparison is retried, and the
+    mirror is also compacted unless ``compact`` is false.
     """
     if not source.has_our_history:
         return {"equal": None, "revision": revision, "reason": "copied key by key: the histories differ"}
@@ -123,7 +123,7 @@ def compare_hashes(source: ClusterClient, replica: Replica, revision: int, *, co
 
 
 def _once(source: ClusterClient, replica: Replica, revision: int) -> dict[str, Any]:
-    """Hash both sides at the same time: each takes as long as its history is."""
+    """Hash both sides concurrently, because hashing takes time in proportion to the size of the history."""
     request = rpc.HashKVRequest(revision=revision)
     with ThreadPoolExecutor(1) as beside:
         ours = beside.submit(replica.hash_kv, revision)

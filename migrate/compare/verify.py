@@ -1,6 +1,6 @@
-"""Verify that the mirror is the source: hashes, every key, leases, users and roles.
+"""Verify that the mirror matches the source in its hashes, keys, leases, users and roles.
 
-DATA_DIR/migrate/verify.json keeps the progress while it runs, then the outcome, which a cutover asks for.
+DATA_DIR/migrate/verify.json holds the progress during a verification, and then the result, which a cutover requires.
 """
 
 from __future__ import annotations
@@ -24,15 +24,15 @@ from ..journal import VERIFIED, Journal
 from .diff import Diff, run_diff
 from .hashes import compare_hashes
 
-KEEP_SECONDS = 1.0  # between two notes of the progress
+KEEP_SECONDS = 1.0  # interval for saving the progress
 LEASE_LOOKS = 3
 SETTLE_SECONDS = 0.3
-PATIENCE_SECONDS = 60.0  # without getting further; then the command ends and says why
+PATIENCE_SECONDS = 60.0  # after this long without progress, the command fails with the last error
 NOTES = "the notes of the verification"
 
 
 class Verification:
-    """Runs one comparison at a time; one that was cut short goes on where it was."""
+    """Runs one verification at a time. An interrupted verification resumes where it stopped."""
 
     def __init__(self, journal: Journal, leases: Leases, users: Users, troubles: Troubles) -> None:
         self.path = journal.folder / VERIFIED
@@ -47,7 +47,7 @@ class Verification:
         self._last = self._recorded()
 
     def _recorded(self) -> dict[str, Any]:
-        """Read the notes of the last process; a damaged file counts as no verification."""
+        """Read the result or progress that the previous process saved. A corrupt file is ignored."""
         try:
             found = json.loads(self.path.read_text())
             if "passed" in found:
@@ -62,11 +62,11 @@ class Verification:
         return dict(found)
 
     def last(self) -> dict[str, Any]:
-        """Return the last outcome or progress; empty when there is none."""
+        """Return the last result or saved progress, or an empty dictionary if there is none."""
         return self._last
 
     def status(self) -> dict[str, Any]:
-        """Return how far the comparison is, or the figures of the last one."""
+        """Return the progress of the running verification, or the counts of the last one."""
         running, last = self.running, self.last()
         if running is not None:
             return {"running": True, "compared": running.compared, "total": running.total}
@@ -75,20 +75,20 @@ class Verification:
         return {"running": False, **_figures(last)}
 
     def stop(self) -> None:
-        """End a running comparison; its progress is kept."""
+        """Stop a running verification and keep its progress."""
         self._stop = True
 
     def run(self, restart: bool = False) -> dict[str, Any]:
-        """Compare everything; return the outcome.  Raises MigrateError when one is running or it was stopped.
+        """Verify and return the result. Raises MigrateError if one is already running, or after ``stop``.
 
-        A disk or a source that is away for a moment does not end it: it goes on with the key where it was.
+        A brief disk or source outage does not end the verification. It resumes at the same key.
         """
         if self.running is not None:
             raise MigrateError("a verification is running already")
         unfinished = {} if restart else self.last().get("progress", {})
         diff = self.running = Diff(**unfinished)
         self._stop = False
-        self.source.identity.doubt()  # another cluster is not compared, but refused
+        self.source.identity.doubt()  # reject a different cluster instead of comparing with it
         try:
             outcome = self._compare_patiently(diff)
         except Exception:
@@ -148,12 +148,12 @@ class Verification:
             self.troubles.attempt(NOTES, partial(write_whole, self.path, progress))
 
     def _note(self, found: dict[str, Any]) -> None:
-        """Write the notes as soon as the disk takes them."""
+        """Save the result or progress. If the write fails, retry it in the background."""
         self._last = found
         until_done(NOTES, lambda: write_whole(self.path, json.dumps(self._last, indent=1)), self.troubles)
 
     def _leases(self) -> dict[str, Any]:
-        """Compare the leases several times: they come and go, so only a difference that stays counts."""
+        """Compare the leases several times. Leases change constantly, so only a persistent difference counts."""
         missing: set[int] | None = None
         extra: set[int] | None = None
         for _ in range(LEASE_LOOKS):
@@ -170,7 +170,7 @@ class Verification:
     def _users(self) -> dict[str, Any]:
         """Compare users and roles.
 
-        Password hashes cannot be asked for: they are as the snapshot of this auth revision had them.
+        Password hashes cannot be queried. They come from the snapshot that was taken at this auth revision.
         """
         self.users.refresh()
         there = auth_status(self.source)
@@ -183,7 +183,7 @@ class Verification:
 
 
 def _figures(outcome: dict[str, Any]) -> dict[str, Any]:
-    """Return the part of an outcome that the status shows."""
+    """Return the part of a result that the status shows."""
     age = round(time.time() - outcome["finished"], 1)
     keys = {name: outcome["keys"][name] for name in ("compared", "missing", "extra", "different")}
     return {"passed": outcome["passed"], "age_seconds": age, **keys}

@@ -1,1 +1,1 @@
-"""The base copy: the source's whole state at one revision, made into a data directory."""
+"""The initial copy, which turns the source's data at one revision into a data directory."""

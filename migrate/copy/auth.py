@@ -1,4 +1,4 @@
-"""Read users and roles of the source with their password hashes, which come with a snapshot only."""
+"""Read the source's users and roles with their password hashes, which only a snapshot contains."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from ..member import Builder
 
 
 class AuthReader:
-    """Reads users and roles for any thread, one at a time, through one file."""
+    """Reads users and roles. Calls from different threads are serialized, because they share one snapshot file."""
 
     def __init__(self, source: ClusterClient, journal: Journal, builder: Builder, max_rate: float) -> None:
         self._source = source
@@ -25,7 +25,7 @@ class AuthReader:
         self._lock = Lock()
 
     def read(self) -> MirroredAuth:
-        """Return the present users and roles.  Raises like ``download``."""
+        """Return the current users and roles. Raises the same errors as ``download``."""
         snapshot = self._journal.folder / "auth.db"
         if not self._journal.get("is_etcd", True):
             return auth_by_api(self._source)

@@ -1,7 +1,7 @@
-"""Copy the source's whole state at one revision into the data directory.
+"""Copy the source's data at one revision into the data directory.
 
-Each step leaves a trace from which the next start goes on: a finished download is not repeated, a finished directory is
-only moved into place.  A copy made while an older mirror stands there replaces it whole, so it carries every delete.
+Each step is resumable. A finished download is not repeated, and a finished directory is only moved into place. A new
+copy replaces an older mirror entirely, so it also reflects every deletion.
 """
 
 from __future__ import annotations
@@ -29,9 +29,10 @@ PAGES = "pages.sqlite"
 
 
 def copy(journal: Journal, source: ClusterClient, builder: Builder, progress: Progress, way: str) -> None:
-    """Make a complete data directory beside the present one, ready for ``move_in``.
+    """Build a complete data directory next to the current one, ready for ``move_in``.
 
-    ``way``: ``snapshot``, ``range``, or ``auto``: range where there is no snapshot.  Raises like ``download``.
+    ``way`` is ``snapshot``, ``range`` or ``auto``, which uses Range requests if the source has no Snapshot RPC. Raises
+    the same errors as ``download``.
     """
     journal.note(next_ready=None)
     shutil.rmtree(journal.folder / "next", ignore_errors=True)
@@ -45,7 +46,7 @@ def copy(journal: Journal, source: ClusterClient, builder: Builder, progress: Pr
                 raise
             _copy_pages(journal, source, builder, progress)
             journal.note(is_etcd=False)
-    source.identity.make_sure()  # all of it came from there
+    source.identity.make_sure()  # check that all of the data came from the source
     journal.note(next_ready=True, endpoint=source.endpoint, **source.identity.record())
     for leftover in (journal.folder / "base.db", journal.folder / PAGES):
         leftover.unlink(missing_ok=True)
@@ -79,8 +80,8 @@ def _copy_pages(journal: Journal, source: ClusterClient, builder: Builder, progr
 
 
 def move_in(journal: Journal) -> None:
-    """Let the new data directory take the old one's place; begun once, it can be finished any number of times."""
-    if not journal.get("next_ready") or journal.state in TAKES_WRITES:  # what was written here is in no copy
+    """Replace the old data directory with the new one. If this is interrupted, calling it again finishes it."""
+    if not journal.get("next_ready") or journal.state in TAKES_WRITES:  # no copy has this member's own writes
         return
     fresh, old = journal.folder / "next" / "member", journal.folder / "old"
     member = journal.data_dir / "member"
@@ -88,7 +89,7 @@ def move_in(journal: Journal) -> None:
         if member.exists():
             shutil.rmtree(old, ignore_errors=True)
             os.replace(member, old)
-        (journal.folder / VERIFIED).unlink(missing_ok=True)  # another state was compared
+        (journal.folder / VERIFIED).unlink(missing_ok=True)  # that verification was for the old data
         os.replace(fresh, member)
         sync_folder(journal.data_dir)
     journal.note(next_ready=None, moved_in=True)
@@ -97,14 +98,14 @@ def move_in(journal: Journal) -> None:
 
 
 def forget_copy(journal: Journal) -> None:
-    """Remove everything that has been copied and not moved in."""
+    """Delete all copied data that has not been moved into place."""
     for file in (journal.folder / "base.db", journal.folder / PAGES):
         file.unlink(missing_ok=True)
     shutil.rmtree(journal.folder / "next", ignore_errors=True)
 
 
 def wait_for(attempt: Callable[[], None], patience: float, report: Callable[[str], object]) -> None:
-    """Repeat ``attempt`` while the source is lost, for ``patience`` seconds."""
+    """Retry ``attempt`` for up to ``patience`` seconds while the source is unreachable."""
     give_up = time.monotonic() + patience
     while True:
         try:

@@ -1,9 +1,9 @@
-"""Copy a source page by page where it gives no snapshot: every key at one pinned revision.
+"""Copy a source that has no Snapshot RPC, by reading all keys in pages at one pinned revision.
 
-DATA_DIR/migrate/pages.sqlite has the keys read so far, and the key it goes on at.
+DATA_DIR/migrate/pages.sqlite holds the keys that have been read, and the key at which to resume.
 
-This way cannot bring the history before the pinned revision, which counts as compacted, the order of keys inside one
-old transaction, and password hashes.
+This method cannot copy password hashes, the order of keys within a transaction, or the history before the pinned
+revision, which is treated as compacted.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ CREATE TABLE IF NOT EXISTS place (name TEXT PRIMARY KEY, value BLOB);
 
 
 class Pages:
-    """The file of the keys read so far; opened again it goes on where it was."""
+    """The file of the keys that have been read. Reopening it resumes the copy."""
 
     def __init__(self, path: Path) -> None:
         path.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
@@ -41,7 +41,7 @@ class Pages:
         return int(self._place("revision") or 0)
 
     def read(self, source: ClusterClient, progress: Progress) -> None:
-        """Read what is left; begin anew when a compaction overtakes it.  Raises SourceLost, grpc.RpcError."""
+        """Read the remaining keys, and start over if the revision is compacted. Raises SourceLost or grpc.RpcError."""
         page = PAGE
         while (next_key := self._next_key()) is not None:
             request = rpc.RangeRequest(key=next_key, range_end=b"\0", limit=page, revision=self.revision)
@@ -59,7 +59,7 @@ class Pages:
             page = next_size(page, size)
 
     def rows(self) -> Iterator[tuple[int, int, bytes]]:
-        """Return (main, sub, KeyValue) in order; sub revisions are counted, not known."""
+        """Yield (main, sub, KeyValue) in order. The sub revisions are generated, because the real ones are unknown."""
         main = sub = 0
         for mod, body in self._db.execute("SELECT mod, body FROM kv ORDER BY mod, number"):
             sub = sub + 1 if mod == main else 0
@@ -67,7 +67,7 @@ class Pages:
             yield main, sub, body
 
     def forget(self) -> None:
-        """Remove all rows, to begin anew."""
+        """Delete all rows, so that the copy starts over."""
         with self._db:
             self._db.execute("DELETE FROM kv")
             self._db.execute("DELETE FROM place")
@@ -85,7 +85,7 @@ class Pages:
         return None if found is None else found[0]
 
     def _keep(self, answer: rpc.RangeResponse) -> None:
-        """Write one page and the place behind it in one transaction."""
+        """Write one page and the resume position in one transaction."""
         number = int(self._place("count") or 0)
         rows = [(each.mod_revision, number + n, whole(each)) for n, each in enumerate(answer.kvs)]
         following = answer.kvs[-1].key + b"\0" if answer.more else b""
@@ -96,7 +96,7 @@ class Pages:
 
 
 def whole(each: kv.KeyValue) -> bytes:
-    """Return the KeyValue as etcd would have it; other stores leave out create revision or version."""
+    """Serialize a KeyValue, and fill in the create revision and version that other implementations can omit."""
     if not (each.create_revision and each.version):
         each.create_revision = each.create_revision or each.mod_revision
         each.version = each.version or 1

@@ -1,4 +1,4 @@
-"""Make the data directory before the member runs, copied from the cluster that the journal knows."""
+"""Before the member starts, build its data directory from the cluster that the state file identifies."""
 
 from __future__ import annotations
 
@@ -19,10 +19,7 @@ from .base import copy, forget_copy, move_in, wait_for
 
 
 class Preparation:
-    """Makes the member's data directory.
-
-    ``progress``: of the copy under way.
-    """
+    """Builds the member's data directory. ``progress`` tracks the current copy."""
 
     def __init__(
         self, options: Options, journal: Journal, builder: Builder, identity: ClusterIdentity, troubles: Troubles
@@ -36,9 +33,9 @@ class Preparation:
         self.progress = Progress(options.max_rate)
 
     def run(self) -> None:
-        """Make a data directory to start on, or finish the one that was begun.  Raises MigrateError."""
+        """Build the data directory, or finish an interrupted build. Raises MigrateError."""
         if self.journal.state is State.DONE:
-            self.journal.note()  # what was left to do of it
+            self.journal.note()  # finish an interrupted update of the state file
             raise MigrateError("this migration is done: start the member without the word migrate")
         if self.journal.get("cluster") is not None or self.journal.get("moved_in"):
             self._recognise()
@@ -47,7 +44,7 @@ class Preparation:
         has_copy = self.journal.get("moved_in") and self._has_member()
         if state not in TAKES_WRITES and not has_copy:
             if state is State.CUTTING_OVER:
-                self.journal.enter(State.FOLLOWING)  # its fence is lowered when the new copy follows
+                self.journal.enter(State.FOLLOWING)  # the fence is lowered once replication resumes
             self._copy_once()
             move_in(self.journal)
         if self.journal.state in (State.COPYING, State.FAILED):
@@ -56,21 +53,21 @@ class Preparation:
     def _has_member(self) -> bool:
         return self.builder.has_member(self.options.data_dir)
 
-    # -- the copy ----------------------------------------------------------------------------------------------------
+    # -- copying -----------------------------------------------------------------------------------------------------
 
     def _copy_once(self) -> None:
         try:
             self.copy()
         except WrongCluster:  # nothing was copied
             raise
-        except Exception as error:  # whatever it was, a person has to look before it is tried again
+        except Exception as error:  # after any other error, a user must check before it is retried
             if self.journal.state is not State.COPYING:
                 raise
             self.troubles.attempt(JOURNAL, partial(self.journal.enter, State.FAILED, failure=str(error)))
             raise MigrateError(f"the base copy failed: {described(error)}") from error
 
     def copy(self) -> None:
-        """Copy the source's present state, ready to be moved in; wait for a source that is away."""
+        """Copy the source's current data, ready to be moved into place. Wait for the source if it is unreachable."""
         if self.journal.state is State.PLANNED and self._has_member():
             raise MigrateError(f"{self.options.data_dir} holds a member that is no mirror: choose an empty directory")
         self.journal.enter(State.COPYING, moved_in=None, source=list(self.options.endpoints))
@@ -85,12 +82,12 @@ class Preparation:
         self.identity.settle()
         copy(self.journal, self.source, self.builder, self.progress, self.options.copy)
 
-    # -- which cluster it is -----------------------------------------------------------------------------------------
+    # -- cluster identity --------------------------------------------------------------------------------------------
 
     def _recognise(self) -> None:
-        """Check that the endpoints lead to the known cluster, before anything is copied from there or written to it.
+        """Check that the endpoints belong to the known cluster, before reading from them or writing to them.
 
-        Raises WrongCluster.  A first copy that cannot be known to be of this cluster is begun anew.
+        Raises WrongCluster. An unfinished initial copy is restarted if it cannot be verified to come from this cluster.
         """
         begun = not self._has_member()
         try:
@@ -102,7 +99,10 @@ class Preparation:
             self._take_another()
 
     def _take_another(self) -> None:
-        """Begin with another cluster; a fence at the one of before stays in the journal, to be taken down by hand."""
+        """Switch to a different source.
+
+        Any fence on the previous source stays in the state file, for manual removal.
+        """
         self.identity.forget()
         self.source.log_in_as(self.options.access.user, self.options.access.password)
         replaced = {"fence": None, "left_fence": self.journal.get("fence"), "claim": None, "closed": None}

@@ -1,4 +1,4 @@
-"""Make a new copy beside the running member, which serves the old state until the new one is complete."""
+"""Copy the source again while the running member keeps serving its old data."""
 
 from __future__ import annotations
 
@@ -9,13 +9,13 @@ from pyetcd.source.troubles import Troubles
 
 from ..errors import MigrateError
 
-AGAIN_SECONDS = 10.0  # a copy costs the source something
+AGAIN_SECONDS = 10.0  # retry delay, which is long because a copy puts load on the source
 
 
 class Renewal:
-    """Replaces the state of a running member by a new copy.
+    """Replaces the data of a running member with a new copy.
 
-    ``copy`` makes it; ``start_again`` ends the member, so that the process starts on it.
+    ``copy`` builds the copy. ``start_again`` stops the member, so that the process restarts with the new data.
     """
 
     def __init__(self, copy: Callable[[], object], start_again: Callable[[], object], troubles: Troubles) -> None:
@@ -25,7 +25,7 @@ class Renewal:
         self._work: Supervised | None = None
 
     def begin(self, reason: MigrateError) -> None:
-        """Start a new copy, unless one is being made."""
+        """Start a new copy, unless one is already in progress."""
         self._troubles.record("the source is copied anew", reason)
         if self._work is None or self._work.has_ended():
             work = "the new copy of the source", self._renew, self._troubles

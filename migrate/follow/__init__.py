@@ -1,1 +1,1 @@
-"""Follow the source: its transactions, leases, users and compactions, as they happen."""
+"""Continuous replication of the source's transactions, leases, users and compactions."""

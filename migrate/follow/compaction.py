@@ -1,4 +1,4 @@
-"""Follow the source's compactions, which its watch does not tell: hashes only compare at the same compact revision."""
+"""Replicate compactions, which a watch does not report. Hashes are comparable only at the same compact revision."""
 
 from __future__ import annotations
 
@@ -9,19 +9,19 @@ from ..member import Replica
 
 
 def follow_compaction(source: ClusterClient, replica: Replica) -> None:
-    """Compact the mirror as far as the source is.
+    """Compact the mirror to the source's compact revision.
 
-    It costs one small read while nothing has changed, and some twenty when it has.
+    This takes one small read if nothing has changed, and about twenty reads otherwise.
     """
     low, high = max(replica.compact_revision, 1), replica.revision
     if low >= high or not is_gone(source, low):
         return
-    while low < high:  # low is compacted; find the first that is not
+    while low < high:  # binary search for the first revision that is not compacted
         middle = (low + high) // 2
         if is_gone(source, middle):
             low = middle + 1
         else:
             high = middle
     if high > replica.compact_revision and not is_gone(source, high):
-        source.identity.make_sure()  # it was the source that said so
+        source.identity.make_sure()  # check that the responses came from the source
         replica.compact(high)

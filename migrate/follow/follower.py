@@ -1,4 +1,4 @@
-"""Keep the mirror current: one watch at one endpoint after the other, and a way on from each end of one."""
+"""Keep the mirror in sync by watching one endpoint at a time, and recover whenever the watch ends."""
 
 from __future__ import annotations
 
@@ -18,14 +18,14 @@ from .session import FollowSession
 from .users import Users
 
 FREE_BYTES = 200 << 20
-"""Free bytes a member needs to start again after its log could not be written: two segments and a table."""
+"""The free space that a member needs to restart after a failed WAL write: two WAL segments and one table."""
 
 
 class Follower:
-    """Keeps the mirror current.
+    """Keeps the mirror in sync with the source.
 
-    ``lag``: None before the source is followed for the first time.  ``diverged``: the mirror's history is not the
-    source's any more, and says nothing about it.
+    ``lag`` is None until replication first starts. ``diverged`` means that the mirror's history differs from the
+    source's, so it can no longer be used to identify the source.
     """
 
     def __init__(self, leases: Leases, users: Users, journal: Journal, renewal: Renewal, troubles: Troubles) -> None:
@@ -42,7 +42,7 @@ class Follower:
         self._session: FollowSession | None = None
 
     def start(self) -> None:
-        """Follow the source, unless that is done already."""
+        """Start replicating from the source, unless replication is already running."""
         if self._work is not None and not self._work.has_ended():
             if self._work.stopped.is_set():
                 raise MigrateError("the mirror does not stop")
@@ -53,14 +53,14 @@ class Follower:
         self._work.start()
 
     def end(self) -> None:
-        """Tell the thread to end, without waiting for it."""
+        """Ask the replication thread to stop, without waiting for it."""
         if self._work is not None:
             self._work.stop()
         if self._session is not None:
             self._session.stop()
 
     def stop(self) -> None:
-        """End the thread; when this returns nothing of the source comes any more."""
+        """Stop the replication thread and wait for it. No changes arrive from the source after this returns."""
         self.end()
         if self._work is not None and not self._work.has_ended(30):
             raise MigrateError("the mirror does not stop")
@@ -71,7 +71,7 @@ class Follower:
         self.leases.reread()
         gapless = self.journal.get("is_etcd", True)
         session = self._session = FollowSession(self.source, self.member, self.leases, self.lag, gapless)
-        if not self._work.stopped.is_set():  # else ``end`` may not have seen this session
+        if not self._work.stopped.is_set():  # ``end`` may have run before this session existed
             session.run(self._work.goes_on)
 
     def _answer(self, problem: Exception) -> float:
@@ -87,12 +87,12 @@ class Follower:
         assert self._work is not None
         self.diverged = isinstance(problem, Diverged)
         self.source.identity.doubt()
-        self.source.identity.make_sure()  # once more before its state replaces the mirror's
+        self.source.identity.make_sure()  # verify the source again before its data replaces the mirror's
         self._work.stop()
         self.renewal.begin(problem)
 
     def _start_again_when_there_is_room(self, problem: DiskFailure) -> None:
-        """Start the process again, because a member whose log could not be written takes nothing more until then."""
+        """Restart the process once there is space. After a failed WAL write, a member accepts no writes until then."""
         if shutil.disk_usage(self.journal.data_dir).free > FREE_BYTES:
             self.troubles.record("the member starts again, there is room for its log", problem)
             self.renewal.start_again()

@@ -1,4 +1,4 @@
-"""Forward writes that clients send to the mirror to the source, and ask it how new their reads have to be."""
+"""Forward client writes from the mirror to the source, and query the source's revision for linearizable reads."""
 
 from __future__ import annotations
 
@@ -17,15 +17,15 @@ OnRevision = Callable[[int, str], object]
 
 
 class Forward:
-    """Sends each call once: whether it may be repeated only its client knows."""
+    """Forwards each request exactly once, because only the client knows whether a retry is safe."""
 
     def __init__(self, source: ClusterClient) -> None:
         self.source = source
 
     def send(self, path: str, message: bytes, answered: OnAnswer) -> Callable[[], None]:
-        """Send a call; return a function that cancels it.
+        """Forward a request, and return a function that cancels it.
 
-        ``answered`` is given (body, 0, "") or (b"", code, text), on some thread.
+        ``answered`` is called on an arbitrary thread with (body, 0, "") or (b"", code, text).
         """
         if path == KEEP_ALIVE:
             threading.Thread(target=self._renew, args=(message, answered), daemon=True).start()
@@ -42,26 +42,26 @@ class Forward:
         return lambda: _cancel(future)
 
     def _begin_late(self, path: str, message: bytes, answered: OnAnswer) -> None:
-        """Send a call once the cluster has proven to be the source."""
+        """Verify the cluster's identity, and then forward the request."""
         try:
             self.source.identity.admit(self.source.endpoint, path)
             self._begin(path, message, answered)
         except grpc.RpcError as error:
             self._refused(self.source.endpoint, error, answered)
-        except Exception as error:  # whatever it was, a client waits for the answer
+        except Exception as error:  # a client is waiting, so report every kind of error
             answered(b"", UNAVAILABLE, described(error))
 
     def latest(self, known: OnRevision) -> None:
-        """Ask for the source's revision.
+        """Query the source's revision.
 
-        ``known`` is given (revision, "") or (0, the reason for none), on some thread.
+        ``known`` is called on an arbitrary thread with (revision, "") or (0, error message).
         """
         threading.Thread(target=self._ask_revision, args=(known,), daemon=True).start()
 
     def _ask_revision(self, known: OnRevision) -> None:
         try:
             known(self.source.revision(), "")
-        except Exception as error:  # whatever it was, a client waits for the answer
+        except Exception as error:  # a client is waiting, so report every kind of error
             known(0, described(error))
 
     def _done(self, endpoint: str, future: Any, answered: OnAnswer) -> None:

@@ -1,4 +1,4 @@
-"""Measure how far the mirror is behind: in revisions, and in seconds also when nothing is written."""
+"""Measure the replication lag in revisions and in seconds, including while the source is idle."""
 
 from __future__ import annotations
 
@@ -6,26 +6,26 @@ import time
 from collections import deque
 from threading import Lock
 
-ASK_AGAIN_SECONDS = 2.0  # a source with a watcher behind does not answer at all
+ASK_AGAIN_SECONDS = 2.0  # the source ignores a progress request while a watcher lags
 
 
 class Lag:
-    """The distance between source and mirror.
+    """The lag of the mirror behind the source.
 
-    Its seconds count from the last question to the source whose answer the mirror had reached.
+    The lag in seconds is the age of the last progress request whose reported revision the mirror has reached.
     """
 
     def __init__(self, mirrored: int) -> None:
         self._lock = Lock()
         self.mirrored = self.source = mirrored
-        self.transactions = 0  # carried over
+        self.transactions = 0  # number of replicated transactions
         self._asked: float | None = None
         self._repeated = 0.0
-        self._answers: deque[tuple[float, int]] = deque(maxlen=256)  # (asked at, the source's revision then)
+        self._answers: deque[tuple[float, int]] = deque(maxlen=256)  # (request time, source revision)
         self._current_at = time.monotonic()
 
     def ask(self) -> bool:
-        """Return whether to ask the source for its revision now; one question at a time."""
+        """Return whether to send a progress request now. Only one request is outstanding at a time."""
         with self._lock:
             now = time.monotonic()
             if self._asked is None:
@@ -36,12 +36,12 @@ class Lag:
             return True
 
     def seen(self, revision: int) -> None:
-        """Note that the source had this revision."""
+        """Record that the source has reached this revision."""
         with self._lock:
             self.source = max(self.source, revision)
 
     def answered(self, revision: int) -> None:
-        """Note the answer to a question: the source had this revision when it was asked, or a later one."""
+        """Record a progress response. ``revision`` is at least the source's revision at the time of the request."""
         with self._lock:
             self.source = max(self.source, revision)
             if self._asked is not None:
@@ -50,7 +50,7 @@ class Lag:
             self._settle()
 
     def reached(self, revision: int, transactions: int = 0) -> None:
-        """Note that the mirror has this revision on disk."""
+        """Record that the mirror has this revision on disk."""
         with self._lock:
             self.mirrored = max(self.mirrored, revision)
             self.source = max(self.source, revision)

@@ -1,4 +1,4 @@
-"""Carry leases of the source into the mirror: same ids and TTLs, and the time they have left there."""
+"""Replicate the source's leases to the mirror, with the same IDs, granted TTLs and remaining TTLs."""
 
 from __future__ import annotations
 
@@ -13,10 +13,7 @@ from ..member import FencedMember
 
 
 class Leases:
-    """Carries the source's leases into the mirror.
-
-    ``known``: granted seconds by id, as the mirror has them.
-    """
+    """Replicates the source's leases. ``known`` maps the ID of each lease in the mirror to its granted TTL."""
 
     def __init__(self, source: ClusterClient, member: FencedMember) -> None:
         self.source = source
@@ -25,9 +22,9 @@ class Leases:
         self._lock = Lock()
 
     def unknown(self, ids: Iterable[int]) -> list[mirror.MirroredLease]:
-        """Return those of ``ids`` that the mirror lacks, described by the source; they count as known from now on.
+        """Fetch the leases in ``ids`` that the mirror lacks, and mark them as known.
 
-        One that has ended at the source is left out: the delete of its keys is on its way.
+        A lease that has ended at the source is omitted, because the deletion of its keys will follow.
         """
         with self._lock:
             new = sorted({each for each in ids if each and each not in self.known})
@@ -38,14 +35,14 @@ class Leases:
             return [mirror.MirroredLease(ID=each.ID, TTL=each.grantedTTL) for each in described]
 
     def reread(self) -> None:
-        """Read the mirror's leases anew: those it was to get may not have reached its disk."""
+        """Reload the mirror's leases, because leases that were marked as known may not have reached its disk."""
         with self._lock:
             self.known = self.member.leases()
 
     def refresh(self) -> dict[int, float]:
-        """Carry grants, ends and remaining times over; return the seconds left by id."""
+        """Replicate granted and ended leases and the remaining TTLs. Return the remaining TTLs by ID."""
         described = {each.ID: each for each in describe_leases(self.source, lease_ids(self.source))}
-        self.source.identity.make_sure()  # it was the source that said so
+        self.source.identity.make_sure()  # check that the responses came from the source
         with self._lock:
             known = self.member.leases()
             new = [
@@ -57,6 +54,6 @@ class Leases:
             if new or ended:
                 self.member.mirror([mirror.MirrorRequest(leases=new, ended_leases=ended).SerializeToString()])
             self.known = self.member.leases()
-        remaining = {each.ID: max(float(each.TTL), 0.0) + 1.0 for each in described.values()}  # whole seconds there
+        remaining = {each.ID: max(float(each.TTL), 0.0) + 1.0 for each in described.values()}  # the source rounds down
         self.member.set_remaining(remaining)
         return remaining

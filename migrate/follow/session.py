@@ -1,7 +1,8 @@
-"""Follow the source: one watch over all keys, its transactions carried into the mirror in order.
+"""One watch on all keys of the source, whose transactions are applied to the mirror in order.
 
-A session begins at the mirrored revision itself, not behind it: if the source has compacted that far, a transaction
-right behind could have lost parts of itself, and the source says so.  Events that the mirror has already are left out.
+The watch starts at the mirror's revision and not after it. If the source has compacted that revision, the next
+transaction could be incomplete, and this way the source reports the compaction. Events that the mirror already has are
+skipped.
 """
 
 from __future__ import annotations
@@ -23,17 +24,18 @@ from ..member import Replica
 from .lag import Lag
 from .leases import Leases
 
-STREAM = -1  # the watch id of an answer to a progress request
-PROGRESS_SECONDS = 0.25  # between two questions where the source is
-SILENCE_SECONDS = 5.0  # after this the endpoint is given up
-BATCH = 256  # transactions in one write of the log
-WAITING = 512  # transactions read and not carried out yet
+STREAM = -1  # the watch ID in the response to a progress request
+PROGRESS_SECONDS = 0.25  # interval between progress requests
+SILENCE_SECONDS = 5.0  # an endpoint that is silent for this long is abandoned
+BATCH = 256  # maximum number of transactions per WAL write
+WAITING = 512  # maximum number of transactions that are received but not applied
 
 
 class FollowSession:
-    """One watch at one endpoint, from its beginning to the trouble that ends it.
+    """One watch on one endpoint, which lasts until it is stopped or fails.
 
-    ``leases``: those the replica has to know before their keys; None when it sees to that itself.
+    ``leases`` supplies the leases that the replica needs before their keys. It is None if the replica handles leases
+    itself.
     """
 
     def __init__(self, source: ClusterClient, replica: Replica, leases: Leases | None, lag: Lag, gapless: bool) -> None:
@@ -47,19 +49,19 @@ class FollowSession:
         self._outbox: queue.SimpleQueue[bytes | None] = queue.SimpleQueue()
         self._heard = time.monotonic()
         self._call: Any = None
-        self._answered = False  # where the source is
+        self._answered = False  # whether the source has responded to a progress request
         self._stopped = threading.Event()
 
     def run(self, current: Callable[[], object]) -> None:
-        """Carry transactions over until ``stop``.  Raises SourceLost, SourceCompacted, Diverged.
+        """Apply transactions until ``stop`` is called. Raises SourceLost, SourceCompacted or Diverged.
 
-        ``current`` is called whenever the mirror has everything that the source has sent.
+        ``current`` is called whenever the mirror has applied everything that the source has sent.
         """
         try:
             self._call = self.source.stream(WATCH, self._requests())
         except grpc.RpcError as error:
             raise SourceLost(f"{self.endpoint}: {details(error)}") from None
-        self._heard = time.monotonic()  # to prove that it is the source may have taken long
+        self._heard = time.monotonic()  # verifying the source's identity may have taken a long time
         reader = threading.Thread(target=self._read, name="watch", daemon=True)
         reader.start()
         try:
@@ -70,14 +72,14 @@ class FollowSession:
             self._outbox.put(None)
             self._call.cancel()
             self._stopped.set()
-            while reader.is_alive():  # it may wait for room
+            while reader.is_alive():  # the reader may be blocked on a full queue
                 _drain(self._inbox)
                 reader.join(0.01)
 
     def stop(self) -> None:
         self._stopped.set()
 
-    # -- to the source ----------------------------------------------------------------------------------------------
+    # -- requests to the source -------------------------------------------------------------------------------------
 
     def _requests(self) -> Iterator[bytes]:
         create = rpc.WatchCreateRequest(
@@ -93,7 +95,7 @@ class FollowSession:
                 if self.lag.ask():
                     yield progress
 
-    # -- from the source --------------------------------------------------------------------------------------------
+    # -- responses from the source ----------------------------------------------------------------------------------
 
     def _read(self) -> None:
         ending: Any = SourceLost(f"{self.endpoint} ended the watch")
@@ -106,12 +108,12 @@ class FollowSession:
         except grpc.RpcError as error:
             self.source.met(self.endpoint, error)
             ending = SourceLost(f"{self.endpoint}: {details(error)}")
-        except Exception as error:  # whatever it was, the other thread is who tells it
+        except Exception as error:  # the applying thread raises every error
             ending = error
         self._inbox.put(ending)
 
     def _take(self, response: rpc.WatchResponse) -> None:
-        if response.created:  # the stream has a connection now, which may be a new one
+        if response.created:  # the stream may be on a new connection
             self.source.identity.make_sure(self.endpoint)
         if response.compact_revision:
             raise SourceCompacted(
@@ -129,10 +131,10 @@ class FollowSession:
         else:
             self.lag.seen(response.header.revision)
 
-    # -- into the mirror --------------------------------------------------------------------------------------------
+    # -- applying to the mirror -------------------------------------------------------------------------------------
 
     def _carry(self) -> bool:
-        """Carry one batch over, or check for silence; return whether the mirror has everything that has come so far."""
+        """Apply one batch, or check for a silent source. Return whether the mirror has everything received so far."""
         try:
             first = self._inbox.get(timeout=0.1)
         except queue.Empty:
@@ -145,10 +147,10 @@ class FollowSession:
             different = self.replica.mirror(self._encode(batch))
             self.lag.reached(batch[-1].revision, len(batch))
             self.source.identity.saw(batch[-1].events[-1])
-            if different and self.transactions.gapless:  # other stores have ideas of their own about versions
+            if different and self.transactions.gapless:  # other implementations assign versions differently
                 keys = ", ".join(different[:5])
                 raise Diverged(f"after revision {batch[-1].revision} keys (hex) are not what they are there: {keys}")
-        if ending is not None and not self._stopped.is_set():  # after stop() the watch ends as well
+        if ending is not None and not self._stopped.is_set():  # stop() also ends the watch
             raise ending
         return True
 
@@ -168,7 +170,7 @@ class FollowSession:
 
     def _encode(self, batch: list[Transaction]) -> list[bytes]:
         requests = [mirror.MirrorRequest(revision=each.revision, events=each.events) for each in batch]
-        if self.leases is not None:  # in front of everything: a lease may be there a moment early
+        if self.leases is not None:  # send all leases first, because granting a lease early is harmless
             ids = (event.kv.lease for each in batch for event in each.events)
             requests[0].leases.extend(self.leases.unknown(ids))
         return [each.SerializeToString() for each in requests]

@@ -1,4 +1,4 @@
-"""Carry users and roles over: their password hashes come with a snapshot only, so a change means reading one again."""
+"""Replicate users and roles. Only a snapshot contains the password hashes, so each change requires a new snapshot."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from ..member import FencedMember
 
 
 class Users:
-    """Carries the source's users into the mirror; ``reread`` gives them with their password hashes."""
+    """Replicates the source's users and roles. ``reread`` returns them with their password hashes."""
 
     def __init__(self, source: ClusterClient, member: FencedMember, reread: Callable[[], mirror.MirroredAuth]) -> None:
         self.source = source
@@ -23,22 +23,22 @@ class Users:
         self._reread = reread
 
     def refresh(self) -> bool:
-        """Carry changed users and roles over; return whether there were any."""
+        """Replicate users and roles if they have changed, and return whether they had."""
         if self.are_current():
             return False
         fresh = self._reread()
-        self.source.identity.make_sure()  # it was the source that said so
+        self.source.identity.make_sure()  # check that the responses came from the source
         self.member.mirror([mirror.MirrorRequest(auth=fresh).SerializeToString()])
         return True
 
     def are_current(self) -> bool:
-        """Return whether the mirror has the source's auth revision, or the source does not say."""
+        """Return whether the mirror has the source's auth revision. The result is True if the source reports none."""
         there, here = auth_status(self.source), self.member.auth()
         return there is None or there == (here.enabled, here.revision)
 
 
 def auth_by_api(source: ClusterClient) -> mirror.MirroredAuth:
-    """Return users and roles as a client may know them: without passwords."""
+    """Return the users and roles that the Auth API exposes, which excludes passwords."""
     enabled, revision = auth_status(source) or (False, 1)
     known = users_and_roles(source)
     users = [authpb.User(name=name.encode(), roles=roles) for name, roles in known["users"].items()]

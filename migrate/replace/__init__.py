@@ -1,1 +1,1 @@
-"""Take a living cluster over member by member: new ones join and vote, old ones leave; and back the same way."""
+"""Rolling replacement: new members join a running cluster and old members leave, one at a time, with rollback."""

@@ -1,4 +1,4 @@
-"""Read from members' command lines where they listen for clients, which no member list has."""
+"""Read the members' client listen URLs from their command lines, because the member list does not include them."""
 
 from __future__ import annotations
 
@@ -13,9 +13,9 @@ CommandOf = Callable[[MemberView], Sequence[str]]
 
 
 def with_addresses(exchanges: Iterable[Exchange], view: ClusterView, command_of: CommandOf) -> list[Exchange]:
-    """Return the exchanges with the addresses at which each old member listens, as far as they are known.
+    """Return the replacements with each old member's listen URLs filled in, where they are known.
 
-    The successor of a member that has left knows its addresses: it serves there since.
+    If the old member has left, its successor has inherited the URLs and reports them.
     """
     return [replace(each, old=_old(each, view, command_of)) for each in exchanges]
 
@@ -31,7 +31,7 @@ def _old(exchange: Exchange, view: ClusterView, command_of: CommandOf) -> Place:
 
 
 def urls_of(words: Sequence[str], flag: str) -> tuple[str, ...]:
-    """Return the addresses that a flag of etcd names, written ``--flag=a,b``, ``-flag=a,b`` or in two words."""
+    """Return the URLs of an etcd flag that is written as ``--flag=a,b``, ``-flag=a,b`` or ``--flag a,b``."""
     text = ""
     for word, following in zip(words, [*words[1:], ""], strict=False):
         name, is_one, value = word.lstrip("-").partition("=")

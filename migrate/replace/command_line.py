@@ -1,4 +1,4 @@
-"""Make the command line with which a new member starts."""
+"""Build the command line of a new member."""
 
 from __future__ import annotations
 
@@ -15,11 +15,12 @@ from .view import OLDER_RELEASES, ClusterView, Exchange, MemberView, Place
 
 @dataclass(frozen=True, slots=True)
 class Program:
-    """The program of the new members.
+    """The program that the new members run.
 
-    words    the program, with words of its own
-    is_ours  whether it is pyetcd, which can show itself as another release
-    flags    etcd's flags that are added; ``{name}`` and ``{host}`` stand for the member's
+    Attributes:
+        words: The executable and its own arguments.
+        is_ours: Whether the program is pyetcd, which can emulate an earlier version.
+        flags: Additional etcd flags. ``{name}`` and ``{host}`` are replaced with the member's name and host.
     """
 
     words: Sequence[str]
@@ -28,9 +29,9 @@ class Program:
 
 
 def command_line(program: Program, exchange: Exchange, view: ClusterView, folder: str) -> list[str]:
-    """Return the newcomer's command line.
+    """Return the new member's command line.
 
-    Its data goes to a folder of its own, as the one of a removed member cannot be used.
+    Each member gets a new data directory, because the directory of a removed member cannot be reused.
     """
     place, new = exchange.joins, exchange.newcomer(view)
     id = f"{new.id:x}" if new else "ID"
@@ -53,7 +54,7 @@ def command_line(program: Program, exchange: Exchange, view: ClusterView, folder
 
 
 def _of_ours(exchange: Exchange, view: ClusterView) -> Iterator[str]:
-    """Return flags that only pyetcd has: the release it shows until older members cannot return, and its forerunner."""
+    """Yield pyetcd's own flags: the version to emulate until completion, and the URLs of the replaced member."""
     if not exchange.completes and (release := oldest_release(view.members)) in OLDER_RELEASES:
         yield f"--compat-release={release}"
     old = exchange.old
@@ -63,12 +64,12 @@ def _of_ours(exchange: Exchange, view: ClusterView) -> Iterator[str]:
 
 
 def _for_clients(place: Place) -> str:
-    """Return the URLs at which a member listens for clients; where they are not known, those that it advertises."""
+    """Return a member's client listen URLs, or derive them from its advertised URLs if they are unknown."""
     return ",".join(place.listen_urls or map(_listened, place.client_urls))
 
 
 def _listened(url: str) -> str:
-    """Return the URL at which to listen: etcd takes addresses only, so a name becomes all addresses of the machine."""
+    """Return the listen URL for an advertised URL. etcd requires an IP address, so a host name becomes 0.0.0.0."""
     if _has_address(url):
         return url
     parts = urlsplit(url)
@@ -84,17 +85,17 @@ def _has_address(url: str) -> bool:
 
 
 def _initial_cluster(place: Place, view: ClusterView) -> str:
-    """Return all members there are, and this one: a new member checks their number against the cluster's."""
+    """List all current members and the new member, which checks their number against the cluster's."""
     others = [(each.name, each.peer_urls) for each in view.members if not set(each.peer_urls) & set(place.peer_urls)]
     return ",".join(f"{name}={url}" for name, urls in [*others, (place.name, place.peer_urls)] for url in urls)
 
 
 def oldest_release(members: Sequence[MemberView]) -> str:
-    """Return ``3.6`` when the oldest member is 3.6.14; empty when no member has told its version."""
+    """Return ``3.6`` if the oldest member is 3.6.14, or "" if no member has reported its version."""
     told = [numbers for each in members if (numbers := parse_version(each.version))]
     return ".".join(map(str, min(told)[:2])) if told else ""
 
 
 def shown(words: Sequence[str]) -> str:
-    """Return a command line for a shell."""
+    """Quote a command line for a shell."""
     return shlex.join(words)

@@ -1,4 +1,4 @@
-"""End a replacement: members say which release they are, and older ones cannot return.  Pure."""
+"""Finalize a replacement, so that members report their real version and older versions cannot join. No I/O."""
 
 from __future__ import annotations
 
@@ -10,9 +10,9 @@ from .view import ClusterView, Exchange
 
 
 def completed(view: ClusterView, exchanges: Sequence[Exchange]) -> list[Exchange]:
-    """Return the exchanges by which our members joined, with their last step still to come.
+    """Return the replacements that added the pyetcd members, marked for the final restart.
 
-    Raises MigrateError while that would be too early.
+    Raises MigrateError if etcd members remain or if a member does not respond.
     """
     new = {member.id for each in exchanges if (member := each.newcomer(view))}
     official = [each.shown for each in view.members if each.id not in new]
@@ -26,6 +26,6 @@ def completed(view: ClusterView, exchanges: Sequence[Exchange]) -> list[Exchange
 
 
 def restarting(program: Sequence[str]) -> list[str]:
-    """Return the words before the command line of a running member: the program ends it, and takes its place."""
+    """Return the command prefix that stops a running member and starts the command line that follows it."""
     flags = next((at for at, word in enumerate(program) if word.startswith("--")), len(program))
     return [*program[:flags], "migrate", "replace", "restart"]

@@ -1,4 +1,4 @@
-"""Pair each member that leaves with one that joins, and turn the pairs round for the way back.  Pure."""
+"""Pair each leaving member with a joining member, and reverse the pairs for a rollback. No I/O."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ def place_of(member: MemberView) -> Place:
 
 
 def parse_place(text: str) -> Place:
-    """Read ``NAME=CLIENT_URL,PEER_URL``.  Raises MigrateError."""
+    """Parse ``NAME=CLIENT_URL,PEER_URL``. Raises MigrateError."""
     name, _, rest = text.partition("=")
     urls = tuple(each.strip().rstrip("/") for each in rest.split(","))
     if not name or len(urls) != 2 or not all(_is_url(each) for each in urls) or urls[0] == urls[1]:
@@ -29,7 +29,7 @@ def parse_place(text: str) -> Place:
 
 
 def parse_places(texts: Sequence[str]) -> list[Place]:
-    """Read places, each with a name and URLs of its own.  Raises MigrateError."""
+    """Parse the new members, whose names and URLs must be unique. Raises MigrateError."""
     places = [parse_place(each) for each in texts]
     said = [word for each in places for word in (each.name, *each.client_urls, *each.peer_urls)]
     if twice := next((word for word in said if said.count(word) > 1), ""):
@@ -46,14 +46,14 @@ def _is_url(text: str) -> bool:
 
 
 def host_of(place: Place) -> str:
-    """Return the host of a place, as its peers reach it."""
+    """Return the host of a member's peer URL."""
     return next((urlsplit(each).hostname or "" for each in place.peer_urls), "")
 
 
 def exchanges_of(view: ClusterView, places: Sequence[Place]) -> list[Exchange]:
-    """Let every member leave that is at none of the places, one on the same host first.  Raises MigrateError.
+    """Pair every member that is not in ``places`` with a new member, preferably on the same host. Raises MigrateError.
 
-    Members that are there already stay: a replacement whose journal was lost goes on.
+    New members that have already joined stay, so a replacement can resume after its state file is lost.
     """
     for place in places:
         if (member := view.at(place.peer_urls)) and member.name not in ("", place.name):
@@ -77,15 +77,15 @@ def exchanges_of(view: ClusterView, places: Sequence[Place]) -> list[Exchange]:
 
 
 def _silent(view: ClusterView) -> str:
-    """Return the advice that a member in the list may be none any more."""
+    """Return advice about unresponsive members, which may no longer be real members."""
     names = ", ".join(each.shown for each in view.members if each.name and not each.answers)
     return f", and plan says what to do about {names}, silent until now" if names else ""
 
 
 def corrected(view: ClusterView, exchanges: Sequence[Exchange]) -> list[Exchange]:
-    """Return the exchanges after people have changed the members.
+    """Return the replacements, updated for manual membership changes.
 
-    A member added anew has another id, and a removed one joins.
+    An old member that was added again has a new ID, and a new member that was removed must join again.
     """
     return [_corrected(view, each) for each in exchanges]
 
@@ -98,16 +98,16 @@ def _corrected(view: ClusterView, exchange: Exchange) -> Exchange:
 
 
 def _learns(view: ClusterView, place: Place) -> bool:
-    """Return whether the member at a place has no vote yet."""
+    """Return whether the member at ``place`` is a learner."""
     member = view.at(place.peer_urls)
     return member is not None and member.is_learner
 
 
 def turned_round(view: ClusterView, exchanges: Sequence[Exchange]) -> list[Exchange]:
-    """Return the way back from any point: members that left come again, those that came leave.
+    """Return the rollback from any stage, in which the members that left rejoin and the members that joined leave.
 
-    A member that has not left stays.  Each exchange is kept, also one that had not begun: the way may be turned round
-    again.  Raises MigrateError.
+    An old member that has not left stays. Every replacement is kept, even one that had not started, so that the
+    direction can be reversed again. Raises MigrateError.
     """
     return [_turned(view, each) for each in exchanges]
 
@@ -120,7 +120,7 @@ def _turned(view: ClusterView, exchange: Exchange) -> Exchange:
     return Exchange(new.id if new else 0, exchange.joins, exchange.old, stays=is_there)
 
 
-# -- for the journal --------------------------------------------------------------------------------------------------
+# -- serialization for the state file ---------------------------------------------------------------------------------
 
 
 def exchange_as_dict(exchange: Exchange) -> dict[str, Any]:
@@ -128,7 +128,7 @@ def exchange_as_dict(exchange: Exchange) -> dict[str, Any]:
 
 
 def exchange_from_dict(record: dict[str, Any]) -> Exchange:
-    """Read an exchange.  Raises KeyError, TypeError or ValueError for a record of another form."""
+    """Parse a replacement. Raises KeyError, TypeError or ValueError for a malformed record."""
     facts = {name: bool(record[name]) for name in ("stays", "compared", "completes")}
     return Exchange(int(record["leaver"]), _place(record["old"]), _place(record["joins"]), **facts)
 

@@ -1,4 +1,4 @@
-"""Check cluster and machines before members are exchanged.  Each refusal says what to do about it."""
+"""Preflight checks of the cluster and the machines before a replacement. Each blocker says how to fix it."""
 
 from __future__ import annotations
 
@@ -34,9 +34,9 @@ from .view import ClusterView, Exchange, MemberView, Place
 OLDEST = (3, 5, 0)
 NEWEST = (3, 8, 0)
 FORGETS_REMOVED = (3, 5, 26)
-COPIES = 3  # times the data: the snapshot that comes, the state made of it, the log
+COPIES = 3  # disk space as a multiple of the data size: the received snapshot, the database and the WAL
 CLOCK_WARNING, CLOCK_REFUSAL = 2.0, 60.0
-"""Limits in seconds.  etcd's members warn each other from one on; tokens and certificates suffer from more."""
+"""Clock skew limits in seconds. etcd warns from one second, and larger skews affect tokens and certificates."""
 DOUBTS_REMOVALS = "3.6"
 RETURNED = (
     "was removed long ago, and 3.6 lists it again from an old record. Do not remove it: every official member of 3.6 "
@@ -48,9 +48,9 @@ RETURNED = (
 def findings_of(
     membership: Membership, view: ClusterView, exchanges: Sequence[Exchange], folder: Path
 ) -> list[Finding]:
-    """Check the cluster, then the places of the new members."""
+    """Check the cluster, and then the addresses of the new members."""
     found = [*_members(membership, view, exchanges), *versions_of(view), *_login(membership), *_quota(view)]
-    if all(each.what != "auth" or each.level == OK for each in found):  # else it would be refused
+    if all(each.what != "auth" or each.level == OK for each in found):  # otherwise the request would be denied
         found += _alarms(membership)
     found += _clocks(membership, view)
     coming = [each.joins for each in exchanges if each.newcomer(view) is None]
@@ -60,7 +60,7 @@ def findings_of(
 
 
 def _members(membership: Membership, view: ClusterView, exchanges: Sequence[Exchange]) -> Iterator[Finding]:
-    """Check the members, except half-joined ones of this replacement."""
+    """Check the members, except those that this replacement has partly added."""
     known = {new.id for each in exchanges if (new := each.newcomer(view)) and not each.stays}
     known |= {each.leaver for each in exchanges if each.stays}
     silent = any(not each.answers for each in view.members)
@@ -71,7 +71,7 @@ def _members(membership: Membership, view: ClusterView, exchanges: Sequence[Exch
 
 
 def _member(view: ClusterView, member: MemberView, there: Collection[int]) -> Finding:
-    """Check one member; ``there``: ids of the members that take part in raft, as far as they are known."""
+    """Check one member. ``there`` has the IDs of the members that take part in Raft, if they are known."""
     level, id = BLOCKER, f"{member.id:x}"
     if not member.answers and there and member.id not in there and _has_release(view, DOUBTS_REMOVALS):
         text = RETURNED
@@ -95,7 +95,7 @@ def _has_release(view: ClusterView, release: str) -> bool:
 
 
 def versions_of(view: ClusterView) -> Iterator[Finding]:
-    """Check that the members' versions allow new members beside them."""
+    """Check that the members' versions are compatible with the new members."""
     versions = {each.version for each in view.members if each.answers}
     for version in sorted(versions):
         numbers = parse_version(version)
@@ -125,7 +125,7 @@ def _alarms(membership: Membership) -> Iterator[Finding]:
 
 
 def _login(membership: Membership) -> Iterator[Finding]:
-    """Check that the user is root, who alone may change the members."""
+    """Check that the user has the ``root`` role, which membership changes require."""
     status, user = auth_status(membership.client), membership.access.user
     if status is None or not status[0]:
         yield Finding("auth", OK, "off")
@@ -167,7 +167,7 @@ def _clocks(membership: Membership, view: ClusterView) -> Iterator[Finding]:
     yield Finding("clocks", level, f"{name} is {abs(worst):.0f} s off this machine's{advice}" if advice else "agree")
 
 
-# -- the places -------------------------------------------------------------------------------------------------------
+# -- new members ------------------------------------------------------------------------------------------------------
 
 
 def _place(membership: Membership, view: ClusterView, place: Place) -> Iterator[Finding]:
@@ -202,7 +202,7 @@ def _is_busy(url: str) -> bool:
 
 
 def _disk(view: ClusterView, coming: Sequence[Place], folder: Path) -> Iterator[Finding]:
-    """Check the free space for members that are started here; other machines cannot be asked."""
+    """Check the free space for the members that start on this machine. Other machines cannot be checked."""
     here = sum(is_here(host_of(place)) for place in coming)
     needed = COPIES * max((each.size for each in view.members), default=0)
     if here:

@@ -1,4 +1,4 @@
-"""Start new members: on this machine, by a command that reaches another one, or by telling what must be run there."""
+"""Start new members locally, through a user-supplied remote command, or by printing the command to run."""
 
 from __future__ import annotations
 
@@ -17,16 +17,16 @@ from .command_line import shown
 from .exchanges import host_of
 from .view import Place
 
-PAUSE_SECONDS = 5.0  # between two starts of a member that ended
-LEFT_SECONDS = 60.0  # the same after a command that ended well: the member may be about to come
+PAUSE_SECONDS = 5.0  # delay before restarting a member that failed
+LEFT_SECONDS = 60.0  # delay after a start command that succeeded, because the member may still be starting
 SHOWN_LINE = 300
 
 
 class Launcher:
-    """Starts members, which go on when this process ends.
+    """Starts members, which keep running after this process exits.
 
-    ``run``: a shell command for each member, with ``{name}``, ``{host}`` and ``{command}`` in it; empty for none.
-    ``say`` tells a person.
+    ``run`` is an optional shell command template with ``{name}``, ``{host}`` and ``{command}``. ``say`` prints a
+    message for the user.
     """
 
     def __init__(self, folder: Path, run: str, say: Callable[[str], None]) -> None:
@@ -37,9 +37,9 @@ class Launcher:
         self._told: set[str] = set()
 
     def start(self, place: Place, words: Sequence[str], before: Sequence[str] = ()) -> None:
-        """Start a member, unless it was started: then say what has become of it.  Raises MigrateError.
+        """Start a member. If it was already started, raise MigrateError with its status.
 
-        ``before``: a program that runs the member's command line.
+        ``before`` is a command prefix that runs the member's command line.
         """
         process, since = self._started.get(place.name, (None, 0.0))
         self._note(place, words)
@@ -53,12 +53,12 @@ class Launcher:
             raise MigrateError(f"{place.name} was started, and does not answer yet ({self._log(place)})")
 
     def has_started(self, place: Place, words: Sequence[str]) -> bool:
-        """Return whether a member with this data directory was started, now or by an earlier command."""
+        """Return whether this command or an earlier one has started a member with this data directory."""
         known = shlex.split(self._noted(place))
         return any(word in known for word in words if word.startswith("--data-dir="))
 
     def has_done_its_part(self, place: Place) -> bool:
-        """Return whether the user's command has ended well, and so long ago that the member would be there."""
+        """Return whether the user's command succeeded so long ago that the member should be running."""
         process, since = self._started.get(place.name, (None, 0.0))
         has_ended_well = bool(self._run) and process is not None and process.poll() == 0
         return has_ended_well and time.monotonic() - since > LEFT_SECONDS
@@ -81,7 +81,7 @@ class Launcher:
         self._started[place.name] = process, time.monotonic()
 
     def _note(self, place: Place, words: Sequence[str]) -> None:
-        """Write the member's command line to a file, for its supervisor later."""
+        """Write the member's command line to a file, for later use in a process supervisor."""
         if self._noted(place) != shown(words) + "\n":
             write_whole(self._folder / f"{place.name}.command", shown(words))
 
@@ -103,13 +103,13 @@ def _has_failed(process: subprocess.Popen[bytes], seconds: float) -> bool:
 
 
 def filled(run: str, place: Place, words: Sequence[str]) -> str:
-    """Return the user's command with the member's in it, quoted once more for the shell that gets it there."""
+    """Fill in the user's command template. The member's command is quoted again for the shell that passes it on."""
     text = run.replace("{name}", shlex.quote(place.name)).replace("{host}", shlex.quote(host_of(place)))
     return text.replace("{command}", shlex.quote(shown(words)))
 
 
 def is_here(host: str) -> bool:
-    """Return whether an address or name is one of this machine's."""
+    """Return whether an IP address or host name belongs to this machine."""
     try:
         found = socket.getaddrinfo(host, 0, type=socket.SOCK_STREAM)
     except OSError:

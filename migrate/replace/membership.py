@@ -1,4 +1,4 @@
-"""Ask all members of the living cluster at once, and change who is a member."""
+"""Query all members of a running cluster concurrently, and change its membership."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ T = TypeVar("T")
 CLUSTER = "/etcdserverpb.Cluster/"
 MOVE_LEADER = "/etcdserverpb.Maintenance/MoveLeader"
 NO_LOGIN = "user name is empty"
-ANSWER_SECONDS = 2.0  # a member that needs longer to say how it is counts as down
+ANSWER_SECONDS = 2.0  # a member that takes longer to report its status is considered down
 CHANGE_SECONDS = 15.0
 HASH_SECONDS = 600.0
 
@@ -29,30 +29,31 @@ HASH_SECONDS = 600.0
 class Membership:
     """The members of one cluster.
 
-    ``cluster_id``: 0 for whichever answers first; from then on no other one is asked or changed.
+    If ``cluster_id`` is 0, the first cluster that responds is adopted. No other cluster is queried or changed after
+    that.
     """
 
     def __init__(self, endpoints: list[str], access: Access, cluster_id: int = 0) -> None:
         self.access = access
         self.cluster_id = cluster_id
         self.client = ClusterClient(endpoints, access)
-        """Calls the members that take any call: learners do not."""
+        """A client for the voting members, because learners reject most requests."""
         self._each = self.client
-        """Calls all members, to ask for their status."""
+        """A client for all members, for status requests."""
         self._known: tuple[list[str], list[str]] = ([], [])
 
     def close(self) -> None:
         self.client.close()
         self._each.close()
 
-    # -- asking -------------------------------------------------------------------------------------------------------
+    # -- queries ------------------------------------------------------------------------------------------------------
 
     def poll(self) -> ClusterView:
-        """Return all members, by a linearizable read, with the status of each.  Raises SourceLost, WrongCluster."""
+        """Return the member list from a linearizable read, with each status. Raises SourceLost or WrongCluster."""
         answer = self._list()
         self._must_be_known(answer.header.cluster_id)
         self._follow(answer.members)
-        self._each.metadata(self.client.endpoint)  # learners take this login, and give none
+        self._each.metadata(self.client.endpoint)  # learners accept auth tokens but cannot issue them
         listed = sorted(answer.members, key=lambda each: each.name)
         with ThreadPoolExecutor(len(listed)) as asked:
             found = list(asked.map(self._status, listed))
@@ -75,7 +76,7 @@ class Membership:
         self.cluster_id = cluster_id
 
     def _follow(self, members: Iterable[rpc.Member]) -> None:
-        """Call the members there are from now on."""
+        """Point the clients at the current members."""
         urls = sorted((each.isLearner, url) for each in members for url in each.clientURLs)
         known = [url for is_learner, url in urls if not is_learner], [url for _, url in urls]
         if known[0] and known != self._known:
@@ -85,7 +86,7 @@ class Membership:
             self._each = ClusterClient(known[1], self.access)
 
     def _status(self, member: rpc.Member) -> rpc.StatusResponse | None:
-        """Return a member's status; None when it does not answer at any of its URLs, or another member does."""
+        """Return a member's status, or None if none of its URLs responds as that member."""
         for url in member.clientURLs:
             status = _status_at(self._each, url)
             if status is not None and status.header.member_id == member.ID:
@@ -93,7 +94,7 @@ class Membership:
         return None
 
     def serves(self, view: ClusterView, url: str) -> bool:
-        """Return whether a member answers there that has inherited the address: it gives it back in time."""
+        """Return whether a current member serves ``url``. A member that has inherited the URL releases it in time."""
         there = ClusterClient([url], self.access)
         try:
             status = _status_at(there, url)
@@ -102,20 +103,19 @@ class Membership:
         return status is not None and view.by_id(status.header.member_id) is not None
 
     def command_of(self, member: MemberView) -> list[str]:
-        """Return the words a member was started with; none when it does not say."""
+        """Return a member's command line, or an empty list if the member does not report it."""
         return next(filter(None, (command_of(url, self.access) for url in member.client_urls)), [])
 
     def raft_members(self, view: ClusterView) -> frozenset[int]:
-        """Return the ids of members that take part in raft, which a member list may not say.
+        """Return the IDs of the members that take part in Raft, which can differ from the member list.
 
-        Empty when the leader does not tell.
+        The result is empty if the leader does not report them.
         """
         leader = view.by_id(view.leader)
         urls = leader.client_urls if leader else ()
         return next(filter(None, (raft_members(url, self.access) for url in urls)), frozenset())
 
-    # -- changing -----------------------------------------------------------------------------------------------------
-    # Each of these is sent once: whether it was done shows in the next view.
+    # -- membership changes: each is sent once, and the next poll shows whether it was applied ------------------------
 
     def add_learner(self, view: ClusterView, peer_urls: tuple[str, ...]) -> None:
         self._change(view, CLUSTER + "MemberAdd", rpc.MemberAddRequest(peerURLs=peer_urls, isLearner=True))
@@ -130,16 +130,16 @@ class Membership:
         self._change(view, MOVE_LEADER, rpc.MoveLeaderRequest(targetID=id))
 
     def _change(self, view: ClusterView, path: str, request: object) -> None:
-        """Send a change to the leader: learners take none, and only the leader hands over."""
+        """Send a change to the leader. Learners reject changes, and only the leader can transfer leadership."""
         leader = view.by_id(view.leader)
         if leader is None:
             raise SourceLost("there is no leader")
         self._once(leader, path, request, bytes, CHANGE_SECONDS)
 
     def _once(self, member: MemberView, path: str, request: object, answer: Callable[[bytes], T], seconds: float) -> T:
-        """Call one member.
+        """Send one request to one member.
 
-        The next call logs in anew when this one is refused: the login may be the reason.
+        After an error, the next request authenticates again, because the auth token may be the cause.
         """
         try:
             return self.client.only(plain(member.client_urls[0])).once(path, request, answer, seconds)
@@ -147,12 +147,12 @@ class Membership:
             self.client.forget_login()
             raise
 
-    # -- comparing ----------------------------------------------------------------------------------------------------
+    # -- hash comparison ----------------------------------------------------------------------------------------------
 
     def compare(self, view: ClusterView) -> bool:
-        """Return whether all members had the same history at the present revision.
+        """Return True if all members' hashes match at the current revision, or False if not yet comparable.
 
-        False when that cannot be known yet.  Raises Diverged.
+        Raises Diverged if the hashes differ.
         """
         revision = self.client.revision()
         members = [each for each in view.voters if each.answers]

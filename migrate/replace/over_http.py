@@ -1,4 +1,4 @@
-"""Ask members over HTTP for their time, their command line, and the members they replicate to."""
+"""Query a member over HTTP for its time, its command line, and the members that it replicates to."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ SECONDS = 2.0
 
 
 def clock_offset(url: str, access: Access) -> float | None:
-    """Return the seconds by which a member's clock is ahead, to half a second; None when it does not say."""
+    """Return how many seconds a member's clock is ahead, to within half a second, or None if that is unknown."""
     connection = _connection(url, access)
     try:
         before = time.time()
@@ -32,15 +32,15 @@ def clock_offset(url: str, access: Access) -> float | None:
 
 
 def command_of(url: str, access: Access) -> list[str]:
-    """Return the words of the member's command line; none when it does not say."""
+    """Return a member's command line, or an empty list if the member does not report it."""
     found = _variables(url, access).get("cmdline")
     return [str(each) for each in found] if isinstance(found, list) else []
 
 
 def raft_members(url: str, access: Access) -> frozenset[int]:
-    """Return the ids of members that the leader at ``url`` replicates to, itself included.
+    """Return the IDs of the members that the leader at ``url`` replicates to, including its own ID.
 
-    Empty when it does not say.
+    The result is empty if the leader does not report them.
     """
     raft = _variables(url, access).get("raft.status")
     progress = raft.get("progress") if isinstance(raft, dict) else None
@@ -48,7 +48,7 @@ def raft_members(url: str, access: Access) -> frozenset[int]:
 
 
 def _variables(url: str, access: Access) -> dict[str, Any]:
-    """Return the variables that a member shows at /debug/vars; none when it does not."""
+    """Return the variables from a member's /debug/vars, or an empty dictionary if they are unavailable."""
     connection = _connection(url, access)
     try:
         connection.request("GET", "/debug/vars")

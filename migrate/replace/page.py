@@ -1,4 +1,4 @@
-"""Describe a replacement for its web page, with the actions of its buttons."""
+"""The view data and the actions for the web UI of a replacement."""
 
 from __future__ import annotations
 
@@ -31,9 +31,9 @@ def subject(replacement: Replacement) -> Subject:
 
 
 def picture(replacement: Replacement, actions: Actions) -> dict[str, Any]:
-    """Return everything the page shows.
+    """Return the view data of the web UI.
 
-    ``point``: the last entry of the leader's log, and when that was seen.
+    ``point`` is the time of the last poll and the leader's last applied index.
     """
     is_last, status = replacement.has_ended, replacement.status()
     return {
@@ -61,7 +61,7 @@ def _members(replacement: Replacement) -> list[dict[str, Any]]:
 
 
 def _ways(replacement: Replacement) -> list[tuple[str, str]]:
-    """Return commands that go on from here when this one has ended, each with its purpose."""
+    """Return the commands that can follow this one, each with its purpose."""
     record = replacement.record
     on, folder = "start" if record.towards == TO_OURS else "rollback", f"--data-dir {record.path.parent}"
     back = ("back", f"pyetcd migrate replace rollback {folder} --program /path/to/etcd")

@@ -1,4 +1,4 @@
-"""Plan a replacement: its steps in order, its costs, and what stands in its way.  Changes nothing."""
+"""Plan a replacement without changing anything: its steps, its duration and disk usage, and its blockers."""
 
 from __future__ import annotations
 
@@ -15,8 +15,8 @@ from .membership import Membership
 from .steps import STEPS, Act, ReplaceStep, next_exchange, next_step
 from .view import ClusterView, Exchange
 
-SECONDS_EACH = 15  # adding, starting, promoting, removing; most of it is etcd's wait for settled connections
-BYTES_A_SECOND = 20 << 20  # a snapshot sent, written and opened, on a small machine
+SECONDS_EACH = 15  # to add, start, promote and remove; mostly etcd's wait for stable peer connections
+BYTES_A_SECOND = 20 << 20  # to send, write and open a snapshot on a small machine
 CLIENTS = (
     "endpoint lists: no change, where a new member runs on the machine of an old one and takes over its address; "
     "else add the new members' client URLs before you begin",
@@ -28,7 +28,7 @@ CLIENTS = (
 
 @dataclass(frozen=True, slots=True)
 class ReplacePlan(Verdict):
-    """The plan of a replacement: ``findings`` as migrate plan has them; ``steps`` in order."""
+    """The plan of a replacement. ``findings`` has the same form as for ``migrate plan``, and ``steps`` is in order."""
 
     findings: Sequence[Finding]
     steps: Sequence[str]
@@ -58,7 +58,7 @@ class ReplacePlan(Verdict):
 
 
 def steps_to_come(view: ClusterView, exchanges: Sequence[Exchange]) -> list[str]:
-    """Describe every step from now on."""
+    """Describe all remaining steps."""
     lines: list[str] = []
     left = list(exchanges)
     while exchange := next_exchange(view, left):
@@ -72,7 +72,7 @@ def steps_to_come(view: ClusterView, exchanges: Sequence[Exchange]) -> list[str]
 
 
 def _is_idle(step: ReplaceStep, view: ClusterView, exchange: Exchange) -> bool:
-    """Return whether a step will have nothing to do: no new member comes, or the old one does not lead."""
+    """Return whether a step will have nothing to do, because no member joins or the old member is not the leader."""
     return (exchange.stays or step.act in (Act.HAND_OVER, Act.RESTART)) and step.is_done(view, exchange)
 
 

@@ -1,9 +1,11 @@
-"""Remember the little about a replacement that the cluster itself does not show.
+"""The state file of a replacement, which holds the few facts that cannot be read from the cluster.
 
-DATA_DIR/replace.json       this
-DATA_DIR/NAME.log           log of a member that was started here
-DATA_DIR/NAME.command       its command line
-DATA_DIR/NAME-ID.etcd/      its data
+DATA_DIR contains:
+
+- ``replace.json``: the state file.
+- ``NAME.log``: the log of a member that was started from here.
+- ``NAME.command``: that member's command line.
+- ``NAME-ID.etcd/``: that member's data directory.
 """
 
 from __future__ import annotations
@@ -27,12 +29,13 @@ TO_OURS, TO_OFFICIAL = "pyetcd", "official"
 
 @dataclass(slots=True)
 class ReplaceRecord:
-    """The journal of a replacement: one file, replaced whole.
+    """The state file of a replacement, which is replaced atomically.
 
-    towards     which kind of member joins: ``pyetcd``, or ``official`` on the way back
-    endpoints   client URLs of the cluster, as last seen
-    addresses   every ``host:port`` at which it was ever found
-    settings    program, flags and command the members are started with, by the way they go
+    Attributes:
+        towards: The kind of member that joins: ``pyetcd``, or ``official`` for a rollback.
+        endpoints: The cluster's last known client URLs.
+        addresses: Every ``host:port`` at which the cluster has been seen.
+        settings: The program, flags and command that start the members, for each direction.
     """
 
     path: Path
@@ -45,7 +48,7 @@ class ReplaceRecord:
     is_over: bool = False
 
     def write(self) -> None:
-        """Write the file; it is on disk when this returns.  Raises OSError."""
+        """Write the file durably. Raises OSError."""
         write_whole(self.path, json.dumps(self.as_dict(), indent=1))
 
     def as_dict(self) -> dict[str, Any]:
@@ -60,10 +63,7 @@ class ReplaceRecord:
         }
 
     def saw(self, view: ClusterView, named: Iterable[str] = ()) -> bool:
-        """Remember where the cluster answers, besides the addresses that a person has ``named``.
-
-        Returns whether that is new.
-        """
+        """Record the cluster's addresses, including those that the user has ``named``. Return whether they changed."""
         before = self.endpoints, self.addresses
         self.endpoints = sorted(url for each in view.members if _serves(each) for url in each.client_urls) or before[0]
         there = (url for each in view.members for url in each.client_urls)
@@ -72,9 +72,10 @@ class ReplaceRecord:
         return before != (self.endpoints, self.addresses)
 
     def way_in(self, named: Sequence[str]) -> list[str]:
-        """Return endpoints to begin with.  Raises MigrateError for an address at which the cluster never was.
+        """Return the endpoints to connect to. Raises MigrateError for an address that the cluster has never had.
 
-        A copy of a cluster has its id and names its members: it would be changed in place of the cluster.
+        A copy of a cluster has the same ID and member list, so it could otherwise be changed instead of the real
+        cluster.
         """
         if not self.endpoints:
             return list(named)
@@ -93,12 +94,12 @@ class ReplaceRecord:
 
 
 def _serves(member: MemberView) -> bool:
-    """Return whether a member takes any call: learners do not say who belongs to the cluster."""
+    """Return whether a member can serve any request. A learner cannot list the members."""
     return member.answers and not member.is_learner
 
 
 def read_replacement(data_dir: Path) -> ReplaceRecord:
-    """Read the journal of a replacement; an empty one where there is none.  Raises MigrateError."""
+    """Read the state file of a replacement, or return an empty record if there is none. Raises MigrateError."""
     path = data_dir / NAME
     try:
         found = json.loads(path.read_text())
@@ -118,9 +119,9 @@ def read_replacement(data_dir: Path) -> ReplaceRecord:
 
 
 def exchanges_for(record: ReplaceRecord, towards: str, view: ClusterView, new: Sequence[str]) -> list[Exchange]:
-    """Return the exchanges of the record when they are the wanted ones, else new ones.
+    """Return the recorded replacements if they match the request, and otherwise new replacements.
 
-    ``new``: the places as given on the command line, if any.  Raises MigrateError.
+    ``new`` has the values of the --new options, if there are any. Raises MigrateError.
     """
     places, goes_on = parse_places(new), record.towards == towards
     known = [each.joins if goes_on else each.old for each in record.exchanges]

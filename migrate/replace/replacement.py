@@ -1,4 +1,4 @@
-"""Carry a replacement out: ask the cluster, do the next step of the table, ask again."""
+"""Execute a replacement by repeatedly polling the cluster and performing the next step."""
 
 from __future__ import annotations
 
@@ -23,13 +23,13 @@ from .steps import Act, next_exchange, next_step, successor
 from .view import ClusterView, Exchange
 
 POLL_SECONDS = 0.25
-QUIET_SECONDS = 10.0  # for which a step may wait without a word
-PART = "the replacement"  # as status names what stands still
-KEPT = 100  # lines of what was said
+QUIET_SECONDS = 10.0  # how long a step can wait before the reason is printed
+PART = "the replacement"  # the component name in the status if the replacement stalls
+KEPT = 100  # number of recent output lines to keep
 
 
 class Replacement:
-    """Runs until every member that is to leave has left, or ``stop``.  One thread runs it, any may ask."""
+    """Runs until all old members have left or ``stop`` is called. One thread runs it, and any thread may query it."""
 
     def __init__(
         self,
@@ -47,7 +47,7 @@ class Replacement:
         self.view: ClusterView | None = None
         self.has_ended = False
         self.said: deque[dict[str, Any]] = deque(maxlen=KEPT)
-        """``text`` and the seconds since 1970, ``at`` which people were told."""
+        """The recent output lines, each with its ``text`` and its Unix time ``at``."""
         self._membership = membership
         self._program = program
         self._launcher = launcher
@@ -56,29 +56,29 @@ class Replacement:
         self._stopped = threading.Event()
 
     def stop(self) -> None:
-        """End after the step under way; ``start`` goes on from there."""
+        """Stop after the current step. The ``start`` command resumes from there."""
         self._stopped.set()
 
     def end(self, _: dict[str, Any]) -> dict[str, Any]:
-        """Stop for another process, which asks over the control socket."""
+        """Handle a stop request from the control socket."""
         self.stop()
         return {"stopping": True}
 
     def run(self) -> bool:
-        """Replace the members; return whether it is over, or was stopped."""
+        """Replace the members. Return True if the replacement finished, or False if it was stopped."""
         while not self._stopped.is_set() and not self.record.is_over:
             try:
                 self._turn()
-            except FORESEEN as problem:  # a refusal for the moment, as etcd gives many while members come and go
+            except FORESEEN as problem:  # etcd often rejects requests temporarily during membership changes
                 self._wait_for(described(problem))
-            except Exception as problem:  # tried again from a new view all the same
+            except Exception as problem:  # also retried, after the next poll
                 self.troubles.stands_still(PART, problem)
             self._stopped.wait(0 if self.record.is_over else POLL_SECONDS)
         self.has_ended = True
         return self.record.is_over
 
     def _turn(self) -> None:
-        """Ask the cluster once, and take one step at most."""
+        """Poll the cluster once, and perform at most one step."""
         self.view = view = self._membership.poll()
         self._polled = time.time()
         known, self.record.exchanges = self.record.exchanges, corrected(view, self.record.exchanges)
@@ -104,7 +104,7 @@ class Replacement:
             self._tell(text)
 
     def _wait_for(self, why: str) -> None:
-        """Note the reason of a wait, and tell people when it lasts."""
+        """Record why the step is waiting, and print the reason if the wait is long."""
         self.waits_for = why
         if why != self._told and time.monotonic() - self._since > QUIET_SECONDS:
             self._told = why
@@ -137,7 +137,7 @@ class Replacement:
     def _start(self, view: ClusterView, exchange: Exchange) -> None:
         """Start the new member.
 
-        Raises MigrateError for one whose data is elsewhere: on an empty directory it would forget its votes.
+        Raises MigrateError if the member's data is elsewhere, because it would forget its votes on an empty directory.
         """
         new, place, words = exchange.newcomer(view), exchange.joins, self._command_line(view, exchange)
         if new and new.name and not self._launcher.has_started(place, words):
@@ -147,7 +147,7 @@ class Replacement:
     def _restart(self, view: ClusterView, exchange: Exchange) -> None:
         """Restart the new member.
 
-        Raises MigrateError when that did not change its release: a unit file may have a command line of its own.
+        Raises MigrateError if a restart did not change its version. A unit file may be overriding the command line.
         """
         new, place = exchange.newcomer(view), exchange.joins
         if new and new.answers and self._launcher.has_done_its_part(place):
@@ -163,7 +163,7 @@ class Replacement:
         self.record.write()
 
     def learner(self) -> dict[str, Any]:
-        """Return the position of the new member in the leader's log; empty while none catches up."""
+        """Return the learner's position in the leader's log, or an empty dictionary if no learner is catching up."""
         view = self.view
         if view is None or (leader := view.by_id(view.leader)) is None:
             return {}
@@ -173,22 +173,19 @@ class Replacement:
         return {"name": learner.shown, "entry": learner.applied, "of": leader.applied}
 
     def last_entry(self) -> tuple[float, int | None]:
-        """Return when the cluster was asked, in seconds since 1970, and the last entry of its log.
-
-        The entry is None while no member leads.
-        """
+        """Return the Unix time of the last poll and the leader's last applied index, which is None without a leader."""
         leader = self.view.by_id(self.view.leader) if self.view else None
         return self._polled, leader.applied if leader else None
 
     def progress(self) -> tuple[str, int, int]:
-        """Return a text, the steps done and their number, for a progress bar."""
+        """Return the (text, done, total) for a progress bar."""
         if learner := self.learner():
             at, last = learner["entry"], learner["of"]
             return f"{self.step}: entry {at:,} of {last:,}", at, last
         return self.waits_for or self.step, 0, 0
 
     def status(self) -> dict[str, Any]:
-        """Return the state as JSON has it, without fields that have no value."""
+        """Return the status for JSON output. Fields without a value are omitted."""
         shown = {
             **summary(self.record, self.view),
             "step": self.step,

@@ -1,4 +1,4 @@
-"""Draw a replacement on a terminal."""
+"""The terminal status view of a replacement."""
 
 from __future__ import annotations
 
@@ -53,7 +53,7 @@ def _steps(status: dict[str, Any]) -> Table:
 
 
 def _marks(names: list[str], following: str | None) -> list[str]:
-    """Mark each step as done, under way or to come; nothing when it is not known (None)."""
+    """Mark each step as done, in progress or pending. The marks are empty if ``following`` is None (unknown)."""
     if following is None:
         return [""] * len(names)
     done = names.index(following) if following else len(names)

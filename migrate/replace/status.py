@@ -1,4 +1,4 @@
-"""Summarise a replacement for every view of it.  Pure."""
+"""Summarize a replacement for all status views. No I/O."""
 
 from __future__ import annotations
 
@@ -14,13 +14,14 @@ STATES = {
     (True, False): "completing",
     (True, True): "complete",
 }
-"""States by whether members are to say their own release, and whether all is done."""
+"""The state name, by whether the replacement is being finalized and whether all steps are done."""
 
 
 def summary(record: ReplaceRecord, view: ClusterView | None) -> dict[str, Any]:
-    """Return the state as JSON; without a view of the cluster only the journal's facts.
+    """Return the status for JSON output. Without a ``view``, it has only what the state file contains.
 
-    exchanges   who ``leaves``, who ``joins``, and what is done ``next``: a word of Act, empty when it is over
+    Each entry of ``exchanges`` has the member that ``leaves``, the member that ``joins``, and the ``next`` step. That
+    step is a value of Act, or "" if the replacement is finished.
     """
     exchanges = [_shown(each, view) for each in record.exchanges if not each.rests]
     is_completed = any(each.completes for each in record.exchanges)
@@ -34,7 +35,7 @@ def summary(record: ReplaceRecord, view: ClusterView | None) -> dict[str, Any]:
 
 
 def name_of(member: MemberView, record: ReplaceRecord, view: ClusterView) -> str:
-    """Return a member's name; while it has not started, the one it will have."""
+    """Return a member's name, or its future name if it has not started yet."""
     places = (each.joins for each in record.exchanges if each.newcomer(view) == member)
     return next((place.name for place in places), member.shown)
 
@@ -54,5 +55,5 @@ def role_of(member: MemberView, view: ClusterView) -> str:
 
 
 def acts(state: str) -> list[str]:
-    """Return the steps for each member, in order; in the end those that joined restart."""
+    """Return the names of the steps for each member, in order. The restart step applies only to finalization."""
     return [each.value for each in Act if state in ("completing", "complete") or each is not Act.RESTART]

@@ -1,6 +1,7 @@
-"""The steps for each member that leaves: when each may be done, and how the cluster shows that it was.
+"""The steps that replace one member, each with its precondition and its completion check.
 
-Pure: the next step follows from the state of the cluster alone, so a killed command goes on when it is given again.
+This module does no I/O. The next step is derived from the cluster's state, so a killed command resumes when it is run
+again.
 """
 
 from __future__ import annotations
@@ -12,11 +13,11 @@ from enum import Enum
 from .view import ClusterView, Exchange, MemberView
 
 IN_STEP = 500
-"""Entries a learner may be behind the leader when it is promoted; etcd itself asks for nine tenths of the log."""
+"""The maximum number of entries by which a learner may lag at promotion. etcd itself requires 90% of the log."""
 
 
 class Act(Enum):
-    """The changes to the cluster, or to the machine of the new member."""
+    """An action on the cluster or on the new member's machine."""
 
     ADD = "add"
     START = "start"
@@ -30,11 +31,12 @@ class Act(Enum):
 
 @dataclass(frozen=True, slots=True)
 class ReplaceStep:
-    """One row of the table.
+    """One step of a replacement.
 
-    is_done   whether the cluster shows that it was done, by us or anybody else
-    obstacle  why it must wait; empty when it may be done now
-    text      its description for people
+    Attributes:
+        is_done: Returns whether the cluster shows that the step was done, by this process or anyone else.
+        obstacle: Returns the reason why the step must wait, or "" if it can run now.
+        text: A human-readable description.
     """
 
     act: Act
@@ -47,7 +49,7 @@ class ReplaceStep:
         return self.text.format(new=exchange.joins.name, old=exchange.old.name)
 
 
-# -- checks ---------------------------------------------------------------------------------------------------------
+# -- completion checks ----------------------------------------------------------------------------------------------
 
 
 def _is_added(view: ClusterView, exchange: Exchange) -> bool:
@@ -120,7 +122,7 @@ def _may_remove(view: ClusterView, exchange: Exchange) -> str:
 
 
 def _may_restart(view: ClusterView, exchange: Exchange) -> str:
-    """Let members restart one at a time, so that the others go on meanwhile."""
+    """Allow only one member to restart at a time, so that the other members keep serving."""
     new = exchange.newcomer(view)
     silent = [each.shown for each in view.members if not each.answers and each is not new]
     return f"{', '.join(silent)} must answer first" if silent else ""
@@ -135,13 +137,13 @@ def _silent(view: ClusterView) -> str:
 
 
 def successor(view: ClusterView, exchange: Exchange) -> MemberView | None:
-    """Return the member that is to lead when the leaver goes: its newcomer, else the voter that is furthest."""
+    """Return the next leader: the new member if it is available, and otherwise the most up-to-date voter."""
     new = exchange.newcomer(view)
     fit = [each for each in view.voters if each.answers and each.id != exchange.leaver]
     return max(fit, key=lambda each: (new is not None and each.id == new.id, each.applied), default=None)
 
 
-# -- the table --------------------------------------------------------------------------------------------------------
+# -- the steps, in order ----------------------------------------------------------------------------------------------
 
 STEPS = (
     ReplaceStep(Act.ADD, _is_added, _may_add, "{new} is added as a learner: it gets all data and has no vote"),
@@ -161,14 +163,15 @@ STEPS = (
 
 
 def next_step(view: ClusterView, exchange: Exchange) -> ReplaceStep | None:
-    """Return the first row that is not done; None when the exchange is over, and the new member serves."""
+    """Return the first step that is not done, or None if the replacement is finished and the new member serves."""
     return next((step for step in STEPS if not step.is_done(view, exchange)), None)
 
 
 def next_exchange(view: ClusterView, exchanges: Iterable[Exchange]) -> Exchange | None:
-    """Return the exchange to go on with, as there is one change at a time; None when all are over.
+    """Return the one replacement to work on next, or None if all are finished.
 
-    One that has begun comes first, then members that are down, and the leader last: so it hands over once.
+    A replacement in progress comes first, followed by members that are down. The leader is last, so that leadership is
+    transferred only once.
     """
     left = [each for each in exchanges if next_step(view, each) is not None]
     return min(left, key=lambda each: _turn(view, each), default=None)

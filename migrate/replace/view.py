@@ -1,4 +1,4 @@
-"""The cluster as it was at one moment, and the members that are to take each other's place.  Pure."""
+"""A point-in-time view of the cluster, and the pairs of members that replace each other. No I/O."""
 
 from __future__ import annotations
 
@@ -6,16 +6,17 @@ from collections.abc import Iterable
 from dataclasses import dataclass
 
 OLDER_RELEASES = ("3.5", "3.6")
-"""Releases that members of ours can show themselves as (--compat-release); they are 3.7."""
+"""The earlier versions that pyetcd members can emulate with --compat-release. Their real version is 3.7."""
 
 
 @dataclass(frozen=True, slots=True)
 class MemberView:
-    """One member of the list, with its status.
+    """One entry of the member list, with its status.
 
-    name     empty until it has started for the first time
-    answers  whether it did, and follows a leader
-    applied  index of its last applied entry
+    Attributes:
+        name: The member's name, which is empty until its first start.
+        answers: Whether the member responded and has a leader.
+        applied: The index of its last applied entry.
     """
 
     id: int
@@ -31,18 +32,18 @@ class MemberView:
 
     @property
     def shown(self) -> str:
-        """The member's name for people: its id while it has none."""
+        """The member's display name, which is its ID if it has no name yet."""
         return self.name or f"{self.id:x}"
 
     @property
     def is_older(self) -> bool:
-        """Whether its release is before 3.7."""
+        """Whether the member reports a version before 3.7."""
         return self.version.rpartition(".")[0] in OLDER_RELEASES
 
 
 @dataclass(frozen=True, slots=True)
 class ClusterView:
-    """The members of a cluster.  ``leader``: id of the one that leads; 0 while none does."""
+    """The members of a cluster. ``leader`` is the leader's ID, or 0 if there is no leader."""
 
     cluster_id: int
     members: tuple[MemberView, ...]
@@ -56,16 +57,16 @@ class ClusterView:
         return next((each for each in self.members if each.id == id), None)
 
     def at(self, peer_urls: Iterable[str]) -> MemberView | None:
-        """Return the member with one of these peer URLs, which no two members share."""
+        """Return the member that has one of these peer URLs. Peer URLs are unique within a cluster."""
         wanted = set(peer_urls)
         return next((each for each in self.members if wanted & set(each.peer_urls)), None)
 
     def has_quorum_without(self, id: int) -> bool:
-        """Return whether the other voters that answer are enough to go on without this one."""
+        """Return whether the responding voters would be a quorum if member ``id`` were removed."""
         return is_quorum(each.answers for each in self.voters if each.id != id)
 
     def has_quorum_with(self, id: int) -> bool:
-        """Return whether the members that answer would still be enough when this learner votes, too."""
+        """Return whether the responding members would be a quorum if learner ``id`` were promoted."""
         return is_quorum(each.answers for each in self.members if not each.is_learner or each.id == id)
 
 
@@ -77,9 +78,9 @@ def is_quorum(answers: Iterable[bool]) -> bool:
 
 @dataclass(frozen=True, slots=True)
 class Place:
-    """The name and addresses of a member; ``listen_urls`` as far as they are known.
+    """The name and URLs of a member. ``listen_urls`` is empty if they are unknown.
 
-    Clients may use addresses that no member list has: the API servers of kubeadm know 127.0.0.1.
+    Clients can use addresses that are not in the member list. For example, kubeadm's API servers use 127.0.0.1.
     """
 
     name: str
@@ -90,13 +91,14 @@ class Place:
 
 @dataclass(frozen=True, slots=True)
 class Exchange:
-    """One member leaves, another one takes its place.
+    """The replacement of one member with another.
 
-    leaver     id of the member that leaves; 0 when it has left
-    old        its name and URLs, for the way back
-    stays      whether the one that joins has been there all along: an exchange undone, or one that never began
-    compared   whether the hashes of the new member were found equal
-    completes  whether the new member is to say its own release in the end
+    Attributes:
+        leaver: The ID of the member that leaves, or 0 if it has already left.
+        old: That member's name and URLs, for a rollback.
+        stays: Whether the joining member was there all along, because the replacement was undone or never started.
+        compared: Whether the new member's hash was verified to match.
+        completes: Whether the new member is to report its real version at the end.
     """
 
     leaver: int
@@ -107,12 +109,12 @@ class Exchange:
     completes: bool = False
 
     def newcomer(self, view: ClusterView) -> MemberView | None:
-        """Return the new member, once it is in the list."""
+        """Return the new member if it is in the member list."""
         return view.at(self.joins.peer_urls)
 
     @property
     def rests(self) -> bool:
-        """Whether no member comes or goes: it is remembered for the way back."""
+        """Whether no member joins or leaves. The pair is kept only so that the direction can be reversed."""
         return self.stays and not self.leaver
 
     def has_left(self, view: ClusterView) -> bool:

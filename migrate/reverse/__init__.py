@@ -1,1 +1,1 @@
-"""Write to another cluster as a client does, and keep it current: the old one after the switch, any with an export."""
+"""Replicate to another cluster through its client API: the old cluster after a cutover, or the target of an export."""

@@ -1,4 +1,4 @@
-"""Write changes of one cluster to another as a client does: within its limits, and never twice."""
+"""Write changes to another cluster through its client API, within its request limits and without duplicates."""
 
 from __future__ import annotations
 
@@ -15,17 +15,17 @@ from .leases import ReverseLeases
 MAX_OPS = 128  # --max-txn-ops of the other cluster
 MAX_BYTES = 1 << 20
 ANSWER_SECONDS = 5.0
-UNANSWERED_SECONDS = 8.0  # etcd gives a request up after 5 s and two election timeouts
+UNANSWERED_SECONDS = 8.0  # etcd abandons a request after 5 s plus two election timeouts
 Changes = Sequence[tuple[bool, bytes]]
 """The changes of one transaction: (deleted, KeyValue)."""
 
 
 def write(cluster: ClusterClient, operations: list[rpc.RequestOp]) -> int:
-    """Write as a client does; return the cluster's revision after it.
+    """Write operations as client transactions, and return the cluster's resulting revision.
 
-    Raises Touched when the cluster is not as we left it; then nothing was written.  Raises Unanswered when it is not
-    known whether it was written: repeated at once it could come twice, the second time after a write in between.  After
-    UNANSWERED_SECONDS etcd has given it up.
+    Raises Touched if the cluster has changed unexpectedly, in which case the failing transaction wrote nothing. Raises
+    Unanswered if the outcome is unknown. An immediate retry could then apply the write twice, the second time after a
+    later write. etcd has abandoned the request after UNANSWERED_SECONDS.
     """
     revision = 0
     for part in parts(operations):
@@ -45,7 +45,7 @@ def write(cluster: ClusterClient, operations: list[rpc.RequestOp]) -> int:
 
 
 def as_left(cluster: ClusterClient) -> list[rpc.Compare]:
-    """Return the condition under which a transaction may be carried out, if there is one."""
+    """Return the identity guard for a transaction, if there is one."""
     condition = cluster.identity.condition()
     return [condition] if condition is not None else []
 
@@ -53,9 +53,9 @@ def as_left(cluster: ClusterClient) -> list[rpc.Compare]:
 def write_joined(
     cluster: ClusterClient, leases: ReverseLeases, changes: Sequence[tuple[int, Changes]]
 ) -> Iterator[int]:
-    """Write several transactions as one, within the limits.  Raises as ``write``.
+    """Write several transactions in merged batches. Raises the same errors as ``write``.
 
-    After each the revision is returned up to which everything is there.
+    After each batch, yields the revision up to which all changes have been written.
     """
     for revision, each in joined(changes):
         operations, needed = as_operations(each)
@@ -65,7 +65,7 @@ def write_joined(
 
 
 def joined(changes: Sequence[tuple[int, Changes]]) -> Iterator[tuple[int, Changes]]:
-    """Join whole transactions as far as the old cluster's limit allows, each under the revision of its last one."""
+    """Merge complete transactions up to the operation limit. Yield each batch with its last revision."""
     together: list[tuple[bool, bytes]] = []
     last = 0
     for revision, each in changes:
@@ -79,16 +79,15 @@ def joined(changes: Sequence[tuple[int, Changes]]) -> Iterator[tuple[int, Change
 
 
 def as_operations(changes: Changes) -> tuple[list[rpc.RequestOp], set[int]]:
-    """Return the operations of a transaction, and the leases they need.
+    """Return the operations of a transaction, and the leases that they need.
 
-    A key that changes twice is there once, as it is at the end: etcd refuses a key twice in one transaction of a
-    client.
+    If a key changes twice, only its last change is kept, because etcd rejects a duplicate key in a client transaction.
     """
     last: dict[bytes, rpc.RequestOp] = {}
     leases: set[int] = set()
     for deleted, body in changes:
         kv = kvpb.KeyValue.FromString(body)
-        last.pop(kv.key, None)  # the order is that of the last changes
+        last.pop(kv.key, None)  # order the keys by their last change
         if deleted:
             last[kv.key] = rpc.RequestOp(request_delete_range=rpc.DeleteRangeRequest(key=kv.key))
         else:
@@ -100,7 +99,7 @@ def as_operations(changes: Changes) -> tuple[list[rpc.RequestOp], set[int]]:
 
 
 def parts(operations: list[rpc.RequestOp]) -> Iterator[list[rpc.RequestOp]]:
-    """Cut operations into as few transactions as the old cluster's limits allow."""
+    """Split operations into as few transactions as the other cluster's limits allow."""
     part: list[rpc.RequestOp] = []
     size = 0
     for operation in operations:

@@ -1,8 +1,8 @@
-"""Keep a cluster that is written to as a client is, such as official etcd, current with a source.
+"""Replicate a source continuously to a target that is written through the client API, such as upstream etcd.
 
-A target restored from the source's snapshot starts in lockstep: its hash at its revision is the source's, and every
-transaction gets the same revision there.  Any other target is compared and mended first: keys, values and leases are
-right then, revisions are its own.
+A target that was restored from the source's snapshot starts in lockstep. Its hash matches the source's, and every
+transaction gets the same revision on both sides. Any other target is reconciled first. Its keys, values and leases then
+match the source, but it has its own revision numbers.
 """
 
 from __future__ import annotations
@@ -49,7 +49,7 @@ REMEDY = "Check the address; with --overwrite this cluster is taken all the same
 
 
 class SourceMember:
-    """Answers for the source the questions that are asked of a member."""
+    """Adapts a source cluster to the ``Original`` interface, which a member normally implements."""
 
     def __init__(self, source: ClusterClient) -> None:
         self.source = source
@@ -66,9 +66,9 @@ class SourceMember:
 
 
 class Export:
-    """Keeps a target current with a source.
+    """Keeps a target in sync with a source.
 
-    ``position``: the source's revision up to which the target has everything; the journal knows it, too.
+    ``position`` is the source revision up to which the target has all changes. It is also saved in the state file.
     """
 
     def __init__(
@@ -86,15 +86,15 @@ class Export:
         self.compact_revision = -1
         self.lag = Lag(self.position)
         self.leases = ReverseLeases(target, self.truth, lambda revision: self.position >= revision, self.troubles)
-        self.foreign_keys = 0  # at the target: no key of ours
+        self.foreign_keys = 0  # number of keys in the target that other clients wrote
         self._way = LockstepWriter(target, self.leases)
         self._session: FollowSession | None = None
         self._work = Supervised("the export", self._follow, self.troubles, on_failure=self._begin_anew)
-        self._repair: Callable[[], object] | None = None  # before the source is followed again
+        self._repair: Callable[[], object] | None = None  # runs before replication resumes
         self._noted = 0.0
 
     def run(self) -> None:
-        """Carry changes over until ``stop``.  Raises MigrateError when the target may not be written to."""
+        """Replicate until ``stop`` is called. Raises MigrateError if the target must not be written to."""
         try:
             self._recognise()
             self._find_place()
@@ -109,12 +109,12 @@ class Export:
         self._note()
 
     def _follow(self) -> None:
-        """Run one watch at one endpoint, from the target's position on."""
+        """Run one watch on one endpoint, starting at the target's position."""
         if self._repair is not None:
             self._repair()
             self._repair = None
         session = self._session = FollowSession(self.source, self, None, self.lag, gapless=False)
-        if not self._work.stopped.is_set():  # else ``stop`` may not have seen this session
+        if not self._work.stopped.is_set():  # ``stop`` may have run before this session existed
             session.run(self._current)
 
     def _current(self) -> None:
@@ -123,16 +123,16 @@ class Export:
             self._note()
 
     def _begin_anew(self, problem: Exception) -> float:
-        """Find the target's position anew, because an answer may be lost.
+        """Schedule a new search for the target's position, because a response may have been lost.
 
-        Returns the seconds after which nothing of ours can arrive there any more.
+        Returns the seconds to wait until no earlier write can still be applied.
         """
         if isinstance(problem, (SourceCompacted, Diverged)):
             self._repair = self._mend
         elif self._repair is None:
             self._repair = self._find_place
         for cluster in (self.source, self.target):
-            cluster.identity.doubt()  # as in the reverse mirror
+            cluster.identity.doubt()  # the error may have come from a different cluster
             cluster.next_endpoint(cluster.endpoint)
         self.leases.forget()
         may_arrive = isinstance(problem, Unanswered) or not isinstance(problem, FORESEEN)
@@ -156,12 +156,12 @@ class Export:
             shown |= {"last_error": self.troubles.last, "last_error_at": self.troubles.last_at}
         return {**shown, "not_carried": list(CANNOT)}
 
-    # -- which clusters they are -------------------------------------------------------------------------------------
+    # -- cluster identity --------------------------------------------------------------------------------------------
 
     def _recognise(self) -> None:
-        """Check both clusters before anything is written.  Raises WrongCluster.
+        """Verify both clusters before anything is written. Raises WrongCluster.
 
-        A target that was never written to is only read until ``_find_place`` takes it.
+        A target that has never been written to is only read until ``_find_place`` adopts it.
         """
         source = ClusterIdentity(self.source, self.journal, "source", lambda cluster: None, lambda: REMEDY)
         if not (self.position or self.journal.get("target")):
@@ -187,10 +187,10 @@ class Export:
             return None
         return equal_hashes(cluster, self.source.only(self.source.endpoint, self.source.patience), self.position)
 
-    # -- where to begin ----------------------------------------------------------------------------------------------
+    # -- starting position -------------------------------------------------------------------------------------------
 
     def _find_place(self) -> None:
-        """Find the target's position: in lockstep its revision, if its hash agrees."""
+        """Find the target's position. In lockstep, this is the target's revision if its hash matches."""
         there = self.target.revision()
         if self.lockstep and there == self.position:
             return
@@ -218,25 +218,25 @@ class Export:
 
     def _mend(self) -> None:
         self.lockstep = False
-        self.target.identity.doubt()  # keys are deleted: it has to prove once more who it is
+        self.target.identity.doubt()  # verify the target again, because reconciling deletes keys
         self.foreign_keys = 0
         self.position = reconcile(self.target, self.truth, self.leases, self._spares)
         self._note()
 
     def _spares(self, kv: Any, only_there: bool) -> bool:
-        """Return whether a key stays: another client's does, unless it may be overwritten."""
+        """Return whether to keep a key. Another client's key is kept unless --overwrite is set."""
         foreign = only_there and not self.overwrite and self.target.identity.is_foreign(kv)
         self.foreign_keys += foreign
         return foreign
 
-    # -- what the session and the hashes see: the target as a mirror -------------------------------------------------
+    # -- the target as a Replica, for the watch session and the hash comparison --------------------------------------
 
     @property
     def revision(self) -> int:
         return self.position
 
     def mirror(self, requests: Sequence[bytes]) -> list[str]:
-        """Write the source's transactions: one there for one here in lockstep, else several at once."""
+        """Write the source's transactions, one for one in lockstep and otherwise in merged batches."""
         decoded = [mirror.MirrorRequest.FromString(body) for body in requests]
         changes: list[tuple[int, Changes]] = [
             (r.revision, [(event.type == DELETE, event.kv.SerializeToString()) for event in r.events]) for r in decoded
@@ -256,10 +256,10 @@ class Export:
         self.compact_revision = revision
         compact(self.target, revision)
 
-    # -- inside ------------------------------------------------------------------------------------------------------
+    # -- internals ---------------------------------------------------------------------------------------------------
 
     def _write_in_lockstep(self, changes: list[tuple[int, Changes]]) -> list[tuple[int, Changes]]:
-        """Write until the revisions begin to differ; return the changes that are left then."""
+        """Write transactions until the revisions diverge, and return the changes that remain."""
         for done, (revision, got) in enumerate(self._way.carry(changes), start=1):
             self.position = revision
             if got != revision:
@@ -273,7 +273,7 @@ class Export:
             follow_compaction(self.source, self)
 
     def _note(self) -> None:
-        """Note the position; the target shows it, too, so a disk that does not take the note holds up nothing."""
+        """Save the position. A failed write blocks nothing, because the position can be recovered from the target."""
         self._noted = time.monotonic()
         facts = {"position": self.position, "lockstep": self.lockstep}
         facts |= {**self.source.identity.record(), **self.target.identity.record()}

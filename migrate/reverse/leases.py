@@ -1,4 +1,4 @@
-"""Copy leases of this member to the old cluster: same ids, renewed there as long as they live here."""
+"""Replicate this member's leases to the old cluster with the same IDs, and renew them while they exist here."""
 
 from __future__ import annotations
 
@@ -18,15 +18,15 @@ from pyetcd.source.troubles import Troubles
 from ..member import Original
 
 ROUND_SECONDS = 0.5
-RENEW_SHARE = 3  # a lease is renewed this many times in its TTL
-LOST_TTL = 60  # for a lease that has ended here between a put and its copy
+RENEW_SHARE = 3  # number of renewals per TTL
+LOST_TTL = 60  # the TTL for a lease that ended here before its put was replicated
 
 
 class ReverseLeases:
-    """Copies leases to the other cluster on a thread of its own; ``have`` may be called from another.
+    """Replicates leases to the other cluster on its own thread. Another thread may call ``have``.
 
-    ``has``: whether the old cluster has all changes up to a revision of this member.  ``spared``: a lease there that is
-    no copy of one here.
+    ``has`` returns whether the old cluster has all changes up to one of this member's revisions. ``spared`` is a lease
+    in the old cluster that is not a replica and must be left alone.
     """
 
     def __init__(
@@ -43,7 +43,7 @@ class ReverseLeases:
         self.spared = spared
         self.known: set[int] | None = None  # ids in the old cluster
         self._renewed: dict[int, float] = {}
-        self._ttl: dict[int, int] = {}  # granted seconds, also of leases that have ended here
+        self._ttl: dict[int, int] = {}  # granted TTLs, including those of leases that have ended here
         self._lock = threading.Lock()
         work = "leases of the other cluster", self._round, troubles
         self._work = Supervised(*work, every=ROUND_SECONDS, on_failure=self._begin_anew)
@@ -55,7 +55,7 @@ class ReverseLeases:
         self._work.stop()
 
     def have(self, ids: Iterable[int]) -> None:
-        """Grant these leases in the old cluster, unless it has them.  Raises grpc.RpcError, SourceLost."""
+        """Grant these leases in the old cluster if they are missing. Raises grpc.RpcError or SourceLost."""
         with self._lock:
             if self.known is None:
                 self.known = self._there()
@@ -66,7 +66,7 @@ class ReverseLeases:
                     self._grant(lease, here.get(lease, LOST_TTL))
 
     def have_all(self) -> None:
-        """Grant every lease of this member there, also those without a key.  Raises like ``have``."""
+        """Grant all of this member's leases in the old cluster, including those without keys. Raises like ``have``."""
         self.forget()
         self.have(self.original.leases())
 
@@ -75,17 +75,17 @@ class ReverseLeases:
         return AGAIN_SECONDS
 
     def forget(self) -> None:
-        """Ask the old cluster for its leases before the next use: it may have other ones than it is thought to have."""
+        """Discard the cached list of the old cluster's leases, which may be out of date."""
         with self._lock:
             self.known = None
 
     def _round(self) -> None:
-        """Copy grants, renewals and ends.
+        """Replicate grants, renewals and revocations.
 
-        Renewals come before everything that may take long: a lease must not end there by itself.
+        Renewals run before any slow step, because a lease must not expire in the old cluster on its own.
         """
         here = self.original.leases()
-        revision = self.original.revision  # every change that names a lease which has ended by now is at or before it
+        revision = self.original.revision  # covers every change that refers to a lease that has ended by now
         with self._lock:
             there = self.known = self._there()
             for lease in here.keys() - there:
@@ -109,7 +109,7 @@ class ReverseLeases:
         self.known.add(lease)
 
     def _end(self, leases: list[int]) -> None:
-        """Revoke leases that have ended here once they have no keys: those go with the changes."""
+        """Revoke leases that have ended here, once the replicated changes have deleted all their keys."""
         empty = [each.ID for each in describe_leases(self.source, leases, keys=True) if not each.keys]
         with self._lock:
             self.known = None
@@ -121,7 +121,7 @@ class ReverseLeases:
                     raise
 
     def _renew(self, here: dict[int, int], there: set[int]) -> None:
-        """Renew all leases, also those that have ended here: their keys must go with the changes, in their order."""
+        """Renew all leases, even those that have ended here, so that only the replicated changes delete their keys."""
         self._ttl = {lease: here.get(lease, self._ttl.get(lease, 1)) for lease in there}
         now = time.monotonic()
         due = [
@@ -134,12 +134,12 @@ class ReverseLeases:
 
 
 def lease_of(claim: dict[str, Any] | None) -> int:
-    """Return the id of the lease by which the holder of a claim shows that it lives; 0 without a claim."""
+    """Return the ID of the lease that shows that a claim's holder is alive, or 0 if there is no claim."""
     return int(claim["id"], 16) >> 1 if claim else 0
 
 
 def renew(source: ClusterClient, ids: list[int], timeout: float = 10.0) -> None:
-    """Give leases their full time again.  Raises grpc.RpcError, also when one of them has ended and is not gone yet."""
+    """Renew leases. Raises grpc.RpcError, including when a lease has expired but has not been revoked yet."""
     if ids:
         requests = (rpc.LeaseKeepAliveRequest(ID=lease).SerializeToString() for lease in ids)
         deque(source.stream(KEEP_ALIVE, requests, timeout=timeout), 0)

@@ -1,13 +1,13 @@
-"""Write one transaction in the other cluster for one of ours, several at a time, so that both number them alike.
+"""Pipeline transactions to the other cluster one for one, so that both clusters have the same revision numbers.
 
-One after the other they would be as slow as the other cluster's disk, which syncs once for each; together they share a
-sync.  etcd may carry them out in another order than they were sent in, so each one asks first whether the one before it
-is there, by a key which that one has changed, and changes nothing when it is not.  Thus the ones that were written are
-always the first ones, and the others are sent again.  How many go together follows from how many came through before: a
-leader keeps the order of most, a follower that of two or three.
+Sequential writes would be limited by the other cluster's disk, which syncs once per transaction. Pipelined transactions
+share a sync. etcd can apply them out of order, so each transaction is guarded by a key that its predecessor changed,
+and it does nothing if the guard fails. The transactions that succeed are therefore always a prefix, and the rest are
+sent again. The window size adapts to how many succeeded. A leader preserves the order of most transactions, and a
+follower preserves the order of two or three.
 
-The connection may lead to another cluster from one of them to the next.  That a key is gone is true in most clusters,
-so that question comes with another one, for a change that only this one has.
+The connection can switch to a different cluster between two transactions. A guard that a key is absent would hold in
+most clusters, so it is combined with a guard on a change that only this cluster has.
 """
 
 from __future__ import annotations
@@ -24,15 +24,15 @@ from pyetcd.source.errors import Unanswered
 from .client_writes import ANSWER_SECONDS, MAX_BYTES, MAX_OPS, Changes, as_left, as_operations, write
 from .leases import ReverseLeases
 
-MOST = 64  # transactions on their way
+MOST = 64  # maximum number of transactions in flight
 Guards = list[rpc.Compare]
-"""Comparisons that have to be true for a transaction to be carried out."""
+"""The comparisons that must hold for a transaction to be applied."""
 
 
 class Step(NamedTuple):
-    """The operations for one of our transactions.
+    """The operations of one of this member's transactions.
 
-    ``atomic``: they fit into one transaction there, in which no key changes twice.
+    ``atomic`` means that they fit in one transaction of the other cluster, and that no key changes twice.
     """
 
     revision: int
@@ -42,7 +42,7 @@ class Step(NamedTuple):
 
 
 class LockstepWriter:
-    """Writes to one cluster.  ``together``: how many transactions may be under way."""
+    """Writes transactions to one cluster. ``together`` is the current limit on transactions in flight."""
 
     def __init__(self, cluster: ClusterClient, leases: ReverseLeases) -> None:
         self.cluster = cluster
@@ -50,11 +50,11 @@ class LockstepWriter:
         self.together = 1
 
     def carry(self, changes: Iterable[tuple[int, Changes]]) -> Iterator[tuple[int, int]]:
-        """Write all changes; return each transaction's revision here and there, in order.
+        """Write all changes, and yield each transaction's revision here and in the other cluster, in order.
 
-        As long as no other client writes there and each fits into one transaction, the two are the same.  Raises
-        grpc.RpcError, SourceLost, and Unanswered as ``write`` does; transactions written before that have been
-        returned.
+        The two revisions are equal as long as no other client writes to the cluster and no transaction has to be split.
+        Raises grpc.RpcError, SourceLost, or Unanswered as ``write`` does. The transactions that were written before the
+        error have already been yielded.
         """
         waiting = deque(step_of(revision, each) for revision, each in changes)
         while waiting:
@@ -86,7 +86,7 @@ def step_of(revision: int, changes: Changes) -> Step:
 
 
 def next_window(waiting: Iterable[Step], most: int, left: Guards) -> list[tuple[Step, Guards]]:
-    """Return the steps that may be under way together, each with its guards; ``left``: those of the first one."""
+    """Return the steps that can be in flight together, each with its guards. ``left`` guards the first step."""
     window: list[tuple[Step, Guards]] = []
     trail = Trail(left)
     guards: Guards | None = left
@@ -101,18 +101,18 @@ def next_window(waiting: Iterable[Step], most: int, left: Guards) -> list[tuple[
 
 
 class Trail:
-    """The changes that the steps of a window leave behind; ``left``: the comparisons that are true before the first."""
+    """Tracks the changes that the steps of a window make. ``left`` holds before the first step."""
 
     def __init__(self, left: Guards) -> None:
         self._names_the_cluster = bool(left)
-        self._changes = {each.key: each for each in left}  # that still stand
+        self._changes = {each.key: each for each in left}  # guards that still hold
         self._touched: set[bytes] = set()
 
     def after(self, step: Step) -> Guards | None:
-        """Return comparisons that are true once the step is there, were not before, and are in no other cluster.
+        """Return guards that hold only after this step, and only in this cluster, or None if there are no such guards.
 
-        None when there are none.  A deleted key tells only when nothing else in the window has touched it: else it may
-        not have been there yet.
+        A deleted key is usable only if no earlier step in the window touched it. Otherwise the key could be absent
+        because it has not been created yet.
         """
         keys = list(map(key_of, step.operations))
         gone = next((key for key in keys if key not in self._touched), None)
@@ -134,7 +134,7 @@ def _last_changed(key: bytes, revision: int) -> rpc.Compare:
 
 
 def is_put(operation: rpc.RequestOp) -> bool:
-    """Return whether an operation puts a key; else it deletes one."""
+    """Return whether an operation is a put, as opposed to a delete."""
     return operation.HasField("request_put")
 
 
@@ -144,10 +144,10 @@ def key_of(operation: rpc.RequestOp) -> bytes:
 
 
 def _write_together(cluster: ClusterClient, window: Sequence[tuple[Step, Guards]]) -> Iterator[int]:
-    """Return the revisions of the transactions that were written.
+    """Pipeline a window of transactions, and yield the revisions of those that were written.
 
-    Raises the error of the first other one, after all have ended; Unanswered comes first, because a write that may
-    still happen must not meet the next attempt.
+    After all requests have finished, raises the first error. Unanswered takes priority, because a write that may still
+    be applied must not overlap with the next attempt.
     """
     requests = [rpc.TxnRequest(success=step.operations, compare=guards) for step, guards in window]
     answers = cluster.together(TXN, requests, rpc.TxnResponse.FromString, ANSWER_SECONDS)

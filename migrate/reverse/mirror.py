@@ -1,9 +1,9 @@
-"""Keep the old cluster current after the switch, so that there is a way back.
+"""Reverse replication keeps the old cluster in sync after the cutover, so that a rollback is possible.
 
-The reverse mirror writes as any client, one transaction there for one here.  As long as no other client writes there
-and no transaction has to be cut or joined, revisions and versions come out the same (``lockstep``), and a rollback
-needs no new copy.  Values, deletes and leases are right in any case: a change repeated after a lost answer changes
-nothing.
+It writes through the client API, with one transaction there for each transaction here. As long as no other client
+writes to the old cluster and no transaction is split or merged, both clusters have the same revisions and versions
+(``lockstep``), and a rollback needs no new copy. Values, deletions and leases are correct in either case, because
+repeating a change after a lost response has no further effect on them.
 """
 
 from __future__ import annotations
@@ -33,9 +33,9 @@ from .lockstep import LockstepWriter
 from .reconcile import reconcile
 
 BATCH = 200  # revisions read at a time
-JOIN_BEHIND = 2000  # this far behind and not soon there, being current is worth more than being in lockstep
+JOIN_BEHIND = 2000  # above this lag, catching up takes priority over lockstep unless the lag will clear soon
 TREND_SECONDS = 10.0
-SOON = 6  # times TREND_SECONDS
+SOON = 6  # "soon" as a multiple of TREND_SECONDS
 IDLE_SECONDS = 0.02
 NOTE_SECONDS = 1.0
 REPLACED = "replaced.jsonl"
@@ -43,9 +43,9 @@ FOREIGN = "its revision is not what this mirror made it"
 
 
 class Reverse:
-    """Keeps the old cluster current with this member.
+    """Keeps the old cluster in sync with this member.
 
-    ``position``: the revision of this member up to which the old cluster has everything.
+    ``position`` is this member's revision up to which the old cluster has all changes.
     """
 
     def __init__(self, source: ClusterClient, member: FencedMember, journal: Journal, troubles: Troubles) -> None:
@@ -57,22 +57,22 @@ class Reverse:
         self.position: int = journal.get("reverse_at")
         self.lockstep: bool = journal.get("lockstep", False)
         self.foreign_writes: int = journal.get("foreign_writes", 0)
-        self.unmended: bool = journal.get("unmended", False)  # a comparison was begun and not finished
+        self.unmended: bool = journal.get("unmended", False)  # whether a reconciliation was started and not finished
         spared = lease_of(journal.get("claim"))
         self.leases = ReverseLeases(source, member, lambda revision: self.position >= revision, troubles, spared)
         self._way = LockstepWriter(source, self.leases)
         self._work = Supervised("the reverse mirror", self._step, troubles, on_failure=self._begin_anew)
         self._has_begun = False
         self._noted = 0.0
-        self._trend = 0.0, 0  # when the lag was measured, and its revisions
-        self._compacted = -1  # as far as this mirror knows
+        self._trend = 0.0, 0  # the time of the last lag measurement, and the lag in revisions
+        self._compacted = -1  # the old cluster's last known compact revision
 
     def start(self) -> None:
         self._work.start()
         self.leases.start()
 
     def stop(self) -> None:
-        """End after the transaction under way, and note the position.  Raises MigrateError when it does not end."""
+        """Stop after the current transaction and save the position. Raises MigrateError if the thread does not stop."""
         self._work.stop()
         self.leases.stop()
         if not self._work.has_ended(30):
@@ -81,15 +81,15 @@ class Reverse:
 
     @property
     def lag(self) -> int:
-        """The revisions that the old cluster is behind."""
+        """The number of revisions by which the old cluster lags."""
         return self.member.revision - self.position
 
     @property
     def last_error(self) -> str:
-        """The reason why it stands still; empty when it does not."""
+        """The reason why reverse replication is stalled, or "" if it is not stalled."""
         return self._work.stands_still
 
-    # -- the loop ----------------------------------------------------------------------------------------------------
+    # -- replication loop --------------------------------------------------------------------------------------------
 
     def _begin(self) -> None:
         self.source.to_the_leader()
@@ -98,19 +98,19 @@ class Reverse:
         self._has_begun = True
 
     def _begin_anew(self, problem: Exception) -> float:
-        """Find the old cluster's position anew, because an answer may be lost.
+        """Schedule a new search for the old cluster's position, because a response may have been lost.
 
-        Returns the seconds after which nothing of ours can arrive there any more.
+        Returns the seconds to wait until no earlier write can still be applied.
         """
         self._has_begun = False
-        self.source.identity.doubt()  # who has refused this may be another cluster by now: its revision says nothing
+        self.source.identity.doubt()  # the error may have come from a different cluster, whose revision is irrelevant
         self.leases.forget()
         self.source.next_endpoint(self.source.endpoint)
         may_arrive = isinstance(problem, Unanswered) or not isinstance(problem, FORESEEN)
         return UNANSWERED_SECONDS if may_arrive else AGAIN_SECONDS
 
     def _find_place(self) -> None:
-        """Find the old cluster's position: in lockstep its revision, if its hash agrees."""
+        """Find the old cluster's position. In lockstep, this is its revision if its hash matches."""
         if self.unmended:
             self._reconcile("that was begun and not finished")
         if not self.lockstep:
@@ -127,9 +127,9 @@ class Reverse:
             self._reconcile_after(there - self.position)
 
     def shares_history(self, cluster: ClusterClient) -> bool | None:
-        """Return whether a cluster has the history this mirror made, also when others have written there since.
+        """Return whether a cluster has the replicated history, even if other clients have written to it since.
 
-        None out of lockstep: then only the changes that are known there tell (source/identity.py).
+        Returns None when not in lockstep. Only the known changes can identify the cluster then (source/identity.py).
         """
         if not self.lockstep:
             return None
@@ -140,9 +140,9 @@ class Reverse:
         return False
 
     def follow_compaction(self) -> None:
-        """Compact the old cluster as this member is: so hashes can be compared, and it does not grow for ever.
+        """Replicate compactions, so that the hashes stay comparable and the old cluster does not grow without limit.
 
-        Out of lockstep its revisions are others.  Raises grpc.RpcError, SourceLost.
+        This does nothing when not in lockstep, because the revisions differ. Raises grpc.RpcError or SourceLost.
         """
         wanted = self.member.compact_revision
         if self.lockstep and self._compacted < wanted <= self.position:
@@ -171,9 +171,10 @@ class Reverse:
             self._carry_joined(changes)
 
     def _falls_behind(self) -> bool:
-        """Return whether the lag is large and does not shrink soon.
+        """Return whether the lag is large and will not clear soon.
 
-        It is compared every TREND_SECONDS of work: an outage before that says nothing.
+        The lag is compared after every TREND_SECONDS of replication, so that an earlier outage does not affect the
+        trend.
         """
         now, lag, (since, before) = time.monotonic(), self.lag, self._trend
         if now - since < TREND_SECONDS:
@@ -183,7 +184,7 @@ class Reverse:
 
     def _carry_in_lockstep(self, changes: Sequence[tuple[int, Changes]]) -> None:
         for revision, got in self._way.carry(changes):
-            if got != revision:  # before the two are compared at this revision
+            if got != revision:  # leave lockstep before the hashes can be compared at this revision
                 self._leave_lockstep(got - revision)
             self.position = revision
             if not self.lockstep:
@@ -205,7 +206,7 @@ class Reverse:
             self._note()
 
     def _reconcile_after(self, foreign: int) -> None:
-        """Compare everything, because another client has written an unknown change there."""
+        """Reconcile all keys, because another client has made an unknown change in the old cluster."""
         self._leave_lockstep(foreign)
         self._reconcile(FOREIGN)
 
@@ -214,13 +215,13 @@ class Reverse:
         self._leave_lockstep(0)
         self.unmended = True
         self._note()
-        self.source.identity.doubt()  # keys are deleted: it has to prove once more who it is
+        self.source.identity.doubt()  # verify the cluster again, because reconciling deletes keys
         self.position = reconcile(self.source, self.member, self.leases, self._replaces)
         self.unmended = False
         self._note()
 
     def _replaces(self, kv: Any, _: bool) -> bool:
-        """Keep a copy of a key that another client has written there: that write was acknowledged."""
+        """Save a copy of another client's key before it is replaced, because that write was acknowledged."""
         if self.source.identity.is_foreign(kv):
             fields = {"revision": kv.mod_revision, "lease": kv.lease}
             fields |= {"key": b64encode(kv.key).decode(), "value": b64encode(kv.value).decode()}
@@ -228,7 +229,7 @@ class Reverse:
         return False
 
     def _note(self) -> None:
-        """Note the position if it is new; the old cluster shows it, too: a disk that takes no note holds up nothing."""
+        """Save the position if it changed. A failed write blocks nothing, because the old cluster also shows it."""
         self._noted = time.monotonic()
         facts = {"reverse_at": self.position, "lockstep": self.lockstep, "foreign_writes": self.foreign_writes}
         facts |= {"unmended": self.unmended, **self.source.identity.record()}
@@ -236,7 +237,7 @@ class Reverse:
             self.troubles.attempt(JOURNAL, lambda: self.journal.note(**facts))
 
     def status(self) -> dict[str, Any]:
-        """Return position and lag; while this stands still it is not known whether the old cluster is in lockstep."""
+        """Return the position and the lag. While replication is stalled, lockstep is unknown and reported as false."""
         problem = self.last_error
         lockstep = self.lockstep and not problem
         shown = {"position": self.position, "lag_revisions": self.lag, "lockstep": lockstep}

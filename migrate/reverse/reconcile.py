@@ -1,4 +1,4 @@
-"""Mend the old cluster when the reverse mirror cannot go on change by change: compare all, write the differences."""
+"""Reconcile the old cluster by comparing all keys, when incremental replication cannot continue."""
 
 from __future__ import annotations
 
@@ -17,11 +17,11 @@ from .leases import ReverseLeases
 def reconcile(
     cluster: ClusterClient, original: Original, leases: ReverseLeases, spared: Callable[[Any, bool], bool]
 ) -> int:
-    """Make the old cluster hold the keys of this member at its present revision, which is returned.
+    """Make the old cluster's keys match this member's current revision, and return that revision.
 
-    ``spared`` gets each KeyValue there that is not as it is here, and whether the key is only there, before it is
-    replaced or deleted; it returns whether the key is to stay.  Raises grpc.RpcError, SourceLost, and Compacted when
-    this member compacts meanwhile.
+    ``spared`` is called before a differing key is replaced or deleted. It receives the KeyValue and whether the key
+    exists only in the old cluster, and it returns whether to keep the key. Raises grpc.RpcError or SourceLost, or
+    Compacted if this member compacts the revision during the comparison.
     """
     revision = original.revision
     start: bytes | None = b"\0"
@@ -39,7 +39,7 @@ def reconcile(
 def _differences(
     there: Any, here: Any, leases: ReverseLeases, spared: Callable[[Any, bool], bool]
 ) -> list[rpc.RequestOp]:
-    """Return the operations that make one page there like the one here."""
+    """Return the operations that make one page of the old cluster match the same page of this member."""
     wanted = {kv.key: (kv.value, kv.lease) for kv in here}
     leases.have({lease for _, lease in wanted.values() if lease})
     operations = []

@@ -1,1 +1,1 @@
-"""Switch the writes, here and back: conditions before it, and the fence that keeps writers away."""
+"""Cutover and rollback, with their preconditions and the fences that block writes to the source."""

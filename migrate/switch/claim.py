@@ -1,8 +1,9 @@
-"""Claim the source: of all migrations of a cluster one may take its writes, and this key says which.
+"""The claim: a key in the source that acts as a migration lock, so that only one migration can cut over.
 
-It is an ordinary key, written before the fence, so the mirror gets it as it gets every other one: hashes compare,
-revisions stay the same, and the reverse mirror finds both clusters alike.  Its name has the cluster's id: a copy of the
-key elsewhere claims nothing.  It stays as long as this member takes the writes, and for good when the old cluster does.
+The claim is an ordinary key that is written before the fence, so it is replicated like any other key. The hashes and
+revisions stay equal, and reverse replication finds the two clusters identical. The key's name contains the cluster ID,
+so a copy of the key in another cluster has no effect. The claim stays while this member accepts writes. After the
+migration is complete, it stays in the old cluster permanently.
 """
 
 from __future__ import annotations
@@ -24,18 +25,18 @@ from ..journal import Journal
 from ..member import FencedMember
 
 PREFIX = b"pyetcd/migrate/claim/"
-ARRIVES_SECONDS = 8.0  # after this etcd has given up a request that it did not answer
+ARRIVES_SECONDS = 8.0  # after this time, etcd has abandoned a request that got no response
 
 
 class Claim:
-    """The claim of this migration on ``source``; the journal has it as long as it may stand there."""
+    """This migration's claim on ``source``. The state file records the claim for as long as it may exist there."""
 
     def __init__(self, source: ClusterClient, journal: Journal, name: str, serves: Sequence[str]) -> None:
         self.source = source
         self.journal = journal
         self._holder = {"name": name, "address": ",".join(serves)}
-        self._may_arrive = 0.0  # until then
-        self._drawn: list[str] = []  # by this process: the mirror may still have one that was taken back
+        self._may_arrive = 0.0  # the time until which an unacknowledged claim may still be applied
+        self._drawn: list[str] = []  # this process's claim IDs, because the mirror may still have a released claim
 
     @property
     def key(self) -> bytes:
@@ -43,15 +44,15 @@ class Claim:
         return PREFIX + str(known.get("id", "")).encode()
 
     def draw(self) -> dict[str, Any]:
-        """Return a new claim for each attempt.
+        """Generate a new claim for each attempt.
 
-        A copied directory has the same journal, and must not have the same claim.
+        A copied data directory has the same state file, and it must not use the same claim.
         """
         self._drawn.append(secrets.token_hex(8))
         return {"id": self._drawn[-1], **self._holder, "since": round(time.time(), 3)}
 
     def take(self) -> None:
-        """Claim the source as the journal says.  Raises MigrateError when another migration has, and names it."""
+        """Write the claim from the state file to the source. Raises MigrateError, naming any other holder."""
         self.source.identity.make_sure()
         value = self._value()
         request = rpc.TxnRequest(compare=[self._unchanged(0)])
@@ -68,13 +69,13 @@ class Claim:
             raise MigrateError(refusal(found) if found else "another migration is just giving its claim up: try again")
 
     def check(self, member: FencedMember) -> None:
-        """Check that the claim still stands, as the mirror of the fenced source has it.  Raises MigrateError."""
+        """Check that the mirror of the fenced source still has this migration's claim. Raises MigrateError."""
         found = self._mirrored(member)
         if found is None or found.value != self._value():
             raise MigrateError("the claim on the source was taken away")
 
     def of_another(self, member: FencedMember) -> kvpb.KeyValue | None:
-        """Return the claim of another migration, as the mirror has it."""
+        """Return another migration's claim if the mirror has one."""
         found = self._mirrored(member)
         return None if found is None or any(each.encode() in found.value for each in self._drawn) else found
 
@@ -82,22 +83,22 @@ class Claim:
         return next(iter(rpc.RangeResponse.FromString(member.range(rpc.RangeRequest(key=self.key))).kvs), None)
 
     def stands_at(self, cluster: ClusterClient) -> bool | None:
-        """Return True where the claim proves that this cluster is the source.
+        """Return True if ``cluster`` has this migration's claim, which proves that it is the source.
 
-        None where the claim is not there, which proves nothing.
+        Otherwise return None, because a missing claim proves nothing.
         """
         found = self._found_at(cluster)
         return True if found is not None and found.value == self._value() else None
 
     def release(self) -> None:
-        """Delete the claim; another migration's stays.  Raises Unanswered while ours may still arrive there."""
+        """Delete this migration's claim, but no other. Raises Unanswered while the claim may still be applied."""
         if self.journal.get("claim") is None:
             return
         found = self._found_at(self.source)
         if found is not None and found.value == self._value():
             request = rpc.TxnRequest(compare=[self._unchanged(found.mod_revision)])
             request.success.add().request_delete_range.key = self.key
-            request.failure.add().request_range.key = self.key  # the form that other stores know, too
+            request.failure.add().request_range.key = self.key  # other implementations also support this form
             self.source.call(TXN, request, rpc.TxnResponse.FromString)
         elif time.monotonic() < self._may_arrive:
             raise Unanswered("the claim was not answered, and may still arrive")
@@ -113,7 +114,7 @@ class Claim:
 
 
 def refusal(claim: kvpb.KeyValue) -> str:
-    """Say who holds the source, and how to take it over."""
+    """Return an error message that names the holder of a claim and explains how to remove the claim."""
     return (
         f"the cluster is claimed by {_holder(claim.value)}. Only one migration may take its writes. "
         f"Should that one be gone for good, take its claim away: etcdctl del {claim.key.decode()}"

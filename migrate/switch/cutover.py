@@ -1,7 +1,7 @@
-"""Switch the writes to this member: fence the source, drain it, compare, open the mirror.
+"""The cutover: fence the source, wait for the mirror to catch up, compare the two, and let the mirror accept writes.
 
-Until the journal says ``reversing`` everything can be undone, and is: by an error, by the clock, or by the next start
-after a crash.  It says so before the first write is let in here.
+Until the state file says ``reversing``, the cutover is undone by an error, by a timeout, or by the next start after a
+crash. That state is written before this member accepts its first write.
 """
 
 from __future__ import annotations
@@ -27,15 +27,15 @@ from .terms import Terms
 
 POLL_SECONDS = 0.005
 HASH_SECONDS = 0.25
-"""Hashes that take longer than this are compared before the pause and after it."""
-ENDED_SECONDS = 1.0  # the TTL that leases.py gives to one without time left
-LAST_SECONDS = 5.0  # more than a lease in its last second takes to be gone
+"""If hashing takes longer than this, the hashes are compared before and after the write pause instead of during it."""
+ENDED_SECONDS = 1.0  # the remaining TTL that leases.py reports for a lease with no time left
+LAST_SECONDS = 5.0  # longer than a lease in its last second takes to be revoked
 SOON_SECONDS = 30.0
-"""Leases that end earlier get their full time at the source, so that none ends there before the reverse mirror runs."""
+"""Leases that expire sooner than this are renewed at the source, so that they last until reverse replication starts."""
 
 
 class Cutover:
-    """One attempt, behind ``fence``."""
+    """One cutover attempt that uses ``fence``."""
 
     def __init__(self, replication: Replication, terms: Terms, fence: Fence) -> None:
         self.replication = replication
@@ -49,7 +49,7 @@ class Cutover:
         self.log = replication.log
 
     def run(self) -> dict[str, Any]:
-        """Switch, and return the report.  Raises MigrateError, and then everything is as it was."""
+        """Cut over and return the report. Raises MigrateError, in which case the cutover has been undone."""
         self._lower_the_last_fence()
         self.users.refresh()
         self._began = 0.0
@@ -62,10 +62,10 @@ class Cutover:
             self._let_leases_end()
             self.fence.prepare()
             self._began = time.monotonic()
-            self._allow(self.terms.max_pause / 4)  # one answer that does not come may not use up the pause
+            self._allow(self.terms.max_pause / 4)  # one lost response must not use up the entire pause
             self.fence.raise_()
             report, remaining = self._switch()
-        except Exception as error:  # whatever it was, clients are waiting
+        except Exception as error:  # undo after any error, because clients are waiting
             self._allow(PATIENCE)
             spent = f" after {self._pause_ms()} ms" if self._began else ""
             self.replication.undo_cutover()
@@ -80,19 +80,19 @@ class Cutover:
         return {**self._confirm(report), "old_cluster": self.replication.fence.way_in()}
 
     def _allow(self, seconds: float) -> None:
-        """Give one call this long, unless the process is about to end."""
+        """Set the timeout of requests to the source. The timeout is shorter if the process is shutting down."""
         self.source.patience = seconds
         self.replication.lock.hurry(self.source)
 
     def _lower_the_last_fence(self) -> None:
-        """Take down the fence of the last switch: the journal has room for the way back of one."""
+        """Lower the fence of the previous attempt, because the state file can record how to undo only one fence."""
         self.replication.fence.lower_soon()
         if self.journal.get("fence") is not None or self.journal.get("claim") is not None:
             why = self.replication.troubles.why(FENCE)
             raise MigrateError(f"the fence of the last switch still stands: {why}")
 
     def _hash_early(self) -> dict[str, Any]:
-        """Compare the hashes before the fence, to know how long it takes.  Raises MigrateError when they differ."""
+        """Compare the hashes before fencing, to measure how long that takes. Raises MigrateError if they differ."""
         began = time.monotonic()
         hashes = compare_hashes(self.source, self.member, self.member.revision)
         if hashes["equal"] is False:
@@ -100,7 +100,7 @@ class Cutover:
         return {**hashes, "seconds": round(time.monotonic() - began, 3)}
 
     def _switch(self) -> tuple[dict[str, Any], dict[int, float]]:
-        """Take the last changes over and decide; return the report, and the seconds that leases have left."""
+        """Replicate the last changes and commit the cutover. Return the report and the remaining lease TTLs."""
         self._drain()
         remaining = self._leases()
         last, hashes = self._compare_at_the_end()
@@ -116,9 +116,9 @@ class Cutover:
         return report, {each: max(seconds - spent, 1.0) for each, seconds in remaining.items()}
 
     def _compare_at_the_end(self) -> tuple[int, dict[str, Any]]:
-        """Return the source's last revision and the hashes there.
+        """Return the source's last revision and the hash comparison at that revision.
 
-        It compares again when leases have ended there meanwhile.
+        The comparison is repeated if leases expired at the source in the meantime.
         """
         while True:
             last = self._drain()
@@ -129,9 +129,9 @@ class Cutover:
             self._check_clock()
 
     def _let_leases_end(self) -> None:
-        """Wait for leases in their last second.
+        """Wait for the leases that are in their last second to expire.
 
-        They cannot be renewed, and ended during the switch they are writes of the source's own.
+        They cannot be renewed, and an expiry during the cutover would be a write by the source itself.
         """
         give_up = time.monotonic() + LAST_SECONDS
         while any(seconds <= ENDED_SECONDS for seconds in self._leases().values()) and time.monotonic() < give_up:
@@ -139,20 +139,20 @@ class Cutover:
             time.sleep(0.1)
 
     def _leases(self) -> dict[int, float]:
-        """Return the seconds that leases have left; those that would end soon get their full time at the source."""
+        """Return the remaining lease TTLs, and renew the leases at the source that would expire soon."""
         remaining = self.leases.refresh()
         soon = [each for each, seconds in remaining.items() if ENDED_SECONDS < seconds < SOON_SECONDS]
         try:
             renew(self.source, soon, timeout=1.0)
-        except grpc.RpcError as error:  # one has ended meanwhile; behind some fences it then cannot go
+        except grpc.RpcError as error:  # a lease has just expired, and some fences block its revocation
             self.log.warn("mirror: not all leases could be renewed", problem=details(error))
         return remaining
 
     def _hash(self, last: int) -> dict[str, Any]:
-        """Compare the hashes inside the pause when that is quick, else use the early comparison.
+        """Compare the hashes during the pause if that is fast, and otherwise use the early comparison.
 
-        Every transaction after that one has the next revision, and came out as the source's record of it
-        (follow/session.py).
+        The early comparison is sufficient because every later transaction had the next revision and produced the same
+        result as at the source (follow/session.py).
         """
         if self.early["seconds"] > HASH_SECONDS:
             return {**self.early, "taken": "before the fence"}
@@ -162,7 +162,7 @@ class Cutover:
         return {**hashes, "taken": "inside the pause"}
 
     def _confirm(self, report: dict[str, Any]) -> dict[str, Any]:
-        """Compare the hashes of the switch now if that was not done in the pause: both still know its revision."""
+        """Compare the hashes at the cutover revision if the pause skipped that. Both sides still have the revision."""
         if report["hash"]["taken"] == "before the fence":
             try:
                 after = compare_hashes(self.source, self.member, report["revision"])
@@ -173,14 +173,14 @@ class Cutover:
         return report
 
     def _check_users(self) -> None:
-        """Check that users and roles are current: they cannot be compared once the fence has changed them."""
+        """Check that users and roles are in sync. They cannot be compared after the fence has changed them."""
         if not self.users.are_current():
             raise MigrateError("users or roles of the source have just changed: try again")
 
     def _drain(self) -> int:
-        """Wait until the mirror has the source's last revision, and return it.
+        """Wait until the mirror has the source's last revision, and return that revision.
 
-        Leases may go on to end there until nothing is left.
+        Expiring leases can keep adding revisions at the source, so this repeats until the revision is stable.
         """
         last = self.source.revision()
         while True:

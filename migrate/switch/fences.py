@@ -1,7 +1,7 @@
-"""Keep writers away from the source, each way with its way back.
+"""Fences, which block writes to the source and can be undone.
 
-Everything the way back needs is in the journal before anything is done, so that it can be undone after a process was
-killed in between.
+Everything that is needed to undo a fence is saved in the state file first, so that the fence can be undone after the
+process is killed.
 """
 
 from __future__ import annotations
@@ -32,28 +32,29 @@ READ, WRITE, READWRITE = 0, 1, 2
 ANSWER_SECONDS = 5.0
 UNDO_SECONDS = 60.0
 LAST_SECONDS, LAST_UNDO_SECONDS = 3.0, 6.0
-"""Limits for the operator's command and its way back, once the process is about to end."""
+"""The timeouts of the user's fence and unfence commands once the process is shutting down."""
 ROOT = "root"
 PASSWORD = "old-cluster-root-password"
-"""The file with the password of the root that the fence made, for a person who has to get into that cluster."""
+"""The file with the password of the ``root`` user that the fence created, for manual access to the old cluster."""
 
 
 class Fence(Protocol):
-    """Keeps writers away from the source, and lets them back.
+    """Blocks and unblocks writes to the source.
 
-    ``lasts``: it stays up while the reverse mirror writes; one that does not is lowered for it.
+    If ``lasts`` is true, the fence stays up during reverse replication. Otherwise it is lowered for reverse
+    replication.
     """
 
     lasts: bool
 
     def prepare(self) -> None:
-        """Do everything that can be done before the pause, unnoticed by clients.  Raises MigrateError."""
+        """Do the work that can be done before the write pause without affecting clients. Raises MigrateError."""
 
     def raise_(self) -> None:
-        """Have the source refuse writes before this returns.  Raises MigrateError."""
+        """Block writes to the source before returning. Raises MigrateError."""
 
     def lower(self) -> None:
-        """Let writers back; harmless when they are.  Its record in the journal is the caller's."""
+        """Unblock writes. This is idempotent. The caller removes the fence from the state file."""
 
 
 def make_fence(
@@ -65,7 +66,7 @@ def make_fence(
     member: FencedMember | None = None,
     ending: Event | None = None,
 ) -> Fence:
-    """Return a fence of this kind.  Raises MigrateError for one that needs more than was given."""
+    """Return a fence of this kind. Raises MigrateError if a required option is missing."""
     if kind in ALARMS:
         return AlarmFence(source, journal, kind)
     if kind == "auth":
@@ -82,9 +83,9 @@ def make_fence(
 
 
 class AlarmFence:
-    """An alarm of the source's own.  NOSPACE lets deletes and ending leases pass; CORRUPT nothing."""
+    """Raises an alarm at the source. NOSPACE still allows deletes and lease expiry, and CORRUPT blocks every write."""
 
-    lasts = False  # it would refuse the reverse mirror as well
+    lasts = False  # the alarm would also block reverse replication
 
     def __init__(self, source: ClusterClient, journal: Journal, kind: str) -> None:
         self.source = source
@@ -112,7 +113,7 @@ class AlarmFence:
 
 
 class AuthFence:
-    """Lets only root write.  Where authentication is off it is switched on, with a root only we can be."""
+    """Allows only root to write. If authentication is disabled, this enables it with a secret root password."""
 
     lasts = True
 
@@ -121,7 +122,7 @@ class AuthFence:
         self.journal = journal
 
     def prepare(self) -> None:
-        """Make the user root where authentication is off: it means nothing yet."""
+        """Create the ``root`` user if authentication is disabled. The user has no effect until it is enabled."""
         status = auth_status(self.source)
         if status is None:
             raise MigrateError("the source has no authentication that could fence it")
@@ -131,7 +132,7 @@ class AuthFence:
     def raise_(self) -> None:
         record = self.journal.get("fence") or {}
         if "password" in record:
-            # First, because the answer may be lost: then only root may ask again, or take it back.
+            # Switch to root first. If the response is lost, only root can retry the request or undo it.
             self.source.log_in_as(ROOT, record["password"])
             self._ask("AuthEnable", rpc.AuthEnableRequest())
             return
@@ -141,10 +142,10 @@ class AuthFence:
         if before is None or after is None or after[1] != before[1] + changes:
             raise MigrateError("users or roles of the source changed while it was being fenced")
 
-    # -- authentication is on: take the right to write --------------------------------------------------------------
+    # -- authentication is enabled: revoke write permissions --------------------------------------------------------
 
     def _take_rights(self) -> int:
-        """Take the right to write from all roles; return how many changes of users and roles it took."""
+        """Revoke write permissions from all roles, and return the number of auth changes that this made."""
         users, roles = self._users(), self._roles()
         writing = {name: self._writing(name) for name in roles if name != ROOT}
         roots = [name for name in users if name not in (ROOT, self.source.access.user) and self._is_root(name)]
@@ -166,7 +167,7 @@ class AuthFence:
         return changes
 
     def _writing(self, role: str) -> list[tuple[int, str, str]]:
-        """Return (type, key, end) of the permissions by which a role may write, keys in hex."""
+        """Return the (type, key, end) of each permission that lets a role write. The keys are hex-encoded."""
         body = self._ask("RoleGet", rpc.AuthRoleGetRequest(role=role))
         perms = rpc.AuthRoleGetResponse.FromString(body).perm
         return [(int(p.permType), p.key.hex(), p.range_end.hex()) for p in perms if p.permType != READ]
@@ -189,7 +190,7 @@ class AuthFence:
     def _roles(self) -> list[str]:
         return list(rpc.AuthRoleListResponse.FromString(self._ask("RoleList", rpc.AuthRoleListRequest())).roles)
 
-    # -- authentication is off: switch it on -------------------------------------------------------------------------
+    # -- authentication is disabled: enable it -----------------------------------------------------------------------
 
     def _make_root(self) -> None:
         if ROOT in self._users():
@@ -200,7 +201,7 @@ class AuthFence:
         self._ask("UserAdd", rpc.AuthUserAddRequest(name=ROOT, password=password))
         self._ask("UserGrantRole", rpc.AuthUserGrantRoleRequest(user=ROOT, role=ROOT))
 
-    # -- the way back ------------------------------------------------------------------------------------------------
+    # -- undoing the fence -------------------------------------------------------------------------------------------
 
     def lower(self) -> None:
         record = self.journal.get("fence")
@@ -216,7 +217,7 @@ class AuthFence:
                 self._ask("UserGrantRole", rpc.AuthUserGrantRoleRequest(user=name, role=ROOT))
 
     def _switch_off(self) -> None:
-        """Undo each step that was done, in whichever of them it was cut off."""
+        """Undo the steps that were completed, regardless of where fencing was interrupted."""
         status = auth_status(self.source)
         if status is not None and status[0]:
             self._ask("AuthDisable", rpc.AuthDisableRequest())
@@ -230,7 +231,7 @@ class AuthFence:
 
 
 class CommandFence:
-    """Runs the operator's command, for a firewall, a load balancer, a scaled down deployment."""
+    """Runs a user-supplied command that, for example, changes a firewall or scales down a deployment."""
 
     lasts = True
 
@@ -254,7 +255,7 @@ class CommandFence:
             self._run(self.undo, UNDO_SECONDS, LAST_UNDO_SECONDS)
 
     def _run(self, command: str, seconds: float, grace: float) -> None:
-        """Run a command, but not for another cluster; one that does not answer may be behind this very fence."""
+        """Run a command unless the endpoint is a different cluster. An unreachable source may be behind this fence."""
         with suppress(SourceLost):
             self.source.identity.make_sure()
         environment = {**os.environ, "PYETCD_SOURCE": ",".join(self.source.endpoints)}
@@ -262,7 +263,7 @@ class CommandFence:
 
 
 class HoldFence:
-    """Holds writes back in this member, through which all writers write."""
+    """Holds writes in this member. All clients must send their writes through this member."""
 
     lasts = True
 

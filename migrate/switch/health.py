@@ -1,4 +1,4 @@
-"""Tell whether a cluster could take writes now: a full, damaged or leaderless one says so when it is asked."""
+"""Check from its status whether a cluster can accept writes. A full, corrupt or leaderless cluster cannot."""
 
 from __future__ import annotations
 
@@ -18,13 +18,13 @@ ALARMS = {
 
 
 PASSING = ("has no leader", "does not answer", "does not say")
-"""The beginnings of problems that may be over a moment later."""
+"""The message prefixes of problems that may be transient."""
 
 
 class Health:
-    """The problems that kept the other cluster and this member from taking writes when they were last asked.
+    """The problems that prevented writes at the last poll, at the other cluster (``there``) and this member (``here``).
 
-    ``claimed``: that another migration holds the source, and which; else empty.
+    ``claimed`` names another migration that has claimed the source, or is empty.
     """
 
     def __init__(self, source: ClusterClient, member: FencedMember, claim: Claim) -> None:
@@ -36,7 +36,7 @@ class Health:
         self._claim = claim
 
     def poll(self) -> None:
-        """Ask both once; a cluster that is away is not waited for."""
+        """Poll both sides once, without waiting for an unreachable cluster."""
         self.here = problems_of(self.member.status())
         found = self._claim.of_another(self.member)
         self.claimed = refusal(found) if found else ""
@@ -49,7 +49,7 @@ class Health:
 
 
 def problems_of(status: rpc.StatusResponse) -> list[str]:
-    """Return the reasons why the member that says this can take no writes; empty when it can."""
+    """Return the reasons why the member with this status cannot accept writes, if there are any."""
     found = [text for alarm, text in ALARMS.items() if any(alarm in error for error in status.errors)]
     if any("no leader" in error for error in status.errors):
         found.append("has no leader")

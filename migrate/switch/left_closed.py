@@ -1,7 +1,7 @@
-"""Open a source that a killed process has left closed to its writers; the next command does that.
+"""Unfence a source that a killed process left fenced. The next command on the data directory does this.
 
-The journal has everything it takes.  The caller holds the data directory: a running migration sees to its source by
-itself.
+The state file has all the necessary information. The caller must hold the lock on the data directory, because a running
+migration manages its own fence.
 """
 
 from __future__ import annotations
@@ -15,11 +15,11 @@ from ..journal import Journal
 from ..options import Options
 from ..states import TAKES_WRITES, State
 
-PATIENCE_SECONDS = 5.0  # a person waits for the command
+PATIENCE_SECONDS = 5.0  # short, because a user is waiting for the command
 
 
 def left_closed(journal: Journal) -> str:
-    """Say which source stands closed although nothing is to take its place, and since when; empty when none does."""
+    """Return a message about a source that an unfinished cutover or rollback left fenced, or "" if there is none."""
     if journal.state in TAKES_WRITES or (journal.get("fence") is None and journal.get("claim") is None):
         return ""
     closed = journal.get("closed") or {}
@@ -29,18 +29,18 @@ def left_closed(journal: Journal) -> str:
 
 
 def clock(seconds: float) -> str:
-    """Return a moment as people write it, in local time."""
+    """Format a Unix time in the local time zone."""
     return time.strftime("%Y-%m-%d %H:%M:%S", time.localtime(seconds))
 
 
 def open_again(journal: Journal, log: Log) -> str:
-    """Let writers back to the source; return why that cannot be now, empty when it is done."""
+    """Unfence the source. Return "" on success, or the reason for the failure."""
     closed = journal.get("closed") or {}
     source = ClusterClient(closed.get("endpoints") or journal.get("source"), Access(**closed.get("access", {})))
     source.patience = PATIENCE_SECONDS
     try:
         _open(journal, source, log)
-    except Exception as error:  # whatever it was, the command goes on with what it was given for
+    except Exception as error:  # after any error, the command continues with its own task
         return described(error)
     finally:
         source.close()
@@ -48,7 +48,7 @@ def open_again(journal: Journal, log: Log) -> str:
 
 
 def _open(journal: Journal, source: ClusterClient, log: Log) -> None:
-    from pyetcd.source.identity import ClusterIdentity  # every command looks whether there is something, few find it
+    from pyetcd.source.identity import ClusterIdentity  # imported lazily, because most commands find no fence
 
     from .standing_fence import StandingFence
 

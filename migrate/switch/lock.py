@@ -1,4 +1,4 @@
-"""Let one switch happen at a time, none before the last one is finished, and none once the process ends."""
+"""Serialize cutovers and rollbacks, and prevent them once the process is shutting down."""
 
 from __future__ import annotations
 
@@ -17,20 +17,20 @@ LAST_PATIENCE = 2.0
 
 
 class SwitchLock:
-    """Lets one switch happen at a time.
+    """Allows one cutover or rollback at a time, and only after the previous one has finished completely.
 
-    ``mutex``: for work that must not meet a switch.  ``ending``: the process is about to end.
+    Work that must not overlap with them holds ``mutex``. ``ending`` is set when the process is shutting down.
     """
 
     def __init__(self, troubles: Troubles) -> None:
         self.mutex = RLock()
         self.ending = Event()
-        self._under_way = Lock()  # not ``mutex``: chores have that, too, and nobody waits for them at the end
+        self._under_way = Lock()  # separate from ``mutex``, so that shutdown does not wait for periodic tasks
         self._troubles = troubles
 
     @contextmanager
     def switching(self) -> Iterator[None]:
-        """Keep everything else out during a switch.  Raises MigrateError when none may begin."""
+        """Hold the lock for a cutover or rollback. Raises MigrateError if none may start."""
         with self._under_way, self.mutex:
             self.go_on()
             if why := self._troubles.why(SWITCH):
@@ -38,17 +38,17 @@ class SwitchLock:
             yield
 
     def go_on(self) -> None:
-        """Raise MigrateError once the process is to end; called wherever a switch can still be undone."""
+        """Raise MigrateError if the process is shutting down. Call this wherever the operation can still be undone."""
         if self.ending.is_set():
             raise MigrateError("the process was told to end")
 
     def hurry(self, cluster: ClusterClient) -> None:
-        """Shorten the wait for a cluster if the process is to end."""
+        """Shorten the cluster's request timeout if the process is shutting down."""
         if self.ending.is_set():
             cluster.patience = min(cluster.patience, LAST_PATIENCE)
 
     def end(self, cluster: ClusterClient, seconds: float) -> bool:
-        """Let no switch begin any more, and the one under way undo itself; return whether it has within ``seconds``."""
+        """Block new operations and abort the current one. Return whether it finished within ``seconds``."""
         self.ending.set()
         self.hurry(cluster)
         if not self._under_way.acquire(timeout=seconds):
@@ -57,7 +57,7 @@ class SwitchLock:
         return True
 
     def finish(self, action: Callable[[], object]) -> None:
-        """Do the rest of a switch, or of its undoing; a step that fails now is repeated until it is done."""
+        """Run the final step of a cutover, a rollback or an undo. If the step fails, retry it in the background."""
 
         def alone() -> None:
             with self.mutex:

@@ -1,4 +1,4 @@
-"""Run a command of the operator's, for a while at most, and not beyond the end of this process."""
+"""Run a user-supplied shell command with a timeout, and never let it outlive this process's shutdown."""
 
 from __future__ import annotations
 
@@ -22,9 +22,8 @@ def run_command(
 ) -> None:
     """Run a shell command.
 
-    Raises MigrateError unless it succeeds within ``seconds``, or ``grace`` once ``ending`` is set.
-
-    The grace is there because a command that is cut off half done may be harder to undo than a whole one.
+    Raises MigrateError unless the command succeeds within ``seconds``, or within ``grace`` seconds after ``ending`` is
+    set. The grace period exists because an interrupted command can be harder to undo than a completed one.
     """
     process = subprocess.Popen(
         command,
@@ -33,7 +32,7 @@ def run_command(
         stdin=subprocess.DEVNULL,
         stdout=subprocess.DEVNULL,
         stderr=subprocess.PIPE,
-        start_new_session=True,  # Ctrl-C is for this process, which may need the command's way back
+        start_new_session=True,  # Ctrl-C must reach only this process, which may have to undo the command
     )
     give_up = time.monotonic() + seconds
     while (said := _said(process)) is None:
@@ -48,7 +47,7 @@ def run_command(
 
 
 def _said(process: subprocess.Popen[bytes]) -> bytes | None:
-    """Return everything the command wrote on standard error; None while it runs."""
+    """Return the command's standard error output, or None if the command is still running."""
     try:
         return process.communicate(timeout=POLL_SECONDS)[1]
     except subprocess.TimeoutExpired:

@@ -1,4 +1,4 @@
-"""Check everything that has to be so before a switch: one list for the refusal, the dry run and the page."""
+"""The preconditions of a cutover or rollback. The command, its dry run and the web UI share one list."""
 
 from __future__ import annotations
 
@@ -23,9 +23,10 @@ VERIFY = "run pyetcd migrate verify"
 
 @dataclass(frozen=True, slots=True)
 class Condition:
-    """A condition of a switch.
+    """One precondition.
 
-    ``text`` has the figures, and a way out when it is not met.  ``passing``: it may be met a moment later by itself.
+    ``text`` has the relevant values, and a remedy if the condition is not met. ``passing`` means that a failure may be
+    transient.
     """
 
     met: bool
@@ -36,9 +37,10 @@ class Condition:
 def before_cutover(
     state: State, replication: Replication | None, verification: Verification | None, terms: Terms
 ) -> list[Condition]:
-    """Return the conditions of a cutover.
+    """Return the preconditions of a cutover.
 
-    While the source is not followed that is the only one: the others mean nothing then.
+    If the migration is not replicating from the source, that is the only condition returned, because the others do not
+    apply.
     """
     if state is not State.FOLLOWING or replication is None or replication.follower.lag is None or verification is None:
         return [Condition(False, f"the migration is {state.value}, not following")]
@@ -48,13 +50,17 @@ def before_cutover(
     found += _well("the source", replication.health.there)
     found += _well("this member", replication.health.here)
     claimed = replication.health.claimed
-    # Passing, because the mirror has a claim for a moment that the last process has just taken back at the source.
+    # This can be transient, because the mirror briefly has a claim that the previous process has just released at the
+    # source.
     found.append(Condition(not claimed, claimed or "no other migration claims the source", passing=True))
     return [*found, *_going_on(replication.troubles)]
 
 
 def before_rollback(state: State, replication: Replication | None, max_lag: int) -> list[Condition]:
-    """Return the conditions of a rollback; that this member is full is no obstacle, but a reason."""
+    """Return the preconditions of a rollback.
+
+    A full member does not block it, because that is a reason to roll back.
+    """
     if state is not State.REVERSING or replication is None or replication.reverse is None:
         return [Condition(False, f"a migration that is {state.value} cannot be rolled back")]
     behind = replication.reverse.lag
@@ -64,12 +70,12 @@ def before_rollback(state: State, replication: Replication | None, max_lag: int)
 
 
 def obstacles(found: Iterable[Condition]) -> list[str]:
-    """Return the reasons why a switch may not begin; empty when it may."""
+    """Return the messages of the conditions that are not met."""
     return [each.text for each in found if not each.met]
 
 
 def may_pass(found: Iterable[Condition]) -> bool:
-    """Return whether waiting may help: something is not met, and all of that may be met by itself."""
+    """Return whether waiting may help, because there are unmet conditions and all of them may be transient."""
     unmet = [each for each in found if not each.met]
     return bool(unmet) and all(each.passing for each in unmet)
 
@@ -99,7 +105,7 @@ def _well(who: str, problems: list[str]) -> list[Condition]:
 
 
 def _going_on(troubles: Troubles) -> list[Condition]:
-    """Return a condition for everything that stands still: it would stand still in the pause, too."""
+    """Return a failed condition for each stalled component, which would also stall during the write pause."""
     standing = [
         Condition(False, f"{each['what']} stands still: {each['why']}", passing=True) for each in troubles.standing()
     ]

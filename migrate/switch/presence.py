@@ -1,8 +1,8 @@
-"""Prove at the old cluster which process takes the writes: a copy of this directory must not do so, too.
+"""Detect another process that accepts writes for this migration, such as one that runs on a copy of the directory.
 
-Both have the same journal, and both would be open.  So the process that takes the writes keeps a lease alive at the old
-cluster, which costs no revision there.  A start on the very directory of the last process needs no question: the lock
-on that directory proves that the last one has ended.
+A copied data directory has the same state file, so both members would accept writes. The process that accepts writes
+therefore keeps a lease alive in the old cluster, which does not use any revisions. A start on the same directory as the
+previous process skips the check, because the directory lock proves that the previous process has exited.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ from ..reverse.leases import lease_of, renew
 from ..states import State
 
 TTL = 30
-RENEW_SECONDS = 1.5  # so that the whole seconds it has left are seen to rise again
+RENEW_SECONDS = 1.5  # long enough that an observer sees the TTL, in whole seconds, drop and rise again
 WATCH_SECONDS = 6.0
 POLL_SECONDS = 0.2
 PATIENCE_SECONDS = 1.0
@@ -32,21 +32,21 @@ BOOT = Path("/proc/sys/kernel/random/boot_id")
 
 
 class Presence:
-    """The lease of the process that takes the writes, under the id of its claim."""
+    """The lease of the process that accepts writes. Its ID is derived from the claim."""
 
     def __init__(self, source: ClusterClient, journal: Journal) -> None:
         self.source = source
         self.journal = journal
         self._lock = threading.Lock()
-        self._ended = 0  # the lease that was given up, and must not come back
+        self._ended = 0  # a lease that was given up and must not be granted again
 
     @property
     def lease(self) -> int:
-        """Its id at the old cluster; 0 when there is no claim."""
+        """The lease's ID in the old cluster, or 0 if there is no claim."""
         return lease_of(self.journal.get("claim"))
 
     def begin(self) -> None:
-        """Check that no other process takes the writes, before this one does anything.  Raises MigrateError."""
+        """Check at startup that no other process accepts writes. Raises MigrateError."""
         home = self._home()
         takes_writes = self.journal.state is State.REVERSING
         if takes_writes and self.lease and self.journal.get("home") != home and self._is_renewed():
@@ -55,11 +55,11 @@ class Presence:
                 "one, and keeps the old cluster current. If this one is to go on, stop that one first"
             )
         if self.journal.path.exists():
-            with suppress(OSError):  # without it the next start watches the lease for some seconds
+            with suppress(OSError):  # without this record, the next start observes the lease for a few seconds
                 self.journal.note(home=home)
 
     def renew(self) -> None:
-        """Renew the lease, every RENEW_SECONDS; where the old cluster is away the reverse mirror says so."""
+        """Renew the lease. Called every RENEW_SECONDS. Errors are ignored, because reverse replication reports them."""
         with self._lock, suppress(grpc.RpcError, MigrateError):
             if self.lease not in (0, self._ended) and self.journal.state is State.REVERSING:
                 self._have()
@@ -72,7 +72,7 @@ class Presence:
             renew(cluster, [self.lease], PATIENCE_SECONDS)
 
     def end(self, seconds: float) -> None:
-        """Revoke the lease; where the old cluster does not answer within ``seconds`` it ends by itself."""
+        """Revoke the lease. If the old cluster does not respond within ``seconds``, the lease expires instead."""
         if self.lease:
             work = threading.Thread(target=self._end, name="sign of life", daemon=True)
             work.start()
@@ -88,18 +88,21 @@ class Presence:
                 cluster.call(REVOKE, rpc.LeaseRevokeRequest(ID=self.lease), rpc.LeaseRevokeResponse.FromString)
 
     def _at_once(self) -> ClusterClient:
-        """Return a client for the old cluster, which has proven itself once more.  Raises WrongCluster."""
+        """Verify the old cluster's identity, and return a client for it with a short timeout. Raises WrongCluster."""
         self.source.identity.make_sure()
         return self.source.only(self.source.endpoint, PATIENCE_SECONDS)
 
     def _home(self) -> list[str | int]:
-        """Return facts that no two directories share which can be used at the same time."""
+        """Return values that distinguish this directory from any other that can be in use concurrently."""
         self.journal.folder.mkdir(mode=0o700, parents=True, exist_ok=True)
         found = os.stat(self.journal.folder)
         return [BOOT.read_text().strip() if BOOT.exists() else "", found.st_dev, found.st_ino]
 
     def _is_renewed(self) -> bool:
-        """Return whether the lease gets new time; False where the old cluster is away."""
+        """Return whether another process is renewing the lease.
+
+        The result is False if the old cluster is unreachable.
+        """
         give_up, least = time.monotonic() + WATCH_SECONDS, TTL + 1
         with suppress(grpc.RpcError, MigrateError):
             cluster = self._at_once()
@@ -112,6 +115,6 @@ class Presence:
 
 
 def _seconds_left(cluster: ClusterClient, lease: int) -> int | None:
-    """Return the seconds a lease has left; None when it is not there."""
+    """Return the remaining TTL of a lease, or None if the lease does not exist."""
     answer = cluster.call(TIME_TO_LIVE, rpc.LeaseTimeToLiveRequest(ID=lease), rpc.LeaseTimeToLiveResponse.FromString)
     return int(answer.TTL) if answer.grantedTTL > 0 else None

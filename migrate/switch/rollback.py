@@ -1,4 +1,4 @@
-"""Switch back: let the old cluster catch up, fence this member, drain it there, compare, switch."""
+"""The rollback: let the old cluster catch up, fence this member, replicate the rest, compare, and switch back."""
 
 from __future__ import annotations
 
@@ -15,14 +15,14 @@ from ..states import State
 from .cutover import HASH_SECONDS
 
 POLL_SECONDS = 0.005
-CLOSE = 20  # revisions; a few syncs of the old cluster
+CLOSE = 20  # an acceptable lag in revisions, which takes the old cluster a few syncs
 MEASURE_SECONDS = 0.25
 SLOW_SECONDS = 10.0
-SLOWEST = 10.0  # writes a second
+SLOWEST = 10.0  # minimum throttled rate, in writes per second
 
 
 class Rollback:
-    """One attempt, while ``reverse`` runs; ``max_lag`` in revisions, ``max_pause`` in seconds."""
+    """One rollback attempt while ``reverse`` is running. ``max_lag`` is in revisions, and ``max_pause`` in seconds."""
 
     def __init__(self, replication: Replication, reverse: Reverse, max_lag: int, max_pause: float) -> None:
         self.replication = replication
@@ -33,7 +33,7 @@ class Rollback:
         self.max_pause = max_pause
 
     def run(self) -> dict[str, Any]:
-        """Switch back, and return the report.  Raises MigrateError, and then this member takes the writes as before."""
+        """Roll back and return the report. Raises MigrateError, in which case this member still accepts writes."""
         if self.reverse.lag > self.max_lag:
             why = self.reverse.last_error or "wait"
             raise MigrateError(f"the old cluster is {self.reverse.lag} revisions behind: {why}")
@@ -42,10 +42,11 @@ class Rollback:
         try:
             self._throttle_until_close()
             self._began = time.monotonic()
-            # Held back, not refused: forwarded at the end, or let in when this is undone.
+            # With forwarding, writes are held instead of rejected. They are forwarded afterward, or accepted if the
+            # rollback is undone.
             last = self.member.close("hold" if self.replication.forwards else "refuse")
             report = self._switch(last, early)
-        except Exception as error:  # whatever it was, clients are waiting
+        except Exception as error:  # undo after any error, because clients are waiting
             self.replication.lock.finish(self._take_again)
             raise MigrateError(f"undone after {self._pause_ms()} ms: {described(error)}") from error
         self.replication.fence.lower_soon()
@@ -57,13 +58,14 @@ class Rollback:
 
     def _take_again(self) -> None:
         self.member.open({})
-        self.reverse.stop()  # two of them would write everything twice
+        self.reverse.stop()  # two reverse replicators would write every change twice
         self.replication.start_reverse()
 
     def _throttle_until_close(self) -> None:
-        """Slow writes down until the old cluster lacks little: that decides how long the pause is.
+        """Throttle writes until the old cluster's lag is small, because the lag determines the length of the pause.
 
-        They get half of what it has just taken in a second; at most for SLOW_SECONDS, whatever comes of it.
+        Writes are limited to half of the measured replication rate. The wait ends after SLOW_SECONDS regardless of the
+        lag.
         """
         had, began = self.reverse.position, time.monotonic()
         while self.reverse.lag > CLOSE and time.monotonic() < began + MEASURE_SECONDS:
@@ -78,12 +80,12 @@ class Rollback:
             self._wait()
 
     def _wait(self) -> None:
-        """Wait for a moment.  Raises MigrateError when the process is to end."""
+        """Sleep for one poll interval. Raises MigrateError if the process is shutting down."""
         self.replication.lock.go_on()
         time.sleep(POLL_SECONDS)
 
     def _hash_early(self) -> dict[str, Any]:
-        """Compare the hashes before the pause, to know how long it takes; do nothing out of lockstep."""
+        """Compare the hashes before the pause, to measure how long that takes. Skip this if the revisions differ."""
         if not self.reverse.lockstep:
             return {}
         began = time.monotonic()
@@ -103,14 +105,15 @@ class Rollback:
                 raise MigrateError(f"the pause is longer than --max-pause {self.max_pause:g} s")
             self._wait()
         self.reverse.stop()
-        self.reverse.leases.have_all()  # a lease may be waiting for its first key
+        self.reverse.leases.have_all()  # a lease may not have any keys yet
         report: dict[str, Any] = {"revision": last, "lockstep": self.reverse.lockstep}
-        if self.reverse.lockstep:  # then every transaction since the early hash has got the revision it has here
+        if self.reverse.lockstep:  # every transaction since the early hash got the same revision on both sides
             slow = early.get("seconds", 0.0) > HASH_SECONDS
             report["hash"] = early if slow else self._hash(last)
         self.replication.lock.go_on()
-        # From here on clients may write there, so the journal first: a start after a crash must not open this member.
-        closed = self.replication.fence.about_to_close()  # until the fence there is down
+        # Clients may write to the old cluster from now on. Save the state first, so that a restart after a crash keeps
+        # this member fenced.
+        closed = self.replication.fence.about_to_close()  # kept until the old cluster is unfenced
         if self.reverse.lockstep:
             self.journal.decide(State.FOLLOWING, **closed)
         else:
@@ -118,7 +121,7 @@ class Rollback:
         return report
 
     def _follow_again(self) -> None:
-        """Follow the old cluster: in lockstep this member is its mirror already, else it has to be copied anew."""
+        """Resume replication from the old cluster. If the revisions differ, the data must be copied again first."""
         replication = self.replication
         replication.reverse = None
         replication.fence_member()

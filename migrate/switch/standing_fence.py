@@ -1,4 +1,4 @@
-"""Take back a fence and a claim that the journal says stand at the source, when nothing needs them any more."""
+"""Release the fence and the claim that the state file records, once they are no longer needed."""
 
 from __future__ import annotations
 
@@ -22,9 +22,9 @@ from .presence import Presence
 
 
 class StandingFence:
-    """The fence and the claim of the last switch, whichever process has raised them.
+    """The fence and the claim of the last cutover, which an earlier process may have created.
 
-    ``ending``: this process is about to end.
+    ``ending`` is set when this process is shutting down.
     """
 
     def __init__(
@@ -37,14 +37,14 @@ class StandingFence:
         self.troubles = troubles
         self._options = options
         self._ending = ending
-        self._lowered: dict[str, Any] | None = None  # down already, though the journal has it
+        self._lowered: dict[str, Any] | None = None  # a fence that is lowered but still in the state file
         if password := (journal.get("fence") or {}).get("password"):
             source.log_in_as(ROOT, password)
 
     def about_to_close(self) -> dict[str, Any]:
-        """Return facts for the journal, before clients are kept out: since when, and how to get in.
+        """Return the time and the connection settings to save in the state file before the source is fenced.
 
-        Any later command can undo it with them.
+        Any later command can use them to unfence the source.
         """
         access = asdict(self._options.access)
         for file in ("ca", "certificate", "key"):
@@ -52,14 +52,14 @@ class StandingFence:
         return {"closed": {"since": time.time(), "endpoints": list(self._options.endpoints), "access": access}}
 
     def lower_soon(self) -> None:
-        """Let writers back to the source; a chore of the migration tries again when that does not work."""
+        """Try to unfence the source. If this fails, a periodic task of the migration retries it."""
         try:
             self.lower_unless_needed()
         except Exception as error:
             self.troubles.stands_still(FENCE, error)
 
     def lower_unless_needed(self) -> None:
-        """Take down a fence that does not have to stay."""
+        """Lower the fence unless the current state requires it."""
         state, fence = self.journal.state, self._recorded()
         if state not in TAKES_WRITES:
             self.lower()
@@ -68,9 +68,9 @@ class StandingFence:
             self.journal.note(fence=None)
 
     def lower(self) -> None:
-        """Take down fence and claim, whatever the state is.
+        """Lower the fence and release the claim, regardless of the state.
 
-        The claim goes last: until then no other migration may begin to switch.
+        The claim is released last, so that no other migration can start a cutover before the fence is down.
         """
         if any(self.journal.get(name) is not None for name in ("fence", "claim", "closed")):
             self._lower_fence()
@@ -94,7 +94,7 @@ class StandingFence:
         return make_fence(self.source, self.journal, kind)
 
     def way_in(self) -> str:
-        """Say how a person gets into the old cluster, to go on with it or to switch it off."""
+        """Explain how a user can access the old cluster, to keep using it or to shut it down."""
         record = self.journal.get("fence") or {}
         if record.get("kind") == "command":
             return f"fenced by {shown_command(record['command'])}, which only its own way back undoes"

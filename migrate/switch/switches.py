@@ -1,4 +1,4 @@
-"""Carry out the switches a migration can be asked for: cutover, rollback, completion; each after its conditions."""
+"""Check the preconditions of a cutover, a rollback or a completion, and then execute it."""
 
 from __future__ import annotations
 
@@ -25,13 +25,16 @@ from .rollback import Rollback
 from .standing_fence import StandingFence
 from .terms import Terms
 
-SETTLE_SECONDS = 3.0  # for a refusal that may be over by then
+SETTLE_SECONDS = 3.0  # how long to wait for transient blockers to clear
 POLL_SECONDS = 0.1
 MAX_LAG = 1000  # revisions
 
 
 class Switches:
-    """The switches of one migration.  ``replication`` and ``verification``: None until the member serves."""
+    """The cutover, rollback and completion of a migration.
+
+    ``replication`` and ``verification`` are None until the member serves.
+    """
 
     def __init__(self, journal: Journal, fence: StandingFence, lock: SwitchLock, troubles: Troubles) -> None:
         self.replication: Replication | None = None
@@ -41,17 +44,17 @@ class Switches:
         self._lock = lock
         self._troubles = troubles
 
-    # -- what has to be so before -------------------------------------------------------------------------------------
+    # -- preconditions ------------------------------------------------------------------------------------------------
 
     def plan_cutover(self, terms: Terms, *, poll: bool = False) -> dict[str, Any]:
-        """Return the steps of a cutover and its obstacles; with ``poll`` as of now, else as far as is known."""
+        """Return the steps and blockers of a cutover. With ``poll``, refresh the clusters' health first."""
         self._make_fence(terms)
         if poll:
             self._settle(partial(self._before_cutover, terms))
         return {"steps": cutover_steps(terms.fence), **_shown(self._before_cutover(terms))}
 
     def plan_rollback(self, max_lag: int = MAX_LAG, *, poll: bool = False) -> dict[str, Any]:
-        """Return the obstacles of a rollback; with ``poll`` as of now, else as far as is known."""
+        """Return the blockers of a rollback. With ``poll``, refresh the clusters' health first."""
         if poll:
             self._settle(partial(self._before_rollback, max_lag))
         return _shown(self._before_rollback(max_lag))
@@ -63,7 +66,7 @@ class Switches:
         return before_rollback(self._journal.state, self.replication, max_lag)
 
     def _settle(self, conditions: Callable[[], list[Condition]]) -> None:
-        """Ask both clusters for problems, and the disk for a note; give those that may pass SETTLE_SECONDS."""
+        """Poll both clusters and test a write to the state file. Wait up to SETTLE_SECONDS for transient blockers."""
         if self.replication is None:
             return
         until_done(JOURNAL, self._journal.note, self._troubles)
@@ -73,26 +76,26 @@ class Switches:
             time.sleep(POLL_SECONDS)
             self.replication.health.poll()
 
-    # -- the switches -------------------------------------------------------------------------------------------------
+    # -- operations ---------------------------------------------------------------------------------------------------
 
     def cutover(self, terms: Terms) -> dict[str, Any]:
-        """Switch over; return the report.  Raises MigrateError."""
+        """Cut over and return the report. Raises MigrateError."""
         fence, conditions = self._make_fence(terms), partial(self._before_cutover, terms)
         self._settle(conditions)
         with self._lock.switching():
             _must_hold(conditions())
-            assert self.replication is not None  # else there were obstacles
+            assert self.replication is not None  # otherwise a precondition would have failed
             return Cutover(self.replication, terms, fence).run()
 
     def _make_fence(self, terms: Terms) -> Fence:
-        """Return the fence of these terms.  Raises MigrateError for one that cannot be had."""
+        """Return the fence that ``terms`` selects. Raises MigrateError if that fence is not available."""
         replication = self.replication
         forwarder = replication.member if replication is not None and replication.forwards else None
         wanted = terms.fence, terms.command, terms.undo
         return make_fence(self._fence.source, self._journal, *wanted, forwarder, self._lock.ending)
 
     def rollback(self, max_lag: int = MAX_LAG, max_pause: float = 10.0) -> dict[str, Any]:
-        """Switch back; return the report.  Raises MigrateError."""
+        """Roll back and return the report. Raises MigrateError."""
         conditions = partial(self._before_rollback, max_lag)
         self._settle(conditions)
         with self._lock.switching():
@@ -101,7 +104,7 @@ class Switches:
             return Rollback(self.replication, self.replication.reverse, max_lag, max_pause).run()
 
     def complete(self, unfence: bool) -> dict[str, Any]:
-        """End the migration; this member goes on serving.  Raises MigrateError."""
+        """Finalize the migration. This member keeps serving. Raises MigrateError."""
         with self._lock.switching():
             if self._journal.state is not State.REVERSING:
                 raise MigrateError(f"a migration that is {self._journal.state.value} cannot be completed")
@@ -116,7 +119,7 @@ class Switches:
         if self.replication is not None:
             if self.replication.reverse is not None:
                 self.replication.reverse.stop()
-            self.replication.member.delete(self._fence.claim.key)  # a claim on the old cluster, which keeps its own
+            self.replication.member.delete(self._fence.claim.key)  # the old cluster keeps its own copy of the claim
         self._fence.presence.end(ANSWER_SECONDS)
         if unfence:
             self._fence.lower()

@@ -1,4 +1,4 @@
-"""The terms of a cutover."""
+"""The options of a cutover."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from ..errors import MigrateError
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Terms:
-    """The terms of a cutover: durations in seconds, lag in revisions."""
+    """The options of a cutover. Durations are in seconds, and ``max_lag`` is in revisions."""
 
     fence: str = "auth"
     command: str = ""
@@ -23,7 +23,7 @@ class Terms:
 
     @classmethod
     def from_json(cls, given: Mapping[str, Any]) -> Self:
-        """Read terms; those left out have their defaults.  Raises MigrateError."""
+        """Parse the options, and use the defaults for any that are missing. Raises MigrateError."""
         kinds = {field.name: type(field.default) for field in fields(cls)}
         for name, value in given.items():
             if name not in kinds:

@@ -1,1 +1,1 @@
-"""How a migration looks: one web page with its metrics, and the same in a terminal."""
+"""The user interfaces of a migration: the web UI, its metrics, and the terminal status view."""

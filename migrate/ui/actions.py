@@ -1,7 +1,7 @@
-"""What the page's buttons do.
+"""The actions behind the buttons of the web UI.
 
-An action runs on a thread of its own, one at a time, and what came of it is kept: a lost connection stops nothing, and
-a page that is opened later shows it, too.
+One action runs at a time, on its own thread, and its result is kept. A lost connection therefore does not interrupt an
+action, and a page that is opened later also shows the result.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ Verb = Callable[[dict[str, Any]], dict[str, Any]]
 
 
 class Offer(NamedTuple):
-    """A verb, what may be said about it, and what is always said."""
+    """An action: its control command, the arguments that the browser may set, and the arguments that are fixed."""
 
     verb: str
     may: Mapping[str, type] = {}
@@ -34,13 +34,13 @@ OF_MIGRATION = {
 }
 OF_REPLACEMENT = {"stop": Offer("stop")}
 FENCES = ("auth", "corrupt", "nospace", "none")
-"""Not ``command``: a page that runs commands of its visitor's choice would be a shell."""
+"""The ``command`` fence is excluded, because it would let a visitor run arbitrary shell commands."""
 
 
 class Actions:
-    """Carries out what the page's buttons ask for.
+    """Runs the actions that the web UI requests.
 
-    ``verbs``: those of the control socket; ``offered`` says which of them, by the name of the action.
+    ``verbs`` are the commands of the control socket. ``offered`` maps each action name to one of those commands.
     """
 
     def __init__(self, verbs: Mapping[str, Verb], offered: Mapping[str, Offer]) -> None:
@@ -50,7 +50,7 @@ class Actions:
         self._last: dict[str, Any] = {}
 
     def begin(self, name: str, given: Any) -> None:
-        """Raises MigrateError when it is not offered, or another one is under way."""
+        """Start an action. Raises MigrateError if it is not offered or if another action is running."""
         request = checked(self._offered, name, given)
         with self._lock:
             if self._last.get("running"):
@@ -59,7 +59,7 @@ class Actions:
         threading.Thread(target=self._run, args=(name, request), name=f"ui {name}", daemon=True).start()
 
     def last(self) -> dict[str, Any]:
-        """Return the last action's name, running, began, ended (Unix times), and report or error; at first nothing."""
+        """Return the last action's name, running flag, began and ended Unix times, and report or error, if any."""
         with self._lock:
             return dict(self._last)
 
@@ -67,14 +67,14 @@ class Actions:
         came: dict[str, Any]
         try:
             came = {"report": self._verbs[self._offered[name].verb](request)}
-        except Exception as error:  # the page shows it, whatever it was
+        except Exception as error:  # the web UI shows every kind of error
             came = {"error": described(error)}
         with self._lock:
             self._last = {**self._last, "running": False, "ended": time.time(), **came}
 
 
 def checked(offered: Mapping[str, Offer], name: str, given: Any) -> dict[str, Any]:
-    """Return the request for the verb.  Raises MigrateError for what is not offered."""
+    """Validate an action and return the request for its command. Raises MigrateError if it is not offered."""
     if name not in offered or not isinstance(given, dict):
         raise MigrateError(f"there is no action {name!r}")
     offer = offered[name]

@@ -1,4 +1,4 @@
-"""A progress bar on standard error while a command waits; nothing where that is no terminal."""
+"""A progress bar on standard error, which is shown only on a terminal."""
 
 from __future__ import annotations
 
@@ -16,16 +16,16 @@ if TYPE_CHECKING:
 
 SECONDS = 0.2
 Look = Callable[[], tuple[str, int, int]]
-"""(text, done, total): 0 for an unknown total."""
+"""A function that returns (text, done, total). A total of 0 means that it is unknown."""
 
 
 @contextmanager
 def bar(look: Look) -> Iterator[None]:
-    """While the block runs."""
+    """Show a progress bar while the block runs."""
     if not sys.stderr.isatty():
         yield
         return
-    from rich.console import Console  # the member that migrates runs without a terminal, and without these
+    from rich.console import Console  # imported lazily, because the migrating member has no terminal
     from rich.progress import BarColumn, Progress, TextColumn
 
     progress = Progress(BarColumn(), TextColumn("{task.description}"), console=Console(stderr=True), transient=True)
@@ -43,18 +43,18 @@ def _draw(progress: Progress, look: Look, over: threading.Event) -> None:
     with progress:
         task = progress.add_task("", total=None)
         while not over.wait(SECONDS):
-            with suppress(MigrateError):  # the process may be about to end
+            with suppress(MigrateError):  # the process may be about to exit
                 text, done, total = look()
                 progress.update(task, description=text, completed=done, total=total or None)
 
 
 def of_copy(copy: dict[str, Any]) -> tuple[str, int, int]:
-    """Return the place of a copy's bar, from what Progress.as_dict says."""
+    """Return the (text, done, total) of a copy, from the output of Progress.as_dict."""
     return f"{copy['what']} {copied(copy)}" if copy["what"] else "", copy["done"], copy["total"]
 
 
 def of_verify(status: dict[str, Any]) -> tuple[str, int, int]:
-    """Return the place of a verify's bar, from what the status says."""
+    """Return the (text, done, total) of a verification, from the status."""
     verify = status.get("verify", {})
     compared, total = verify.get("compared", 0), verify.get("total", 0)
     return f"{compared:,} of {total:,} keys compared", compared, total

@@ -1,4 +1,4 @@
-"""What every open page shows: looked at twice a second, however many look."""
+"""The data feed of the web UI. The data is collected twice a second, regardless of the number of viewers."""
 
 from __future__ import annotations
 
@@ -11,16 +11,16 @@ from typing import Any
 from pyetcd.source.supervised import Supervised
 from pyetcd.source.troubles import Troubles, described
 
-SECONDS = 0.5  # between two looks
-STOP_SECONDS = 2.0  # for the look under way at the end
+SECONDS = 0.5  # interval between updates
+STOP_SECONDS = 2.0  # how long ``stop`` waits for an update in progress
 KEPT = 600  # five minutes of points
 
 
 class Feed:
-    """Sends the picture to every open page when it has changed.
+    """Publishes each update to every open page.
 
-    ``look`` gives the whole picture; its ``point`` is [seconds since 1970, figures to plot].  A page that reads slowly
-    misses pictures, never piles them up.
+    ``look`` returns the complete view data, whose ``point`` is a Unix time followed by the values to plot. A slow page
+    skips updates instead of queueing them.
     """
 
     def __init__(self, look: Callable[[], dict[str, Any]], troubles: Troubles) -> None:
@@ -35,18 +35,18 @@ class Feed:
         self._work.start()
 
     def next(self, seen: int) -> tuple[int, dict[str, Any]] | None:
-        """Wait for a picture after number ``seen`` and return the newest; None after the last."""
+        """Wait for an update after number ``seen`` and return the newest. Return None after the final update."""
         with self._news:
             self._news.wait_for(lambda: self._stopped or self._number > seen)
             return (self._number, self._picture) if self._number > seen else None
 
     def points(self) -> list[list[float | None]]:
-        """Return the points of the last minutes."""
+        """Return the chart points of the last few minutes."""
         with self._news:
             return list(self._points)
 
     def stop(self) -> None:
-        """After one more look."""
+        """Publish one final update, and then stop."""
         self._work.stop()
         self._work.has_ended(STOP_SECONDS)
         self._work.turn()

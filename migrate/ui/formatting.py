@@ -1,4 +1,4 @@
-"""Figures as people read them."""
+"""Human-readable formatting of sizes, durations and progress."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ BLOCKS = "▁▂▃▄▅▆▇█"
 
 
 def size(count: float) -> str:
-    """Bytes, in powers of 1024."""
+    """Format a number of bytes in binary units."""
     for unit in ("B", "KiB", "MiB"):
         if count < 1024:
             return f"{count:.0f} {unit}" if unit == "B" else f"{count:.1f} {unit}"
@@ -33,7 +33,7 @@ def sparkline(values: Sequence[float]) -> str:
 
 
 def copied(copy: dict[str, float]) -> str:
-    """Return how much is done, how fast, and when it will be over; "" where that is not known."""
+    """Format the progress, rate and remaining time of a copy, or only its elapsed time if the total is unknown."""
     if not copy["total"]:
         return f"for {duration(copy['seconds'])}"
     eta = f", {duration(copy['eta_seconds'])} left" if "eta_seconds" in copy else ""
@@ -41,7 +41,7 @@ def copied(copy: dict[str, float]) -> str:
 
 
 def verified(verify: dict[str, float]) -> str:
-    """Return what the last verify found, or how far the one under way is."""
+    """Format the result of the last verification, or the progress of a running verification."""
     if verify["running"]:
         return f"running, {verify['compared']:,} of {verify['total']:,} keys"
     if "passed" not in verify:

@@ -1,4 +1,4 @@
-"""The key of a migration's page."""
+"""The access token of a migration's web UI."""
 
 from __future__ import annotations
 
@@ -9,11 +9,11 @@ from pyetcd.durable_files import write_whole
 
 
 def lasting_key(folder: Path) -> str:
-    """Return the key of ``folder``, which only its owner reads.
+    """Return the access token that is stored in ``folder``, in a file that only its owner can read.
 
-    It is the same after every start, so that an open page goes on.
+    The token survives restarts, so an open page keeps working.
     """
     path = folder / "ui-key"
-    if not (path.exists() and path.read_text().strip()):  # an empty one would let everybody in
+    if not (path.exists() and path.read_text().strip()):  # an empty token would disable access control
         write_whole(path, secrets.token_urlsafe(24))
     return path.read_text().strip()

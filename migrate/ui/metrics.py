@@ -1,6 +1,6 @@
-"""The migration's figures for Prometheus.
+"""The Prometheus metrics of a migration.
 
-They have a port and a registry of their own: the member's /metrics shows what official etcd's shows, nothing else.
+They have their own port and registry, so that the member's /metrics has exactly the same metrics as etcd's.
 """
 
 from __future__ import annotations
@@ -34,7 +34,10 @@ GAUGES: dict[str, tuple[str, Callable[[dict[str, Any]], Any]]] = {
     "verify_passed": ("1 when the last verify found no difference.", lambda s: s.get("verify", {}).get("passed")),
     "verify_age_seconds": ("Seconds since the last verify ended.", lambda s: s.get("verify", {}).get("age_seconds")),
 }
-"""Name: (help, where its value is in the status); a family without a value is left out."""
+"""The help text of each gauge, and a function that reads its value from the status.
+
+Gauges without a value are omitted.
+"""
 
 
 class _Figures(Collector):
@@ -49,7 +52,7 @@ class _Figures(Collector):
 
 
 def exposed(figures: Callable[[], Iterable[Metric]]) -> bytes:
-    """Return the figures in Prometheus' text format."""
+    """Render the metrics in the Prometheus text format."""
     registry = CollectorRegistry()
     registry.register(_Figures(figures))
     return generate_latest(registry)

@@ -1,4 +1,4 @@
-"""A migration on a terminal."""
+"""The terminal status view of a migration."""
 
 from __future__ import annotations
 
@@ -19,14 +19,14 @@ COLOURS = {"following": "green", "reversing": "green", "done": "green", "failed"
 
 
 class MigrationRows:
-    """Remembers how far behind the mirror was."""
+    """Renders the status, and keeps the recent lag values for a sparkline."""
 
     def __init__(self) -> None:
         self._lags: deque[int] = deque(maxlen=LAGS)
 
     def drawn(self, status: dict[str, Any]) -> RenderableType:
-        """Draw the rows that have something to say."""
-        self._lags.append(status.get("reverse", status).get("lag_revisions", 0))  # after the switch the old cluster's
+        """Render the rows that have a value."""
+        self._lags.append(status.get("reverse", status).get("lag_revisions", 0))  # after cutover, the old cluster's lag
         return drawn(status, list(self._lags))
 
     def essence(self, status: dict[str, Any]) -> tuple[Any, ...]:
@@ -76,7 +76,7 @@ def drawn(status: dict[str, Any], lags: list[int]) -> RenderableType:
 
 
 def when(status: dict[str, Any]) -> str:
-    """Return how long ago the last error was; it may be over since."""
+    """Format the age of the last error, which may have been resolved since."""
     at = status.get("last_error_at")
     return "" if at is None else f", {duration(max(time.time() - at, 0.0))} ago"
 

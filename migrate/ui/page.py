@@ -1,4 +1,4 @@
-"""The pages of a migration and of a replacement, which show a living process."""
+"""The HTML documents for the web UIs of a running migration and a running replacement."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ KEY_PLACE = "what is in migrate/ui-key of the data directory"
 
 
 def live_page(name: str) -> Page:
-    """Return the page whose content and script have this name."""
+    """Build the document from the HTML and JavaScript files with this name."""
     read = partial(read_part, __package__)
     content = read("standing.html") + read(f"{name}.html") + read("dialog.html")
     return Page(TITLE, KEY_PLACE, content, read("live.css"), read("live.js") + read(f"{name}.js"))

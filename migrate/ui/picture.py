@@ -1,4 +1,4 @@
-"""Everything the page of a migration shows, as JSON: the status of the command line, and what stands behind it."""
+"""The JSON view data of a migration's web UI: the command-line status, plus details."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ if TYPE_CHECKING:
 
 
 def subject(migration: Migration, verbs: Mapping[str, Verb]) -> Subject:
-    """Return what the page shows of a migration; ``verbs`` are those of the control socket."""
+    """Return the web UI's model of a migration. ``verbs`` are the commands of the control socket."""
     actions = Actions(verbs, OF_MIGRATION)
     return Subject(
         page=live_page("migration"),
@@ -34,8 +34,8 @@ def subject(migration: Migration, verbs: Mapping[str, Verb]) -> Subject:
 
 
 def picture(migration: Migration, actions: Actions) -> dict[str, Any]:
-    """Return everything the page shows, without secrets: of keys that differ the names, of values their size."""
-    now, action = time.time(), actions.last()  # first: what has ended shows in all that follows
+    """Return the view data. It contains no secrets, and for differing keys it has only the names and value sizes."""
+    now, action = time.time(), actions.last()  # read first, so that the status reflects a finished action
     status = status_of(migration)
     return {
         "at": now,
@@ -51,12 +51,12 @@ def picture(migration: Migration, actions: Actions) -> dict[str, Any]:
 
 
 def plan(migration: Migration, fence: str) -> dict[str, Any]:
-    """Return what ``cutover --dry-run`` says.  Raises MigrateError."""
+    """Return the output of ``cutover --dry-run``. Raises MigrateError."""
     return migration.switches.plan_cutover(Terms(fence=fence))
 
 
 def conditions(migration: Migration) -> list[dict[str, Any]]:
-    """Return those of the switch that may come next, after a cutover the rollback; buttons stand for commands."""
+    """Return the preconditions of the next cutover or rollback, with button names in place of commands."""
     switches = migration.switches
     reversing = migration.journal.state is State.REVERSING
     planned = switches.plan_rollback() if reversing else switches.plan_cutover(Terms())
@@ -64,16 +64,16 @@ def conditions(migration: Migration) -> list[dict[str, Any]]:
 
 
 def fences(migration: Migration) -> dict[str, str]:
-    """Return the fences that can be chosen, and what each does."""
+    """Return the available fences and their descriptions."""
     possible = [each for each in FENCES if each != "none" or migration.options.forward_writes]
     return {each: FENCE_TEXTS[each] for each in possible}
 
 
 def outcome(migration: Migration) -> dict[str, Any]:
-    """Return the outcome of the last verify, samples included; empty before the first."""
+    """Return the result of the last verification with its samples, or an empty dictionary if there is none."""
     return {} if migration.verification is None else migration.verification.last()
 
 
 def lag_of(status: dict[str, Any]) -> list[float | None]:
-    """[revisions, seconds] behind; after the switch it is the old cluster that is."""
+    """Return the lag as [revisions, seconds]. After the cutover, this is the lag of the old cluster."""
     return [status.get("reverse", status).get("lag_revisions"), status.get("lag_seconds")]

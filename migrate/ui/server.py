@@ -1,10 +1,12 @@
-"""The page's HTTP server, on threads of its own: it answers while the member does not run yet, and holds up nothing.
+"""The HTTP server of the web UI. It uses its own threads, so it works before the member starts and never blocks it.
 
-GET  /            the page, without anything in it
-GET  /metrics     for Prometheus
-GET  /events      server-sent events: ``points`` once, then the picture twice a second   (key)
-GET  /plan/NAME   what an action will do                                                 (key)
-POST /do/ACTION   begin an action, with JSON; what comes of it is in the events          (key)
+- ``GET /`` returns the HTML document, which contains no data.
+- ``GET /metrics`` returns the Prometheus metrics.
+- ``GET /events`` sends server-sent events: ``points`` once, and then the view data twice a second.
+- ``GET /plan/NAME`` describes what an action will do.
+- ``POST /do/ACTION`` starts an action with JSON arguments. The result appears in the events.
+
+The last three routes require the access token.
 """
 
 from __future__ import annotations
@@ -31,17 +33,18 @@ from .key import lasting_key
 
 STREAMS = 24
 BODY_BYTES = 4096
-LAST_SECONDS = 2.0  # for open pages to get the last picture
+LAST_SECONDS = 2.0  # time for open pages to receive the final update
 END_SECONDS = 2.0
 
 
 @dataclass(frozen=True, slots=True)
 class Subject:
-    """The subject of a page: what it shows, and what can be done about it.
+    """The data and the actions of a web UI.
 
-    picture  everything the page shows, as JSON; see Feed
-    metrics  the figures in Prometheus' text format
-    plan     what an action of this name will do; raises MigrateError
+    Attributes:
+        picture: Returns the JSON view data. See Feed.
+        metrics: Returns the metrics in the Prometheus text format.
+        plan: Describes what the named action will do. Raises MigrateError.
     """
 
     page: Page
@@ -52,9 +55,9 @@ class Subject:
 
 
 class Site:
-    """Serves until ``close``.  Raises MigrateError when it cannot listen.
+    """Serves the web UI until ``close`` is called. Raises MigrateError if it cannot listen.
 
-    ``folder``: for the key.
+    ``folder`` is the directory that stores the access token.
     """
 
     def __init__(self, address: str, subject: Subject, folder: Path, troubles: Troubles) -> None:
@@ -80,10 +83,10 @@ class Site:
         self._log.error("mirror: the web page could not answer", problem=problem)
 
     def close(self) -> None:
-        """Open pages get the last picture."""
+        """Send the final update to the open pages, and then stop serving."""
         self.feed.stop()
         end = time.monotonic() + LAST_SECONDS
-        for _ in range(STREAMS):  # a stream that has ended leaves its place
+        for _ in range(STREAMS):  # each stream releases its slot when it ends
             self.streams.acquire(timeout=max(0.0, end - time.monotonic()))
         self._work.stop()
         if self._work.has_ended(END_SECONDS):
@@ -91,7 +94,7 @@ class Site:
 
 
 class _Handler(PageHandler):
-    """One connection, one request."""
+    """Handles one request per connection."""
 
     refusals: ClassVar[tuple[type[Exception], ...]] = (MigrateError,)
 
@@ -99,7 +102,7 @@ class _Handler(PageHandler):
         self.site = site
         super().__init__(*arguments)
 
-    # -- what is asked ------------------------------------------------------------------------------------------------
+    # -- routes -------------------------------------------------------------------------------------------------------
 
     def do_GET(self) -> None:
         if self.path == "/":
@@ -130,7 +133,7 @@ class _Handler(PageHandler):
         self.site.subject.actions.begin(self.path.removeprefix("/do/"), given)
         self.answer_json({"begun": True})
 
-    # -- what is answered ---------------------------------------------------------------------------------------------
+    # -- server-sent events -------------------------------------------------------------------------------------------
 
     def _events(self) -> None:
         if not self.site.streams.acquire(blocking=False):

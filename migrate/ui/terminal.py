@@ -1,4 +1,4 @@
-"""``status --watch``: the status as it changes, redrawn on a terminal, a line for each change elsewhere."""
+"""``status --watch``: redraw the status on a terminal, or print one line per change to any other output."""
 
 from __future__ import annotations
 
@@ -15,16 +15,16 @@ from rich.text import Text
 
 from .formatting import duration
 
-SECONDS = 0.5  # between two looks
+SECONDS = 0.5  # interval between updates
 Look = Callable[[], dict[str, Any]]
 
 
 class Rows(Protocol):
-    """The rows in which a status is shown.
+    """Renders a status.
 
-    drawn    all of it, for a terminal
-    essence  what a new line is worth: no figure that is another one every time
-    line     the same as ``drawn`` in one line
+    - ``drawn`` returns the complete view for a terminal.
+    - ``essence`` returns the values whose change is worth a new line. It excludes values that change constantly.
+    - ``line`` returns the status on one line.
     """
 
     def drawn(self, status: dict[str, Any]) -> RenderableType: ...
@@ -35,7 +35,7 @@ class Rows(Protocol):
 
 
 def watch(look: Look, rows: Rows, as_json: bool) -> None:
-    """Show the status again and again until Ctrl-C."""
+    """Show the status continuously until Ctrl-C."""
     try:
         if sys.stdout.isatty() and not as_json:
             _redraw(look, rows)
@@ -64,21 +64,21 @@ def _print_changes(look: Look, rows: Rows, as_json: bool) -> None:
         time.sleep(SECONDS)
 
 
-# -- what every view has ----------------------------------------------------------------------------------------------
+# -- helpers for all views --------------------------------------------------------------------------------------------
 
 
 def state(status: dict[str, Any]) -> str:
-    """Return the state to show, which is ``not running`` where the status comes from the journal alone."""
+    """Return the state to show, which is ``not running`` if the status comes only from the state file."""
     return "not running" if status.get("running") is False else str(status["state"])
 
 
 def standing(status: dict[str, Any]) -> list[str]:
-    """Return a line for each thing that stands still, with the reason."""
+    """Return one line for each stalled component, with the reason."""
     return [f"stands still: {each['what']}: {each['why']}" for each in status.get("stands_still", ())]
 
 
 def grid() -> Table:
-    """Rows of a name and what is said of it."""
+    """Return an empty table with a label column and a value column."""
     rows = Table.grid(padding=(0, 2))
     rows.add_column(style="dim")
     rows.add_column(overflow="fold")
