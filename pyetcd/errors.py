@@ -350,9 +350,7 @@ class SingleVoterOnly(Unavailable):
 
 
 class Fenced(Unavailable):
-    """The member rejects writes because it mirrors another cluster, which is the primary, or a cutover is in
-    progress.
-    """
+    """The member rejects writes because it mirrors another cluster, or because a cutover is in progress."""
 
 
 class Migrating(Unavailable):

@@ -73,8 +73,7 @@ def run_in_slices(
     done: Callable[[T | EtcdError], object],
     call: WaitingCall | None = None,
 ) -> None:
-    """Run one of ``steps`` per event loop iteration until a step yields a result, so that other work can run in
-    between.
+    """Run one of ``steps`` per event loop iteration, so that other work can run, until a step yields a result.
 
     ``done`` receives the result, or the EtcdError that a step raised. If the request ``call`` ends first, the remaining
     steps and ``done`` are skipped.

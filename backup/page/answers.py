@@ -31,8 +31,7 @@ Given = Mapping[str, str]
 
 @dataclass(frozen=True)
 class Answers:
-    """The API's handlers. Each raises BackupError if it cannot serve the request, and ValueError for invalid
-    parameters.
+    """The API's handlers. Each raises BackupError if it cannot serve a request, and ValueError for bad parameters.
 
     ``name`` is the archive as it is written in commands. ``key_at`` reads a key from a snapshot file.
     """

@@ -36,9 +36,7 @@ class IdentityCheck(Protocol):
         """Check that the cluster is still the verified cluster. Raises the same errors as ``admit``."""
 
     def doubt(self, endpoint: str = "") -> None:
-        """Mark this endpoint, or all endpoints, as unverified, because a different cluster may now be at the
-        address.
-        """
+        """Mark this endpoint, or all endpoints, as unverified, because another cluster may now be there."""
 
     def condition(self) -> rpc.Compare | None:
         """Return the comparison that must guard each transaction."""

@@ -166,8 +166,7 @@ class ClusterClient:
     def call(
         self, path: str, request: Any, answer: Callable[[bytes], T], *, endpoint: str = "", timeout: float = TIMEOUT
     ) -> T:
-        """Send a unary request to ``endpoint``, or to any endpoint by default, and retry for up to ``patience``
-        seconds.
+        """Send a unary request to ``endpoint``, or to any endpoint, and retry for up to ``patience`` seconds.
 
         Raises grpc.RpcError for an error from the cluster, SourceLost if no endpoint responds, or WrongCluster.
         """

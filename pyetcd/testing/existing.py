@@ -11,8 +11,7 @@ from pyetcd.testing.any_etcd import AnyEtcd
 
 
 class ExistingEtcd(AnyEtcd):
-    """A substitute for ``Etcd`` that uses an existing server. Each test gets a ``prefix``, whose keys ``close``
-    deletes.
+    """A substitute for ``Etcd`` that uses an existing server. ``close`` deletes the keys under its ``prefix``.
 
     ``refused`` is called with the name of any attribute that requires an embedded server.
     """

@@ -243,8 +243,7 @@ async def commit(space: Space, draft: RequestDraft) -> Outcome:
 
 
 def exchange(key: bytes, value: bytes, revision: int) -> rpc.TxnRequest:
-    """Build a compare-and-swap that puts the value if the key's mod revision is ``revision``, and otherwise reads the
-    key.
+    """Build a compare-and-swap: put the value if the key's mod revision is ``revision``, or else read the key.
 
     A ``revision`` of 0 requires that the key does not exist.
     """

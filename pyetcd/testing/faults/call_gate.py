@@ -57,9 +57,7 @@ def refuse(error: EtcdError) -> Act:
 
 
 def lose_answer(cut: Callable[[], object]) -> Act:
-    """Return a fault that executes the request, and calls ``cut`` to reset the connection before the response
-    is sent.
-    """
+    """Return a fault that executes the request, and calls ``cut`` to reset the connection before the response."""
 
     def act(start: Start, call: Call, message: tuple[bytes, ...]) -> Any:
         call.observed = _Cutter(call.observed, cut)
