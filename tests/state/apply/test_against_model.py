@@ -1,4 +1,4 @@
-"""Requests through the argument checks and the state machine, beside the dumb twin: same answers, same refusals."""
+"""Request validation and the state machine return the same responses and errors as the reference model."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The put of Kubernetes in one step: what it takes it reads as protobuf does, and does what the general way does."""
+"""The fast path for the Kubernetes compare-and-put transaction matches protobuf parsing and the general path."""
 
 from __future__ import annotations
 
@@ -44,7 +44,7 @@ def agrees(put: CompareAndPut, r: rpc.TxnRequest) -> bool:
 
 
 @given(transactions)
-def test_the_usual_form_is_taken(r: rpc.TxnRequest) -> None:
+def test_fast_path_parses_the_kubernetes_transaction(r: rpc.TxnRequest) -> None:
     put = compare_and_put.parse(r.SerializeToString())
     if len(r.compare[0].key) <= 100:
         assert put is not None and agrees(put, r)
@@ -70,12 +70,12 @@ def test_the_usual_form_is_taken(r: rpc.TxnRequest) -> None:
         ),
     ],
 )
-def test_everything_else_is_not(r: rpc.TxnRequest) -> None:
+def test_fast_path_declines_other_transactions(r: rpc.TxnRequest) -> None:
     assert compare_and_put.parse(r.SerializeToString()) is None
 
 
 @given(st.data(), transactions)
-def test_damaged_bytes_are_read_as_protobuf_reads_them(data: st.DataObject, r: rpc.TxnRequest) -> None:
+def test_corrupt_bytes_are_declined_or_parsed_as_protobuf_parses_them(data: st.DataObject, r: rpc.TxnRequest) -> None:
     body = bytearray(r.SerializeToString())
     for _ in range(data.draw(st.integers(1, 3))):
         at = data.draw(st.integers(0, len(body) - 1))
@@ -88,8 +88,8 @@ def test_damaged_bytes_are_read_as_protobuf_reads_them(data: st.DataObject, r: r
         assert agrees(put, rpc.TxnRequest.FromString(bytes(body)))
 
 
-def test_lengths_of_too_many_bytes_are_malformed() -> None:
-    """Zeros that change nothing may make a length longer, but what protobuf does not take the log must not hold."""
+def test_overlong_length_varint_is_accepted_only_if_protobuf_accepts_it() -> None:
+    """A varint can be padded with zeros, but the Raft log must not contain a request that protobuf rejects."""
     body = transaction(value=b"v" * 50).SerializeToString()
     at = body.index(b"\x12", 2 + body[1]) + 1
     for padding in range(20):
@@ -128,7 +128,7 @@ steps = st.tuples(st.integers(0, 12), st.integers(0, 2), st.sampled_from([0, 0, 
 
 
 @given(st.lists(steps, max_size=12))
-def test_both_ways_give_the_same_bytes(steps: list[tuple[int, int, int]]) -> None:
+def test_fast_path_and_general_path_produce_the_same_bytes(steps: list[tuple[int, int, int]]) -> None:
     one, general = World(), World()
     for expected, size, lease in steps:
         r = transaction(expected=expected, value=b"value" * (size * 40 + 1), lease=lease)

@@ -1,4 +1,4 @@
-"""Requests worked on in slices, beside the dumb twin: the same answers; in between everybody reads the state before."""
+"""Incrementally applied requests match the reference model, and concurrent reads see the previous state."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The put that is read from its bytes: what it takes it reads as protobuf does, everything else it leaves."""
+"""The fast path for plain puts parses requests as protobuf does, and declines all other requests."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ puts = st.builds(
 
 
 @given(puts)
-def test_the_usual_form_is_taken(r: rpc.PutRequest) -> None:
+def test_fast_path_parses_a_plain_put(r: rpc.PutRequest) -> None:
     put = parse(r.SerializeToString())
     if len(r.key) < 128 and len(r.value) < 16384:
         assert put is not None
@@ -44,12 +44,12 @@ def test_the_usual_form_is_taken(r: rpc.PutRequest) -> None:
         rpc.PutRequest(key=b"k", lease=7, ignore_value=True),
     ],
 )
-def test_everything_else_is_left(r: rpc.PutRequest) -> None:
+def test_fast_path_declines_other_puts(r: rpc.PutRequest) -> None:
     assert parse(r.SerializeToString()) is None
 
 
 @given(puts, st.data())
-def test_broken_bytes_are_never_read_otherwise_than_protobuf_reads_them(r: rpc.PutRequest, data: st.DataObject) -> None:
+def test_corrupt_bytes_are_declined_or_parsed_as_protobuf_parses_them(r: rpc.PutRequest, data: st.DataObject) -> None:
     body = bytearray(r.SerializeToString())
     for _ in range(data.draw(st.integers(1, 3))):
         body[data.draw(st.integers(0, min(len(body), 200) - 1))] = data.draw(st.integers(0, 255))

@@ -1,4 +1,4 @@
-"""What requests cost, when they fit, and what happens to one that no longer does (docs/protocol/kv.md#quota)."""
+"""The quota cost of requests, and what happens when the quota is exceeded (docs/protocol/kv.md#quota)."""
 
 from __future__ import annotations
 
@@ -59,18 +59,18 @@ def by_recursion(r: Any) -> int:
 
 
 @given(transactions)
-def test_a_transaction_costs_its_dearer_branch(r: rpc.TxnRequest) -> None:
+def test_transaction_cost_is_that_of_its_more_expensive_branch(r: rpc.TxnRequest) -> None:
     assert txn_cost(r) == cost("txn", r) == by_recursion(r)
 
 
-def test_a_transaction_nested_as_deep_as_the_parser_goes() -> None:
+def test_cost_is_computed_for_a_deeply_nested_transaction() -> None:
     r = rpc.TxnRequest(success=[rpc.RequestOp(request_put=rpc.PutRequest(key=b"k", value=b"v"))])
     for _ in range(45):
         r = rpc.TxnRequest(failure=[rpc.RequestOp(request_txn=r)])
     assert txn_cost(r) == 258
 
 
-def test_costs() -> None:
+def test_puts_and_lease_grants_count_against_quota_but_deletes_and_compactions_do_not() -> None:
     assert cost("put", rpc.PutRequest(key=b"key", value=b"value")) == 256 + 8
     assert cost("lease_grant", rpc.LeaseGrantRequest(TTL=9, ID=9)) == 64
     assert cost("delete_range", rpc.DeleteRangeRequest(key=b"key")) == 0
@@ -89,19 +89,19 @@ def test_costs() -> None:
         (-1, 1 << 60, 1 << 40, True),
     ],
 )
-def test_what_fits(flag: int, size: int, cost: int, fits: bool) -> None:
+def test_request_fits_if_it_is_free_or_stays_below_the_quota(flag: int, size: int, cost: int, fits: bool) -> None:
     quota = Quota(lambda: size, flag, 2 << 20)
     assert quota.fits(cost) is fits
     assert quota.near or fits
 
 
 @given(st.integers(min_value=-1, max_value=1 << 40), st.integers(min_value=0, max_value=1 << 40), transactions)
-def test_far_from_the_quota_everything_fits(flag: int, size: int, r: rpc.TxnRequest) -> None:
+def test_every_request_fits_unless_the_quota_is_near(flag: int, size: int, r: rpc.TxnRequest) -> None:
     quota = Quota(lambda: size, flag, len(r.SerializeToString()))
     assert quota.near or quota.fits(txn_cost(r))
 
 
-def test_near_follows_the_size() -> None:
+def test_refresh_updates_the_near_quota_flag() -> None:
     sizes = [0]
     quota = Quota(lambda: sizes[0], 1 << 30, 1000)
     assert not quota.near
@@ -116,7 +116,7 @@ def machine(quota: Quota) -> StateMachine:
     return StateMachine(*parts, quota)
 
 
-def test_what_no_longer_fits_is_carried_out_and_refused() -> None:
+def test_entry_over_quota_is_applied_but_reported_as_not_fitting() -> None:
     full = machine(Quota(lambda: 4096, 4096, 1000))
     outcome = full.apply("put", rpc.PutRequest(key=b"k", value=b"v"), 0.0)
     assert isinstance(outcome, ApplyResult) and not outcome.fits and len(outcome.changes) == 1

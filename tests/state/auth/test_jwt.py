@@ -1,4 +1,4 @@
-"""Signed tokens of every family, judged by PyJWT in both directions, and what must not be believed."""
+"""JWTs of every signing method interoperate with PyJWT, and invalid tokens are rejected."""
 
 from __future__ import annotations
 
@@ -79,7 +79,7 @@ CLAIMS = {"username": "u", "revision": 5, "exp": int(NOW) + 10}
 
 
 @pytest.mark.parametrize("method", sorted(METHODS))
-def test_pyjwt_reads_what_we_sign(method: str) -> None:
+def test_pyjwt_accepts_tokens_signed_by_pyetcd(method: str) -> None:
     token = tokens(method).assign("ü<&>", 7, "", 12)
     key = SECRET if method.startswith("HS") else key_of(method).public_key()
     claims = jwt.decode(token, key, algorithms=[method], options={"verify_exp": False})
@@ -88,12 +88,12 @@ def test_pyjwt_reads_what_we_sign(method: str) -> None:
 
 
 @pytest.mark.parametrize("method", sorted(METHODS))
-def test_we_read_what_pyjwt_signs(method: str) -> None:
+def test_tokens_signed_by_pyjwt_are_accepted(method: str) -> None:
     assert tokens(method).find(foreign(method, CLAIMS), 9) == Caller("u", 5)
 
 
 @pytest.mark.parametrize("method", ASYMMETRIC)
-def test_the_public_half_reads_and_does_not_sign(method: str) -> None:
+def test_public_key_alone_verifies_but_cannot_sign(method: str) -> None:
     token = tokens(method).assign("u", 5, "", 1).encode()
     reader = tokens(method, public=public_pem(key_of(method)), private=b"")
     assert reader.find(token, 5) == Caller("u", 5)
@@ -102,13 +102,13 @@ def test_the_public_half_reads_and_does_not_sign(method: str) -> None:
 
 
 @pytest.mark.parametrize("method", ["RS256", "PS384", "ES256"])
-def test_a_certificate_is_a_public_key_too(method: str) -> None:
+def test_certificate_is_accepted_as_a_public_key(method: str) -> None:
     token = tokens(method).assign("u", 5, "", 1).encode()
     assert tokens(method, public=certificate_pem(key_of(method)), private=b"").find(token, 5) == Caller("u", 5)
 
 
 @pytest.mark.parametrize("method", ["RS256", "ES256"])
-def test_the_older_spelling_of_private_keys(method: str) -> None:
+def test_traditional_openssl_private_key_format_is_accepted(method: str) -> None:
     old = private_pem(key_of(method), ser.PrivateFormat.TraditionalOpenSSL)
     assert tokens(method, private=old).find(foreign(method, CLAIMS), 5) == Caller("u", 5)
 
@@ -120,7 +120,7 @@ def test_a_pss_salt_of_any_length_is_accepted() -> None:
     assert tokens("PS256").find(data + b"." + signature, 5) == Caller("u", 5)
 
 
-def test_any_bytes_are_a_secret_even_a_key_file() -> None:
+def test_hmac_secret_can_be_any_bytes_including_a_pem_file() -> None:
     pem = private_pem(RSA)
     mine = tokens("HS256", private=pem)
     assert mine.find(mine.assign("u", 5, "", 1).encode(), 5) == Caller("u", 5)
@@ -136,8 +136,8 @@ def forged(header: Any, claims: Any, sign: Callable[[bytes], bytes]) -> bytes:
     return data + b"." + base64.urlsafe_b64encode(sign(data)).rstrip(b"=")
 
 
-def test_a_token_of_another_algorithm_is_nothing() -> None:
-    """The old trick: take the public key everybody knows as the secret of an HMAC."""
+def test_token_signed_with_another_algorithm_is_rejected() -> None:
+    """This includes the algorithm confusion attack, which uses the public key as an HMAC secret."""
     reader = tokens("RS256", public=public_pem(RSA))
     known = signer("HS256", b"", public_pem(RSA))
     assert reader.find(forged({"alg": "HS256", "typ": "JWT"}, CLAIMS, known.sign), 5) is None
@@ -147,18 +147,18 @@ def test_a_token_of_another_algorithm_is_nothing() -> None:
 
 
 @pytest.mark.parametrize("algorithm", ["none", "None", "", None, 1, ["RS256"]])
-def test_no_algorithm_is_no_signature(algorithm: object) -> None:
+def test_unsigned_token_is_rejected(algorithm: object) -> None:
     for method in ("RS256", "HS256", "ES256", "EdDSA"):
         assert tokens(method).find(forged({"alg": algorithm}, CLAIMS, lambda _: b""), 5) is None
 
 
-def test_another_key_is_another_cluster() -> None:
+def test_token_signed_with_another_key_is_rejected() -> None:
     assert tokens("RS256").find(foreign("RS256", CLAIMS, OTHER_RSA), 5) is None
     assert tokens("HS256").find(foreign("HS256", CLAIMS, SECRET + b"!"), 5) is None
 
 
 @pytest.mark.parametrize("method", ["HS256", "RS256", "ES256", "EdDSA"])
-def test_every_changed_byte_is_seen(method: str) -> None:
+def test_token_with_a_changed_byte_is_rejected(method: str) -> None:
     mine = tokens(method)
     token = bytearray(mine.assign("u", 5, "", 1).encode())
     for at in range(0, len(token) - 1, 3):  # the last letter carries bits that do not count
@@ -176,7 +176,7 @@ def test_every_changed_byte_is_seen(method: str) -> None:
         {**CLAIMS, "exp": "soon"}, {**CLAIMS, "nbf": []}, [], "x", None,
     ],
 )  # fmt: skip
-def test_claims_of_the_wrong_shape(claims: object) -> None:
+def test_token_with_missing_or_mistyped_claims_is_rejected(claims: object) -> None:
     mine = signer("HS256", b"", SECRET)
     assert tokens("HS256").find(forged({"alg": "HS256"}, claims, mine.sign), 5) is None
 
@@ -185,13 +185,13 @@ JUNK = [b"", b".", b"..", b"...", b"a.b", b"a.b.c", b"e30.e30.e30", b"\xff.\xff.
 
 
 @pytest.mark.parametrize("junk", JUNK)
-def test_junk(junk: bytes) -> None:
+def test_malformed_token_is_rejected(junk: bytes) -> None:
     for method in ("HS256", "RS256", "ES256", "EdDSA"):
         assert tokens(method).find(junk, 5) is None
 
 
 @pytest.mark.parametrize("method", sorted(EC))
-def test_signatures_of_the_wrong_size(method: str) -> None:
+def test_ecdsa_signature_of_the_wrong_size_is_rejected(method: str) -> None:
     token = foreign(method, CLAIMS)
     data, _, _ = token.rpartition(b".")
     for size in (0, 1, 63, 65, 132, 133):
@@ -202,7 +202,7 @@ def test_signatures_of_the_wrong_size(method: str) -> None:
 # -- time -------------------------------------------------------------------------------------------------------
 
 
-def test_a_token_lives_from_nbf_to_exp_whether_it_was_seen_before_or_not() -> None:
+def test_token_is_valid_from_nbf_until_exp_whether_cached_or_not() -> None:
     token = foreign("HS256", {**CLAIMS, "nbf": int(NOW) - 10})
     wall = Wall()
     seen = tokens("HS256", wall=wall)
@@ -213,7 +213,7 @@ def test_a_token_lives_from_nbf_to_exp_whether_it_was_seen_before_or_not() -> No
         assert (fresh.find(token, 5) is not None) is alive, offset
 
 
-def test_without_exp_it_lives_for_ever() -> None:
+def test_token_without_exp_never_expires() -> None:
     for claims in ({"username": "u", "revision": 5}, {"username": "u", "revision": 5, "exp": 0, "nbf": 0}):
         wall = Wall()
         mine = tokens("HS256", wall=wall)
@@ -225,19 +225,19 @@ def test_without_exp_it_lives_for_ever() -> None:
 
 
 @pytest.mark.parametrize("method", ["", "none", "HS1", "ES256K", "rs256", "RS257"])
-def test_unknown_methods(method: str) -> None:
+def test_unknown_signing_method_is_rejected(method: str) -> None:
     with pytest.raises(BadTokenOptions, match="auth: invalid auth options"):
         signer(method, b"", SECRET)
 
 
 @pytest.mark.parametrize("method", sorted(METHODS))
-def test_a_missing_key(method: str) -> None:
+def test_missing_key_is_rejected(method: str) -> None:
     with pytest.raises(BadTokenOptions, match="auth: missing key data"):
         signer(method, b"", b"")
 
 
 @pytest.mark.parametrize("method", ["RS256", "ES256", "EdDSA"])
-def test_two_halves_of_different_keys(method: str) -> None:
+def test_mismatched_public_and_private_keys_are_rejected(method: str) -> None:
     others: dict[str, Any] = {
         "RS256": OTHER_RSA, "ES256": ec.generate_private_key(ec.SECP256R1()),
         "EdDSA": ed25519.Ed25519PrivateKey.generate(),
@@ -251,12 +251,12 @@ def test_two_halves_of_different_keys(method: str) -> None:
     ("RS256", private_pem(KEYS["ES256"])), ("ES256", private_pem(RSA)), ("EdDSA", private_pem(RSA)),
     ("RS256", b"no key"), ("ES256", b""), ("EdDSA", public_pem(KEYS["EdDSA"])),
 ])  # fmt: skip
-def test_keys_of_the_wrong_kind(method: str, pem: bytes) -> None:
+def test_key_of_the_wrong_type_is_rejected(method: str, pem: bytes) -> None:
     with pytest.raises(BadTokenOptions):
         signer(method, b"", pem)
 
 
-def test_a_key_on_another_curve_signs_nothing_and_verifies_nothing() -> None:
+def test_key_on_the_wrong_curve_cannot_sign_or_verify() -> None:
     mine = SignedTokens("ES256", signer("ES256", b"", private_pem(KEYS["ES384"])), 300.0, Wall())
     with pytest.raises(InvalidKey, match="key is invalid"):
         mine.assign("u", 1, "", 1)

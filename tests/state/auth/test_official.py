@@ -1,4 +1,4 @@
-"""Signed tokens of official etcd count here and ours count there: both started with the same key."""
+"""etcd and pyetcd accept each other's JWTs when they are started with the same key."""
 
 from __future__ import annotations
 
@@ -64,7 +64,7 @@ def pair(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[list[Server
             server.stop()
 
 
-def test_one_key_one_cluster(pair: list[Server]) -> None:
+def test_etcd_and_pyetcd_accept_each_others_tokens_until_the_auth_revision_changes(pair: list[Server]) -> None:
     tokens = [log_in(server) for server in pair]
     get = rpc.RangeRequest(key=b"a")
     for server in pair:

@@ -1,4 +1,4 @@
-"""The values that --auth-token takes."""
+"""Parsing of the --auth-token flag."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ def provider(text: str) -> object:
     return token_provider(text, 60.0, lambda: 0.0)
 
 
-def test_kinds(tmp_path: Path) -> None:
+def test_auth_token_value_selects_the_token_provider(tmp_path: Path) -> None:
     secret = tmp_path / "secret"
     secret.write_bytes(b"s" * 32)
     assert isinstance(provider("simple"), SimpleTokens)
@@ -31,6 +31,6 @@ def test_kinds(tmp_path: Path) -> None:
      "jwt,sign-method=RS1",
      "jwt,sign-method=RS256", "jwt,sign-method=HS256,ttl=soon", "jwt,sign-method=HS256,priv-key=/does/not/exist"],
 )  # fmt: skip
-def test_refused(text: str) -> None:
+def test_invalid_auth_token_value_is_rejected(text: str) -> None:
     with pytest.raises(BadTokenOptions, match=r"^auth: (invalid auth options|missing key data)"):
         provider(text)

@@ -1,4 +1,4 @@
-"""Merged permissions against a dumb model that asks every key of a small world one by one."""
+"""Merged permissions are compared with a reference model that checks each key of a small key space."""
 
 from __future__ import annotations
 
@@ -37,7 +37,9 @@ def allowed(granted: list[tuple[bytes, bytes]], wanted: tuple[bytes, bytes]) -> 
 
 
 @given(st.lists(ranges, max_size=6), ranges.filter(lambda each: is_valid_permission(*each)))
-def test_covers_what_covers_every_key(granted: list[tuple[bytes, bytes]], wanted: tuple[bytes, bytes]) -> None:
+def test_range_is_covered_exactly_when_each_of_its_keys_is_granted(
+    granted: list[tuple[bytes, bytes]], wanted: tuple[bytes, bytes]
+) -> None:
     valid = [each for each in granted if is_valid_permission(*each)]
     merged = RangeSet(interval(*each) for each in valid)
     assert merged.covers(*wanted) == allowed(valid, wanted)
@@ -69,11 +71,13 @@ def test_the_order_of_granting_does_not_matter(granted: list[tuple[bytes, bytes]
         ((b"a", b"c"), (b"b", b"a"), True),
     ],
 )
-def test_ends(granted: tuple[bytes, bytes], wanted: tuple[bytes, bytes], verdict: bool) -> None:
+def test_coverage_is_correct_at_range_boundaries(
+    granted: tuple[bytes, bytes], wanted: tuple[bytes, bytes], verdict: bool
+) -> None:
     assert RangeSet([interval(*granted)]).covers(*wanted) is verdict
 
 
-def test_neighbours_are_one_interval() -> None:
+def test_adjacent_ranges_are_merged() -> None:
     merged = RangeSet([interval(b"a", b""), interval(b"a\0", b"b"), interval(b"b", b"c")])
     assert merged.intervals() == [(b"a", b"c")]
     assert merged.covers(b"a", b"c")
@@ -84,14 +88,14 @@ def test_neighbours_are_one_interval() -> None:
     [(b"", b"", False), (b"", b"\0", False), (b"a", b"", True), (b"a", b"\0", True), (b"\0", b"\0", True),
      (b"a", b"a", False), (b"b", b"a", False), (b"a", b"b", True)],
 )  # fmt: skip
-def test_what_may_be_granted(key: bytes, end: bytes, verdict: bool) -> None:
+def test_permission_requires_a_key_and_a_nonempty_range(key: bytes, end: bytes, verdict: bool) -> None:
     assert is_valid_permission(key, end) is verdict
 
 
 @pytest.mark.parametrize(
     ("kind", "reads", "writes"), [(READ, True, False), (WRITE, False, True), (READWRITE, True, True), (7, False, False)]
 )
-def test_kinds_of_permission(kind: int, reads: bool, writes: bool) -> None:
+def test_permission_type_determines_read_and_write_access(kind: int, reads: bool, writes: bool) -> None:
     permissions = Permissions(False, [authpb.Permission(permType=kind, key=b"k")])  # type: ignore[arg-type]
     assert permissions.read.covers(b"k", b"") is reads
     assert permissions.write.covers(b"k", b"") is writes
@@ -105,7 +109,7 @@ RECORDED = [line for line in (Path(__file__).parent / "contains.txt").read_text(
 
 
 @pytest.mark.parametrize("line", RECORDED, ids=range(len(RECORDED)))
-def test_verdicts_of_official_etcd_s_interval_tree(line: str) -> None:
+def test_coverage_matches_recorded_results_of_the_etcd_interval_tree(line: str) -> None:
     grants, requests = line.split("|")
     merged = RangeSet((bytes.fromhex(start), as_bytes(end)) for start, end in map(split, grants.split()))
     for request in requests.split():

@@ -1,4 +1,4 @@
-"""Simple tokens: letters, sliding life, who forgets them."""
+"""The format, sliding expiration and invalidation of simple tokens."""
 
 from __future__ import annotations
 
@@ -40,8 +40,8 @@ def test_a_token_is_sixteen_letters_and_the_index(tokens: SimpleTokens) -> None:
     assert tokens.assign("u", 5, prefix, 12) == f"{prefix}.12"
 
 
-def test_every_letter_is_as_likely_as_any_other() -> None:
-    """All byte values once, in turn: what is left over of 256 must be thrown away, not folded back."""
+def test_token_letters_are_uniformly_distributed() -> None:
+    """The random source cycles through all byte values. Leftover values must be discarded to avoid modulo bias."""
     stream = itertools.cycle(range(256))
     tokens = SimpleTokens(1, Time(), lambda n: bytes(next(stream) for _ in range(n)))
     letters = Counter("".join(tokens.prefix() for _ in range(52 * 16)))
@@ -49,7 +49,7 @@ def test_every_letter_is_as_likely_as_any_other() -> None:
     assert max(letters.values()) - min(letters.values()) <= max(letters.values()) // 10
 
 
-def test_each_use_starts_the_life_anew(tokens: SimpleTokens, time: Time) -> None:
+def test_each_use_resets_the_token_ttl(tokens: SimpleTokens, time: Time) -> None:
     token = tokens.assign("u", 1, tokens.prefix(), 1).encode()
     for _ in range(5):
         time.now += 9
@@ -60,7 +60,7 @@ def test_each_use_starts_the_life_anew(tokens: SimpleTokens, time: Time) -> None
     assert len(tokens) == 0
 
 
-def test_ended_tokens_do_not_pile_up(tokens: SimpleTokens, time: Time) -> None:
+def test_expired_tokens_do_not_accumulate(tokens: SimpleTokens, time: Time) -> None:
     for index in range(50):
         time.now += 5
         tokens.assign("u", 1, tokens.prefix(), index)
@@ -68,7 +68,7 @@ def test_ended_tokens_do_not_pile_up(tokens: SimpleTokens, time: Time) -> None:
 
 
 @given(st.lists(st.tuples(st.sampled_from(["assign", "find", "wait", "forget"]), st.integers(0, 3)), max_size=40))
-def test_life_against_a_plain_table(steps: list[tuple[str, int]]) -> None:
+def test_token_expiry_matches_the_reference_model(steps: list[tuple[str, int]]) -> None:
     time = Time()
     tokens = SimpleTokens(10, time, random.Random(2).randbytes)
     tokens.enable()
@@ -94,7 +94,7 @@ def test_life_against_a_plain_table(steps: list[tuple[str, int]]) -> None:
                 table.pop(token, None)
 
 
-def test_switched_off_all_are_forgotten(tokens: SimpleTokens) -> None:
+def test_disabling_auth_invalidates_all_tokens(tokens: SimpleTokens) -> None:
     token = tokens.assign("u", 1, tokens.prefix(), 1).encode()
     tokens.disable()
     tokens.enable()
@@ -102,16 +102,16 @@ def test_switched_off_all_are_forgotten(tokens: SimpleTokens) -> None:
 
 
 @pytest.mark.parametrize("junk", [b"", b".", b"x", b"abcdefghijklmnop.5", b"abcdefghijklmnop.99999999", b"\xff\xfe"])
-def test_what_was_never_given_out_is_nobodys(tokens: SimpleTokens, junk: bytes) -> None:
+def test_token_that_was_never_issued_is_rejected(tokens: SimpleTokens, junk: bytes) -> None:
     tokens.assign("u", 1, tokens.prefix(), 1)
     assert tokens.find(junk, 1) is None
 
 
-def test_a_life_of_nothing_means_five_minutes(time: Time) -> None:
+def test_zero_ttl_defaults_to_five_minutes(time: Time) -> None:
     assert SimpleTokens(0, time, random.randbytes).ttl == 300.0
 
 
-def test_without_tokens_nobody_gets_one() -> None:
+def test_empty_token_provider_issues_and_accepts_no_tokens() -> None:
     assert NoTokens().find(b"x", 1) is None
     with pytest.raises(AuthFailed):
         NoTokens().assign("u", 1, "", 1)

@@ -1,4 +1,4 @@
-"""Membership changes: contexts as etcd 3.7.1 writes them, refusals as a table, and what a restart finds."""
+"""The encoding (as in etcd 3.7.1), validation and persistence of membership changes."""
 
 from __future__ import annotations
 
@@ -58,7 +58,7 @@ def reloaded(membership: Membership) -> Membership:
 
 # Read from the log of etcd 3.7.1 after `member add --learner`, `member update`, `member remove`; the promotion from
 # its source, because one member never gets that far.
-def test_contexts_are_the_ones_etcd_writes() -> None:
+def test_conf_change_contexts_match_etcd() -> None:
     new = MemberInfo(16870200745680760589, ("http://127.0.0.1:9",), is_learner=True)
     context = b'{"id":16870200745680760589,"peerURLs":["http://127.0.0.1:9"],"isLearner":true}'
     assert changes.addition(new) == ConfChange(3, new.id, context)
@@ -92,7 +92,9 @@ def test_contexts_are_the_ones_etcd_writes() -> None:
         (changes.promotion(2), SingleVoterOnly),
     ],
 )
-def test_refusals(change: ConfChange, error: type[EtcdError] | None) -> None:
+def test_membership_change_is_accepted_or_rejected_with_the_expected_error(
+    change: ConfChange, error: type[EtcdError] | None
+) -> None:
     if error is None:
         changes.check(both(), change)
     else:
@@ -100,7 +102,7 @@ def test_refusals(change: ConfChange, error: type[EtcdError] | None) -> None:
             changes.check(both(), change)
 
 
-def test_the_first_voter_and_the_next_learner() -> None:
+def test_first_voter_and_learners_up_to_the_limit_can_be_added() -> None:
     changes.check(cluster(), changes.addition(VOTER))
     changes.check(cluster(VOTER), changes.addition(LEARNER))
     second = MemberInfo(9, ("http://n:1",), is_learner=True)
@@ -109,13 +111,13 @@ def test_the_first_voter_and_the_next_learner() -> None:
         changes.check(cluster(VOTER, max_learners=0), changes.addition(LEARNER))
 
 
-def test_an_unknown_type_is_no_refusal() -> None:
+def test_unknown_conf_change_type_raises_lookup_error() -> None:
     with pytest.raises(LookupError):
         changes.check(both(), ConfChange(4, 1))
 
 
 @pytest.mark.parametrize("strict", [True, False])
-def test_who_may_leave(strict: bool) -> None:
+def test_learner_can_be_removed_but_the_last_voter_cannot(strict: bool) -> None:
     check_removal(both(), 2, alone, strict=strict)
     check_removal(both(), 9, alone, strict=strict)
     with pytest.raises(NotEnoughStarted):
@@ -123,8 +125,8 @@ def test_who_may_leave(strict: bool) -> None:
 
 
 @pytest.mark.parametrize("seconds", [0.1, 4.9])
-def test_nobody_may_leave_whose_link_is_younger_than_five_seconds(seconds: float) -> None:
-    """Only who is down may go without a question about the others."""
+def test_removal_is_rejected_while_peers_are_connected_for_under_five_seconds(seconds: float) -> None:
+    """Only a member that is down can be removed without a check of the other members."""
     three = cluster(*(MemberInfo(id, (f"http://{id}:1",), name=str(id)) for id in (1, 2, 3)))
     links = {1: math.inf, 2: seconds, 3: 0.0}
     check_removal(three, 3, links.__getitem__, strict=True)
@@ -133,14 +135,14 @@ def test_nobody_may_leave_whose_link_is_younger_than_five_seconds(seconds: float
     check_removal(three, 2, {1: math.inf, 2: 5.1, 3: 5.1}.__getitem__, strict=True)
 
 
-def test_voters_that_never_started_count_only_when_nobody_is_strict() -> None:
+def test_unstarted_voters_count_toward_quorum_only_without_strict_checks() -> None:
     membership = cluster(VOTER, MemberInfo(4, ("http://w:1",)))
     check_removal(membership, 1, alone, strict=False)
     with pytest.raises(NotEnoughStarted):
         check_removal(membership, 1, alone, strict=True)
 
 
-def test_what_the_buckets_hold() -> None:
+def test_membership_is_stored_in_the_etcd_bucket_format() -> None:
     membership = both()
     changes.apply(membership, changes.update(1, ()))
     backend = membership.backend
@@ -165,7 +167,7 @@ some_change = st.one_of(
 
 @given(st.lists(some_change, max_size=30))
 @settings(deadline=None)
-def test_whatever_is_asked_the_members_stay_sound(asked: list[ConfChange]) -> None:
+def test_membership_invariants_hold_after_any_sequence_of_changes(asked: list[ConfChange]) -> None:
     membership = cluster(MemberInfo(1, ("a",), "v"), max_learners=2)
     for change in asked:
         try:

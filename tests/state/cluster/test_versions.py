@@ -1,4 +1,4 @@
-"""Cluster versions and downgrades: texts recorded from etcd 3.7.1, the rule of the next version as a whole table."""
+"""Cluster versions and downgrades, with strings recorded from etcd 3.7.1 and a table of version transitions."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ V30, V35, V36, V37, V38, V40 = (ClusterVersion(*v) for v in ((3, 0), (3, 5), (3,
     "text",
     ["3.6", "3.6.0", "3.6.14", "3.06", "3.6.0-alpha", "3.6.0+build", "3.6.0-alpha.1+build.2", "3.6.0-", "3.6.0-01"],
 )
-def test_accepted_targets(text: str) -> None:
+def test_valid_downgrade_target_is_parsed(text: str) -> None:
     assert parse_target(text) == V36
 
 
@@ -23,12 +23,12 @@ def test_accepted_targets(text: str) -> None:
     ["", "3", "v3.6", "banana", " 3.6", "3.6 ", "3.6\n", "+3.6", "3.-6", "3.6.", ".6", "3.6-alpha", "3.6+b.c", "3.6.x",
      "3.6.0.0", "3.6.0-a_b", "3.6.99999999999999999999", "٣.٦"],
 )  # fmt: skip
-def test_refused_targets(text: str) -> None:
+def test_malformed_downgrade_target_is_rejected(text: str) -> None:
     with pytest.raises(WrongDowngradeVersionFormat):
         parse_target(text)
 
 
-def test_written_forms() -> None:
+def test_versions_and_downgrade_info_are_serialized_as_in_etcd() -> None:
     assert (str(V37), V37.short, V37.downgrade_target) == ("3.7.0", "3.7", V36)
     assert parse_stored("3.10.0") == ClusterVersion(3, 10) > V37
     assert NO_DOWNGRADE.to_json() == b'{"target-version":"","enabled":false}'
@@ -59,7 +59,7 @@ def job(target: ClusterVersion | None) -> Downgrade:
         (V37, None, V36, None),
     ],
 )
-def test_next_version(
+def test_next_cluster_version_follows_server_versions_and_downgrade_target(
     agreed: ClusterVersion | None,
     servers: ClusterVersion | None,
     target: ClusterVersion | None,

@@ -1,4 +1,4 @@
-"""The life of a lease, tested whole: every state with every input (diagram: pyetcd/state/lease/lease.py)."""
+"""Every lease state is tested with every input. The state diagram is in pyetcd/state/lease/lease.py."""
 
 from __future__ import annotations
 
@@ -95,12 +95,12 @@ TABLE: dict[tuple[LeaseState, str], tuple[object, LeaseState]] = {
 }
 
 
-def test_table_is_whole() -> None:
+def test_transition_table_covers_every_state_and_input() -> None:
     assert set(TABLE) == {(state, name) for state in LeaseState for name in INPUTS}
 
 
 @pytest.mark.parametrize(("state", "name"), TABLE, ids=lambda part: getattr(part, "value", part))
-def test_row(state: LeaseState, name: str) -> None:
+def test_lease_input_gives_the_expected_result_and_state(state: LeaseState, name: str) -> None:
     answer, after = TABLE[state, name]
     lessor = lessor_in(state)
     if isinstance(answer, type):

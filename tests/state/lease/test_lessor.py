@@ -1,4 +1,4 @@
-"""Rules of docs/protocol/lease.md that one example shows best."""
+"""Examples of the rules in docs/protocol/lease.md."""
 
 from __future__ import annotations
 
@@ -23,17 +23,17 @@ def test_ttl_below_the_minimum_is_raised(asked: int, given: int) -> None:
     assert primary(min_ttl=2).grant(1, asked, 0.0) == given
 
 
-def test_ttl_too_large() -> None:
+def test_ttl_above_the_maximum_is_rejected() -> None:
     with pytest.raises(LeaseTTLTooLarge):
         primary().grant(1, MAX_TTL + 1, 0.0)
 
 
-def test_id_zero_is_no_lease() -> None:
+def test_grant_with_id_zero_is_rejected() -> None:
     with pytest.raises(LeaseNotFound):
         primary().grant(0, 5, 0.0)
 
 
-def test_a_size_check_comes_before_the_existence_check() -> None:
+def test_ttl_limit_is_checked_before_a_duplicate_lease_id() -> None:
     lessor = primary()
     lessor.grant(1, 5, 0.0)
     with pytest.raises(LeaseTTLTooLarge):
@@ -67,7 +67,7 @@ def test_remaining_time_is_truncated() -> None:
     assert [answer and answer[1] for answer in remaining] == [9, 9, 8, 1, 0, 0, 0, -1]
 
 
-def test_expired_leases_come_in_order_up_to_the_limit_and_again_after_the_retry_time() -> None:
+def test_expired_leases_are_returned_in_order_up_to_the_limit_and_retried() -> None:
     lessor = primary()
     for id in range(1, 6):
         lessor.grant(id, 10 - id, 0.0)
@@ -79,14 +79,14 @@ def test_expired_leases_come_in_order_up_to_the_limit_and_again_after_the_retry_
     assert sorted(lessor.expired(20.0 + RETRY_SECONDS)) == [1, 2, 4, 5]
 
 
-def test_one_pass_gives_at_most_500() -> None:
+def test_one_expiry_pass_returns_at_most_500_leases() -> None:
     lessor = primary()
     for id in range(1, 700):
         lessor.grant(id, 5, 0.0)
     assert (len(lessor.expired(5.0)), len(lessor.expired(5.0))) == (500, 199)
 
 
-def test_a_renewed_lease_ends_later() -> None:
+def test_renewal_postpones_expiry() -> None:
     lessor = primary()
     lessor.grant(1, 5, 0.0)
     assert lessor.renew(1, 4.0) == 5
@@ -94,8 +94,8 @@ def test_a_renewed_lease_ends_later() -> None:
     assert lessor.expired(9.0) == [1]
 
 
-def test_a_renewed_lease_ends_earlier_when_a_checkpoint_says_so() -> None:
-    """As with etcd where checkpoints are off by now, and one from before is still there."""
+def test_renewal_uses_the_checkpointed_ttl_if_a_checkpoint_remains() -> None:
+    """etcd behaves the same way when checkpoints have been disabled and an old checkpoint remains."""
     lessor = primary()
     lessor.grant(1, 10, 0.0)
     lessor.checkpoint(1, 3, 0.0)
@@ -113,7 +113,7 @@ def test_a_thousand_renewals_do_not_grow_the_queue() -> None:
     lessor.check()
 
 
-def test_whoever_waits_for_an_expired_lease_hears_of_the_revoke() -> None:
+def test_waiter_on_an_expired_lease_is_notified_of_the_revoke() -> None:
     lessor = primary()
     lessor.grant(1, 5, 0.0)
     heard: list[int | None] = []
@@ -122,7 +122,7 @@ def test_whoever_waits_for_an_expired_lease_hears_of_the_revoke() -> None:
     assert heard == [None]
 
 
-def test_whoever_waits_for_an_expired_lease_hears_of_lost_leadership() -> None:
+def test_waiter_on_an_expired_lease_is_notified_of_lost_leadership() -> None:
     lessor = primary()
     lessor.grant(1, 5, 0.0)
     heard: list[bool] = []
@@ -132,7 +132,7 @@ def test_whoever_waits_for_an_expired_lease_hears_of_lost_leadership() -> None:
     assert heard == [False]
 
 
-def test_records_are_etcds() -> None:
+def test_leases_are_stored_in_the_etcd_record_format() -> None:
     backend = MemoryBackend()
     lessor = Lessor(backend)
     lessor.grant(5, 60, 0.0)
@@ -144,7 +144,7 @@ def test_records_are_etcds() -> None:
     ]
 
 
-def test_restart_begins_the_full_time_again_or_what_the_checkpoint_left() -> None:
+def test_restart_resets_a_lease_to_its_full_or_checkpointed_ttl() -> None:
     backend = MemoryBackend()
     lessor = Lessor(backend)
     lessor.grant(1, 60, 0.0)
@@ -162,7 +162,7 @@ def test_restart_begins_the_full_time_again_or_what_the_checkpoint_left() -> Non
     again.check()
 
 
-def test_a_raised_minimum_holds_for_leases_of_before() -> None:
+def test_raised_minimum_ttl_applies_to_existing_leases() -> None:
     backend = MemoryBackend()
     Lessor(backend, min_ttl=1).grant(1, 1, 0.0)
     again = Lessor(backend, min_ttl=8)
@@ -171,7 +171,7 @@ def test_a_raised_minimum_holds_for_leases_of_before() -> None:
     assert again.renew(1, 0.0) == 8
 
 
-def test_checkpoints_of_long_leases() -> None:
+def test_only_leases_longer_than_the_interval_are_checkpointed() -> None:
     lessor = primary(checkpoint_interval=300.0)
     lessor.grant(1, 1000, 0.0)
     lessor.grant(2, 300, 0.0)
@@ -183,7 +183,7 @@ def test_checkpoints_of_long_leases() -> None:
     assert (lessor.has_checkpoint(1), lessor.has_checkpoint(2)) == (True, False)
 
 
-def test_a_pile_up_after_a_leader_change_is_spread() -> None:
+def test_many_simultaneous_expirations_are_spread_out_after_a_leader_change() -> None:
     lessor = Lessor(MemoryBackend())
     count = 3 * REVOKE_RATE
     for id in range(1, count + 1):
@@ -200,7 +200,7 @@ def test_a_pile_up_after_a_leader_change_is_spread() -> None:
     assert max(ends) <= 3 * REVOKE_RATE // 4 + 1
 
 
-def test_few_leases_are_not_spread() -> None:
+def test_expirations_below_the_revoke_rate_are_not_spread_out() -> None:
     lessor = Lessor(MemoryBackend())
     for id in range(1, REVOKE_RATE):
         lessor.grant(id, 30, 0.0)

@@ -1,4 +1,4 @@
-"""The lessor against a dumb twin: a dict of leases, each of which is checked every time."""
+"""The lessor is compared with a reference model, which is a dict of leases that is scanned every time."""
 
 from __future__ import annotations
 

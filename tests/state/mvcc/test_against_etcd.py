@@ -1,4 +1,4 @@
-"""The same operations on official etcd and on a Store: every range byte for byte, every HashKV, every error."""
+"""etcd and a Store run the same operations. Range responses, HashKV results and errors must be identical."""
 
 from __future__ import annotations
 
@@ -165,8 +165,8 @@ class Pair:
 
 
 @pytest.mark.parametrize("seed", [0, *(pytest.param(seed, marks=pytest.mark.all) for seed in (1, 2))])
-def test_random_workload(etcd: Etcd, seed: int) -> None:
-    """Rounds of writes, then ranges and hashes at many revisions, then a compaction at one of the last revisions."""
+def test_ranges_and_hashes_match_etcd_under_a_random_workload(etcd: Etcd, seed: int) -> None:
+    """Each round writes, compares ranges and hashes at many revisions, and compacts at a recent revision."""
     pair = Pair(etcd, seed)
     etcd.grant(5)
     etcd.grant(77)
@@ -190,8 +190,8 @@ def test_random_workload(etcd: Etcd, seed: int) -> None:
         pair.store.check()
 
 
-def test_hash_of_an_emptied_store(etcd: Etcd) -> None:
-    """With nothing kept at a revision, etcd hashes what an earlier compaction had left."""
+def test_hash_of_an_emptied_store_matches_etcd(etcd: Etcd) -> None:
+    """If no key exists at a revision, etcd hashes the rows that an earlier compaction left."""
     pair = Pair(etcd, 0)
     for key in (b"a", b"b"):
         pair.store.put(key, b"1")
@@ -206,8 +206,8 @@ def test_hash_of_an_emptied_store(etcd: Etcd) -> None:
         pair.same_hash(at)
 
 
-def test_ties(etcd: Etcd) -> None:
-    """Which of equal entries comes first, in intervals of every size up to a few hundred."""
+def test_sort_order_of_equal_entries_matches_etcd(etcd: Etcd) -> None:
+    """The ranges have random sizes of up to a few hundred keys."""
     pair = Pair(etcd, 7)
     draw = pair.random
     names = [b"t%03d" % n for n in range(400)]

@@ -1,4 +1,4 @@
-"""After a workload: every revision, read in every way, against the model."""
+"""After a workload, every revision is read with every read method and compared with the reference model."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ def workload(draw: random.Random, store: Store, model: Model) -> None:
 
 
 @pytest.mark.parametrize("seed", range(12))
-def test_every_revision(seed: int) -> None:
+def test_reads_at_every_revision_match_the_model(seed: int) -> None:
     draw = random.Random(seed)
     with small_slices(OF_THE_STORE):
         store, model = Store(MemoryBackend()), Model()
@@ -72,8 +72,8 @@ def _history(store: Store, model: Model) -> None:
         assert [(r, [event(change) for change in changes]) for r, changes in found] == wanted
 
 
-def test_prev_below_the_compact_revision_is_not_shown() -> None:
-    """Also while the compaction has removed nothing yet."""
+def test_prev_kv_below_the_compact_revision_is_omitted() -> None:
+    """The previous value is omitted even before the compaction has removed any rows."""
     store = Store(MemoryBackend())
     for value in (b"1", b"2", b"3"):
         store.put(b"k", value)

@@ -1,4 +1,4 @@
-"""A load against the store that grew: whichever batch is the first in which a key comes again or a tombstone."""
+"""A loaded store equals the original store, whichever batch has the first repeated key or tombstone."""
 
 from __future__ import annotations
 
@@ -19,20 +19,20 @@ packed = st.builds(pack, mains, subs, st.integers(0, 7).map(lambda n: n == 0))
 
 @settings(deadline=None)
 @given(st.lists(packed, min_size=1, max_size=20, unique=True).map(sorted), st.integers(0, 2))
-def test_revisions_are_read_as_they_were_written(revs: list[int], skip: int) -> None:
+def test_revision_keys_are_decoded_in_bulk(revs: list[int], skip: int) -> None:
     assert revisions([b"\xff" * skip + to_key(rev) for rev in revs], skip) == revs
 
 
 @pytest.mark.parametrize("at", range(3))
 @pytest.mark.parametrize("wrong", [b"", bytes(17), bytes(8) + b"_" + bytes(7), bytes(8) + b"_" + bytes(8) + b"x"])
-def test_what_is_no_revision_is_refused(wrong: bytes, at: int) -> None:
+def test_malformed_revision_key_is_rejected(wrong: bytes, at: int) -> None:
     raws = [to_key(pack(main, 0)) for main in (1, 2, 3)]
     raws[at] = wrong
     with pytest.raises(ValueError, match="not a revision key"):
         revisions(raws)
 
 
-def test_a_sub_too_large_to_shift_is_not_taken_for_another() -> None:
+def test_large_sub_revision_is_decoded_without_overflow() -> None:
     large = (5).to_bytes(8, "big") + b"_" + (1 << 31).to_bytes(8, "big")
     assert revisions([large]) == [5 << 32 | 1 << 32]
 
@@ -54,7 +54,7 @@ def state(store: Store) -> tuple[object, ...]:
 
 @settings(deadline=None)
 @given(st.integers(0, 60), st.lists(requests, max_size=15), st.integers(1, 7))
-def test_loaded_is_as_grown(fresh: int, then: list[tuple[bytes, bool, bytes]], batch: int) -> None:
+def test_loaded_store_equals_the_original_store(fresh: int, then: list[tuple[bytes, bool, bytes]], batch: int) -> None:
     store = Store(MemoryBackend())
     for n in range(fresh):
         store.put(b"key%d" % (n * 37 % 101), b"value")

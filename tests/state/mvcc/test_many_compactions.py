@@ -1,4 +1,4 @@
-"""Compactions wait in line; however long it is, hashes are answered and the work gets done."""
+"""Hashes are correct and compaction makes progress, however many compactions are queued."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from tests.state.mvcc.helpers import run_compaction
 MANY = 3000  # more than Python nests calls
 
 
-def test_a_hash_behind_thousands() -> None:
+def test_hash_is_correct_with_thousands_of_queued_compactions() -> None:
     waiting, done = Store(MemoryBackend()), Store(MemoryBackend())
     for number in range(MANY):
         for store in (waiting, done):

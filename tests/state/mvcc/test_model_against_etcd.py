@@ -1,4 +1,4 @@
-"""The model judges others, so official etcd judges the model: random transactions, compares and refusals included."""
+"""The reference model is validated against etcd with random transactions, including comparisons and errors."""
 
 from __future__ import annotations
 
@@ -131,7 +131,7 @@ def txn_answer_pb(a: TxnAnswer) -> Any:
 
 
 @pytest.mark.parametrize("seed", [0, *(pytest.param(seed, marks=pytest.mark.all) for seed in (1, 2))])
-def test_transactions(etcd: Etcd, seed: int) -> None:
+def test_model_matches_etcd_for_random_transactions(etcd: Etcd, seed: int) -> None:
     draw, model = Draw(seed), Model()
     etcd.grant(5)
     model.grant(5)

@@ -1,4 +1,4 @@
-"""The scripts in testdata/mvcc: stories about revisions, one store each."""
+"""Runs each scenario script in testdata/mvcc on a new store."""
 
 from __future__ import annotations
 
@@ -134,5 +134,5 @@ def _result(result: RangeResult) -> list[str]:
 
 
 @pytest.mark.parametrize("path", SCRIPTS, ids=lambda path: path.stem)
-def test_script(path: Path, rewrite: bool) -> None:
+def test_mvcc_script_produces_the_recorded_output(path: Path, rewrite: bool) -> None:
     run_script(path, Story().handle, rewrite=rewrite)

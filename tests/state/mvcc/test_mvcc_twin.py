@@ -1,4 +1,4 @@
-"""Store and model side by side: any sequence of requests, reloads, crashes and half-done compactions."""
+"""The store matches the reference model for any sequence of requests, reloads, crashes and partial compactions."""
 
 from __future__ import annotations
 

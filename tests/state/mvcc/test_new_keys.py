@@ -1,4 +1,4 @@
-"""Puts of one transaction done together, against the same puts one by one."""
+"""The batched puts of a transaction are compared with the same puts applied one at a time."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ def put(store: Store, rows: list[PutRow], *, together: bool) -> list[tuple[objec
 
 
 @given(st.lists(st.tuples(PUTS, st.sampled_from(NAMES)), min_size=1, max_size=4))
-def test_together_is_as_one_by_one(transactions: list[tuple[list[PutRow], bytes]]) -> None:
+def test_batched_puts_equal_individual_puts(transactions: list[tuple[list[PutRow], bytes]]) -> None:
     one, other = Store(MemoryBackend()), Store(MemoryBackend())
     for rows, deleted in transactions:
         assert put(one, rows, together=False) == put(other, rows, together=True)
@@ -43,7 +43,7 @@ def test_together_is_as_one_by_one(transactions: list[tuple[list[PutRow], bytes]
     )
 
 
-def test_leaves_split_as_they_fill() -> None:
+def test_index_stays_valid_when_batched_puts_split_leaves() -> None:
     store = Store(MemoryBackend())
     names = [b"%05d" % number for number in range(5 * FULL)]
     for part in (names[::2], names[1::2]):

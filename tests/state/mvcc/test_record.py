@@ -1,4 +1,4 @@
-"""KeyValues by hand against protobuf's own encoding."""
+"""The custom KeyValue encoder is compared with protobuf."""
 
 from __future__ import annotations
 
@@ -17,7 +17,9 @@ leases = st.one_of(st.just(0), st.integers(-(1 << 63), (1 << 63) - 1))
 
 
 @given(key=keys, create=numbers, mod=numbers, version=numbers, value=values, lease=leases)
-def test_encoding_is_protobufs(key: bytes, create: int, mod: int, version: int, value: bytes, lease: int) -> None:
+def test_key_value_encoding_matches_protobuf(
+    key: bytes, create: int, mod: int, version: int, value: bytes, lease: int
+) -> None:
     message = kv_pb2.KeyValue(
         key=key, create_revision=create, mod_revision=mod, version=version, value=value, lease=lease
     )
@@ -41,7 +43,9 @@ def test_successor_keeps_key_and_create_revision(
 
 
 @given(key=keys, create=numbers, mod=numbers, version=numbers, value=values, lease=leases)
-def test_without_value(key: bytes, create: int, mod: int, version: int, value: bytes, lease: int) -> None:
+def test_without_value_drops_the_value_and_optionally_the_lease(
+    key: bytes, create: int, mod: int, version: int, value: bytes, lease: int
+) -> None:
     framed = record.frame(encode_kv(key, create, mod, version, value, lease))
     for keep in (False, True):
         short = encode_kv(key, create, mod, version, b"", lease if keep else 0)
@@ -49,13 +53,13 @@ def test_without_value(key: bytes, create: int, mod: int, version: int, value: b
 
 
 @given(key=keys, mod=numbers)
-def test_deletes_have_little(key: bytes, mod: int) -> None:
+def test_delete_and_tombstone_encodings_match_protobuf(key: bytes, mod: int) -> None:
     assert record.encode_deleted(key, mod) == kv_pb2.KeyValue(key=key, mod_revision=mod).SerializeToString()
     assert record.encode_tombstone(key) == kv_pb2.KeyValue(key=key).SerializeToString()
 
 
 @given(main=st.integers(0, (1 << 63) - 1), sub=st.integers(0, revision.SUB_MASK), tombstone=st.booleans())
-def test_revision_keys(main: int, sub: int, tombstone: bool) -> None:
+def test_revision_key_round_trips(main: int, sub: int, tombstone: bool) -> None:
     packed = revision.pack(main, sub, tombstone)
     raw = main.to_bytes(8, "big") + b"_" + sub.to_bytes(8, "big") + (b"t" if tombstone else b"")
     assert revision.to_key(packed) == raw and revision.from_key(raw) == packed
@@ -64,6 +68,6 @@ def test_revision_keys(main: int, sub: int, tombstone: bool) -> None:
 
 
 @pytest.mark.parametrize("raw", [b"", bytes(17), bytes(8) + b"_" + bytes(7), bytes(8) + b"_" + bytes(8) + b"x"])
-def test_other_keys_are_refused(raw: bytes) -> None:
+def test_malformed_revision_key_is_rejected(raw: bytes) -> None:
     with pytest.raises(ValueError):
         revision.from_key(raw)

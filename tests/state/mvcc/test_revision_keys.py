@@ -1,4 +1,4 @@
-"""The set of keys a compaction deletes, beside a plain set."""
+"""The set of revision keys that a compaction deletes is compared with a plain set."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from pyetcd.state.mvcc.revision import main_key
 from pyetcd.state.mvcc.revision_keys import RevisionKeySet
 
 
-def test_it_is_a_set_that_forgets_what_lies_behind() -> None:
+def test_revision_key_set_matches_a_set_and_discards_processed_keys() -> None:
     random = Random(1)
     keys = {main_key(random.randrange(5000)) for _ in range(2000)}
     dropped = RevisionKeySet()

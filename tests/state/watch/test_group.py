@@ -1,4 +1,4 @@
-"""The group's lookup against a comparison with every watcher."""
+"""The lookup of a watcher group is compared with a linear scan of all watchers."""
 
 from __future__ import annotations
 

@@ -1,8 +1,8 @@
-"""The guarantees of docs/protocol/watch.md#delivery-guarantees, held against a dumb model while clients stall,
-compactions overtake, watchers come and go and progress is asked for.
+"""The guarantees of docs/protocol/watch.md#delivery-guarantees are checked against a reference model.
 
-The model is the list of everything that ever happened.  A client checks each response as it arrives; whatever is
-still owed is demanded when the test lets everybody read (settle).
+Clients stall, compactions overtake watchers, watchers are created and canceled, and progress is requested. The model is
+the list of all events. A client checks each response on arrival. When the test lets every client read (settle), all
+outstanding events must arrive.
 """
 
 from __future__ import annotations
@@ -374,8 +374,8 @@ Guarantees.TestCase.settings = settings(max_examples=examples(200), stateful_ste
 TestGuarantees = Guarantees.TestCase
 
 
-def test_a_compaction_leaves_gaps_in_a_revision_that_is_read_in_parts() -> None:
-    """Found by the machine above: the first change of the revision was gone, and the next one came twice."""
+def test_no_event_is_repeated_when_a_partly_compacted_revision_is_read_in_parts() -> None:
+    """The revision's first change has been compacted, and the next change must arrive exactly once."""
     run = Guarantees()
     run.begin(gather=100, batch=80, reading=(True, True))
     run.put(puts=[(b"a", b"")])

@@ -1,4 +1,4 @@
-"""Bytes of WatchResponse against protobuf's own encoding."""
+"""The custom WatchResponse encoder is compared with protobuf."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ def header(revision: int) -> ResponseHeader:
 
 @check
 @given(IDS, REVISIONS)
-def test_control_replies(id: int, revision: int) -> None:
+def test_control_responses_match_protobuf(id: int, revision: int) -> None:
     head = revision_header(revision)
     made = {
         responses.created(head, id): WatchResponse(header=header(revision), watch_id=id, created=True),
@@ -66,7 +66,7 @@ def changes(draw: st.DrawFn) -> tuple[Change, Event, Event]:
 
 @check
 @given(changes())
-def test_events(drawn: tuple[Change, Event, Event]) -> None:
+def test_event_encoding_matches_protobuf(drawn: tuple[Change, Event, Event]) -> None:
     change, bare, with_prev = drawn
     assert responses.event(change) == WatchResponse(events=[bare]).SerializeToString()
     assert responses.event_with_prev(change) == WatchResponse(events=[with_prev]).SerializeToString()
@@ -98,7 +98,7 @@ def official_fragments(response: WatchResponse, limit: int) -> list[WatchRespons
 
 @check
 @given(st.lists(st.integers(0, 300), min_size=1, max_size=12), st.integers(20, 600), st.integers(0, 3))
-def test_fragments(sizes: list[int], limit: int, id: int) -> None:
+def test_response_is_fragmented_as_in_etcd(sizes: list[int], limit: int, id: int) -> None:
     kvs = [KeyValue(key=b"k", mod_revision=5, value=b"v" * size) for size in sizes]
     response = WatchResponse(header=header(5), watch_id=id, events=[Event(kv=kv) for kv in kvs])
     events = [WatchResponse(events=[each]).SerializeToString() for each in response.events]

@@ -1,4 +1,4 @@
-"""Watch stories over several steps, told in scripts with recorded output (tests/testdata/watch)."""
+"""Runs the multi-step watch scenarios in tests/testdata/watch and compares their recorded output."""
 
 from __future__ import annotations
 
@@ -66,5 +66,5 @@ class Story:
 
 
 @pytest.mark.parametrize("path", SCRIPTS, ids=lambda path: path.stem)
-def test_story(path: Path, rewrite: bool) -> None:
+def test_watch_script_produces_the_recorded_output(path: Path, rewrite: bool) -> None:
     run_script(path, Story().run, rewrite=rewrite)

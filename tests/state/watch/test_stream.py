@@ -26,7 +26,7 @@ from tests.state.watch.store_with_hub import World
         (b"", b"b", [b"\0", b"a"]),
     ],
 )
-def test_what_a_watcher_hears(key: bytes, range_end: bytes, hears: list[bytes]) -> None:
+def test_watcher_receives_only_events_in_its_key_range(key: bytes, range_end: bytes, hears: list[bytes]) -> None:
     world = World()
     world.stream.create(key, range_end)
     for each in (b"c", b"ba", b"b", b"a", b"\0"):
@@ -47,7 +47,7 @@ def test_what_a_watcher_hears(key: bytes, range_end: bytes, hears: list[bytes]) 
         ({"key": b"b", "range_end": b"a", "watch_id": 7}, EMPTY_RANGE),
     ],
 )
-def test_rejected(request_: dict[str, Any], reason: str) -> None:
+def test_invalid_create_request_is_rejected_without_using_an_id(request_: dict[str, Any], reason: str) -> None:
     world = World(puts=2)
     world.stream.create(b"k", watch_id=7)
     world.said()
@@ -57,13 +57,13 @@ def test_rejected(request_: dict[str, Any], reason: str) -> None:
     assert world.said() == [(0, "created", 3)], "a rejected creation takes no id"
 
 
-def test_reasons_are_etcds() -> None:
+def test_cancel_reasons_match_etcd() -> None:
     assert EMPTY_RANGE == "mvcc: watcher range is empty"
     assert DUPLICATE_ID == "mvcc: duplicate watch ID provided on the WatchStream"
     assert COMPACTED == "etcdserver: mvcc: required revision has been compacted"
 
 
-def test_automatic_ids_skip_those_in_use_and_never_go_back() -> None:
+def test_automatic_watch_ids_skip_used_ids_and_never_decrease() -> None:
     world = World()
     for watch_id in (0, 2, 0, 0, -1, 2**63 - 1):
         world.stream.create(b"k", watch_id=watch_id)
@@ -75,7 +75,7 @@ def test_automatic_ids_skip_those_in_use_and_never_go_back() -> None:
     assert [line[0] for line in world.said()] == [1, 2, 4, 1]
 
 
-def test_minus_one_is_taken_once_like_any_id() -> None:
+def test_watch_id_minus_one_can_be_used_once_like_any_id() -> None:
     world = World()
     world.stream.create(b"k", watch_id=-1)
     world.stream.create(b"k", watch_id=-1)
@@ -97,7 +97,7 @@ def test_minus_one_is_taken_once_like_any_id() -> None:
         (7, [], []),
     ],
 )
-def test_start_revision(start: int, replayed: list[str], live: list[str]) -> None:
+def test_watcher_receives_events_from_its_start_revision(start: int, replayed: list[str], live: list[str]) -> None:
     world = World(puts=3)
     watcher = world.stream.create(b"k", start_revision=start)
     assert watcher is not None and (watcher.state is WatcherState.UNSYNCED) == bool(replayed)
@@ -120,7 +120,7 @@ def test_progress_is_withheld_until_a_start_in_the_future_is_reached() -> None:
         world.put()
 
 
-def test_compacted_start() -> None:
+def test_watcher_with_a_compacted_start_revision_is_canceled() -> None:
     world = World(puts=5)
     world.compact(4)
     world.stream.create(b"k", start_revision=3)
@@ -154,7 +154,7 @@ def test_a_catch_up_response_has_at_most_1000_revisions() -> None:
     assert [(len(line[1].split()), line[2]) for line in world.said()] == [(1000, 2501), (1000, 2501), (500, 2501)]
 
 
-def test_writes_during_a_long_pass_are_not_missed() -> None:
+def test_writes_during_a_long_catch_up_are_not_missed() -> None:
     world = World(puts=1200)
     world.stream.create(b"k", start_revision=2)
     while world.hub.sync_step(world.now) is not None:
@@ -163,7 +163,7 @@ def test_writes_during_a_long_pass_are_not_missed() -> None:
     assert seen == list(range(2, world.store.revision + 1))
 
 
-def test_a_pass_catches_up_with_a_writer_that_is_faster_than_its_slices() -> None:
+def test_catch_up_finishes_despite_a_fast_writer() -> None:
     world = World(puts=100)
     world.stream.create(b"k", start_revision=2)
     steps = 0
@@ -188,7 +188,7 @@ def events(world: World) -> list[tuple[int, bytes, int, bytes | None]]:
 
 
 @pytest.mark.parametrize("start", [0, 1], ids=["live", "replayed"])
-def test_prev_kv(start: int) -> None:
+def test_events_include_the_previous_value_when_prev_kv_is_set(start: int) -> None:
     world = World()
     if start == 0:
         world.stream.create(b"a", b"c", prev_kv=True)
@@ -206,7 +206,7 @@ def test_prev_kv(start: int) -> None:
 @pytest.mark.parametrize(
     ("filters", "kinds"), [((), [0, 1]), ((NO_PUT,), [1]), ((NO_DELETE, NO_DELETE), [0]), ((0, 1), []), ((9,), [0, 1])]
 )
-def test_filters(start: int, filters: tuple[int, ...], kinds: list[int]) -> None:
+def test_filters_drop_the_matching_event_types(start: int, filters: tuple[int, ...], kinds: list[int]) -> None:
     world = World()
     if start == 0:
         world.stream.create(b"k", filters=filters)
@@ -231,7 +231,7 @@ def test_all_events_of_a_revision_come_in_one_response() -> None:
     assert sorted(world.said()) == [(0, "5 5 5", 5), (1, "5", 5)]
 
 
-def test_one_write_per_stream_and_batch() -> None:
+def test_stream_gets_one_write_per_batch() -> None:
     world = World()
     for _ in range(100):
         world.stream.create(b"k")
@@ -247,7 +247,7 @@ def test_one_write_per_stream_and_batch() -> None:
 
 
 @pytest.mark.parametrize("start", [0, 2], ids=["live", "replayed"])
-def test_fragments_only_for_who_asked(start: int) -> None:
+def test_responses_are_fragmented_only_for_watchers_that_request_it(start: int) -> None:
     world = World(fragment_limit=100)
     for key in (b"a", b"b", b"c"):
         world.put(key, b"v" * 50)
@@ -266,7 +266,7 @@ def test_fragments_only_for_who_asked(start: int) -> None:
 # -- 3.7 progress -------------------------------------------------------------------------------------------------
 
 
-def test_manual_progress_needs_watchers_and_all_of_them_synced() -> None:
+def test_progress_request_is_answered_only_when_watchers_exist_and_all_are_synced() -> None:
     world = World(puts=2)
     world.stream.report_progress()
     assert world.said() == []
@@ -281,7 +281,7 @@ def test_manual_progress_needs_watchers_and_all_of_them_synced() -> None:
     assert world.said() == [(-1, "", 3)]
 
 
-def test_progress_waits_behind_events_that_are_still_gathered() -> None:
+def test_progress_response_is_sent_after_buffered_events() -> None:
     world = World()
     world.stream.create(b"k")
     world.said()
@@ -292,7 +292,7 @@ def test_progress_waits_behind_events_that_are_still_gathered() -> None:
     assert world.said() == [(0, "2", 2), (-1, "", 2)]
 
 
-def test_periodic_progress_is_put_off_by_events() -> None:
+def test_periodic_progress_is_skipped_for_watchers_with_recent_events() -> None:
     world = World()
     world.stream.create(b"k", progress=True)
     world.stream.create(b"other", progress=True)
@@ -322,7 +322,7 @@ def test_periodic_progress_of_an_unsynced_watcher_is_skipped() -> None:
 # -- 3.8 cancel ---------------------------------------------------------------------------------------------------
 
 
-def test_cancel() -> None:
+def test_cancel_stops_events_and_ignores_unknown_ids() -> None:
     world = World()
     world.stream.create(b"k")
     world.stream.cancel(0)
@@ -333,7 +333,7 @@ def test_cancel() -> None:
     assert world.hub.watcher_count == 0
 
 
-def test_cancel_in_the_middle_of_a_pass() -> None:
+def test_cancel_during_catch_up_does_not_affect_other_watchers() -> None:
     world = World(puts=500)
     world.stream.create(b"k", start_revision=1)
     world.stream.create(b"k", start_revision=1)
@@ -360,7 +360,7 @@ def stalled(world: World) -> None:
     world.said()
 
 
-def test_a_full_stream_queues_nothing_and_loses_nothing() -> None:
+def test_full_stream_buffers_no_more_events_and_catches_up_after_draining() -> None:
     world = World()
     stalled(world)
     before, pending = world.store.revision, world.sink.pending
@@ -377,7 +377,7 @@ def test_a_full_stream_queues_nothing_and_loses_nothing() -> None:
     assert world.said() == [(0, str(before + 11), before + 11)]
 
 
-def test_other_streams_do_not_notice() -> None:
+def test_stalled_stream_does_not_delay_other_streams() -> None:
     world = World()
     stalled(world)
     sink = RecordedSink()
@@ -386,7 +386,7 @@ def test_other_streams_do_not_notice() -> None:
     assert [len(r.events) for r in sink.take()] == [0, 1]
 
 
-def test_compaction_overtakes_a_held_watcher() -> None:
+def test_stalled_watcher_is_canceled_when_compaction_overtakes_it() -> None:
     world = World()
     stalled(world)
     for _ in range(5):
@@ -398,7 +398,7 @@ def test_compaction_overtakes_a_held_watcher() -> None:
     assert world.said() == [(0, f"canceled compact={world.store.revision}", 0)]
 
 
-def test_progress_is_not_told_to_a_full_stream() -> None:
+def test_progress_is_not_sent_to_a_full_stream() -> None:
     world = World()
     stalled(world)
     world.stream.report_progress()
@@ -406,7 +406,7 @@ def test_progress_is_not_told_to_a_full_stream() -> None:
     assert world.said() == []
 
 
-def test_a_large_value_for_many_watchers_is_not_copied_for_those_who_cannot_take_it() -> None:
+def test_large_value_for_many_watchers_is_not_buffered_beyond_the_limit() -> None:
     world = World()
     for _ in range(100):
         world.stream.create(b"k")
@@ -423,7 +423,7 @@ def test_a_large_value_for_many_watchers_is_not_copied_for_those_who_cannot_take
     assert sorted(told) == list(range(100))
 
 
-def test_a_long_history_of_large_values_goes_in_bounded_pieces() -> None:
+def test_long_history_of_large_values_is_sent_in_bounded_chunks() -> None:
     world = World()
     for _ in range(100):
         world.put(b"k", b"v" * 1_000_000)
@@ -443,7 +443,7 @@ def test_a_long_history_of_large_values_goes_in_bounded_pieces() -> None:
 # -- closing ------------------------------------------------------------------------------------------------------
 
 
-def test_closing_leaves_nothing_behind() -> None:
+def test_closing_a_stream_removes_all_its_watchers() -> None:
     world = World(puts=3)
     stalled(world)
     world.put()
