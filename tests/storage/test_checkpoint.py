@@ -1,4 +1,4 @@
-"""Checkpoints: when, in which order, and what each possible crash in between leaves."""
+"""When checkpoints run, the order of their steps, and recovery from a crash between the steps."""
 
 from __future__ import annotations
 
@@ -83,7 +83,7 @@ def station(tmp_path: Path) -> Station:
     return Station(tmp_path / "member")
 
 
-def test_every_crash_on_the_way_of_a_checkpoint_recovers(station: Station) -> None:
+def test_crash_at_any_step_of_a_checkpoint_is_recoverable(station: Station) -> None:
     for _ in range(10):
         station.write()
     assert station.after_a_crash() == (0, 10), "nothing was flushed yet"
@@ -99,7 +99,7 @@ def test_every_crash_on_the_way_of_a_checkpoint_recovers(station: Station) -> No
     assert station.checkpointer.last_index == 10 and station.failures == []
 
 
-def test_segments_nobody_needs_go_and_checkpoints_repeat(station: Station) -> None:
+def test_repeated_checkpoints_remove_obsolete_segments_and_snap_files(station: Station) -> None:
     for _ in range(200):
         station.write()
         station.background.close()
@@ -110,7 +110,7 @@ def test_segments_nobody_needs_go_and_checkpoints_repeat(station: Station) -> No
     assert station.log.read(station.checkpointer.last_index).last_index == 200
 
 
-def test_the_log_grown_by_bytes_is_due_too(tmp_path: Path) -> None:
+def test_checkpoint_starts_when_the_wal_exceeds_the_byte_limit(tmp_path: Path) -> None:
     station = Station(tmp_path / "member", entries=10**9, wal_bytes=5000)
     for _ in range(4):
         station.write()
@@ -119,13 +119,13 @@ def test_the_log_grown_by_bytes_is_due_too(tmp_path: Path) -> None:
     assert station.background.jobs
 
 
-def test_one_checkpoint_at_a_time(station: Station) -> None:
+def test_only_one_checkpoint_runs_at_a_time(station: Station) -> None:
     for _ in range(50):
         station.write()
     assert len(station.background.jobs) == 1
 
 
-def test_a_failed_flush_is_reported_and_tried_again(station: Station, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_failed_flush_is_reported_and_retried(station: Station, monkeypatch: pytest.MonkeyPatch) -> None:
     def fail() -> None:
         raise DiskFailure("full")
 
@@ -141,8 +141,8 @@ def test_a_failed_flush_is_reported_and_tried_again(station: Station, monkeypatc
     assert station.snaps() == ["0000000000000002-000000000000000b.snap"]
 
 
-def test_a_snap_file_that_cannot_be_written_ends_the_checkpoint_and_not_the_log(station: Station) -> None:
-    """With --wal-dir they are on different disks."""
+def test_snap_file_write_error_fails_the_checkpoint_but_not_the_wal(station: Station) -> None:
+    """With --wal-dir, the snap file and the WAL can be on different disks."""
     (station.path / "0000000000000002-000000000000000a.snap").mkdir()
     for _ in range(10):
         station.write()

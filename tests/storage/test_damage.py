@@ -1,4 +1,4 @@
-"""Damaged tables: whatever byte of a table is flipped, every reader gives the right answer or DamagedState."""
+"""After any byte of a RocksDB table is flipped, every reader returns correct data or raises DamagedState."""
 
 from __future__ import annotations
 
@@ -96,7 +96,7 @@ def places(size: int) -> list[int]:
 
 @pytest.mark.all
 @pytest.mark.parametrize("reader", READERS)
-def test_a_flipped_byte_is_met_or_does_not_matter(
+def test_flipped_byte_is_detected_or_does_not_affect_the_result(
     good: Path, answers: dict[str, Any], tmp_path: Path, reader: str
 ) -> None:
     blocks = table_of(good).stat().st_size - 3000
@@ -122,14 +122,14 @@ def test_a_flipped_byte_is_met_or_does_not_matter(
         backend.abandon()
 
 
-def test_a_load_refuses_damage(good: Path, tmp_path: Path) -> None:
+def test_loading_a_corrupt_table_raises_damaged_state(good: Path, tmp_path: Path) -> None:
     shutil.copytree(good, path := tmp_path / "state")
     flip(table_of(path), 200_000)
     with pytest.raises(DamagedState, match=r"cannot read the state in .* offset"):
         loaded(path)
 
 
-def test_a_compaction_stops_where_it_cannot_read_and_drops_nothing_behind(good: Path, tmp_path: Path) -> None:
+def test_compaction_stops_at_a_corrupt_block_without_skipping_it(good: Path, tmp_path: Path) -> None:
     shutil.copytree(good, path := tmp_path / "state")
     index, whole = loaded(path)
     whole.abandon()
@@ -146,7 +146,7 @@ def test_a_compaction_stops_where_it_cannot_read_and_drops_nothing_behind(good: 
     backend.abandon()
 
 
-def test_rewriting_damaged_tables_is_reported_and_writes_are_refused_from_then_on(good: Path, tmp_path: Path) -> None:
+def test_rewriting_corrupt_tables_fails_and_later_writes_are_rejected(good: Path, tmp_path: Path) -> None:
     shutil.copytree(good, path := tmp_path / "state")
     flip(table_of(path), 200_000)
     backend = RocksBackend(str(path))
@@ -162,7 +162,7 @@ def test_rewriting_damaged_tables_is_reported_and_writes_are_refused_from_then_o
         backend.close()
 
 
-def test_a_revision_that_is_missing_is_damage(tmp_path: Path) -> None:
+def test_reading_a_missing_revision_raises_an_error_that_names_it(tmp_path: Path) -> None:
     backend = RocksBackend(str(tmp_path))
     store = Store(backend)
     store.put(b"k", b"1")

@@ -1,4 +1,4 @@
-"""The data directory: layout, permissions, one server at a time."""
+"""The layout, permissions and locking of the data directory."""
 
 from __future__ import annotations
 
@@ -38,7 +38,7 @@ def test_a_new_directory_has_etcds_layout_and_permissions(tmp_path: Path) -> Non
     directory.close()
 
 
-def test_a_second_server_is_told_and_the_next_one_let_in(tmp_path: Path) -> None:
+def test_second_server_is_rejected_until_the_first_closes_the_directory(tmp_path: Path) -> None:
     first = DataDirectory(str(tmp_path))
     with pytest.raises(DirectoryInUse, match="is in use by another server"):
         DataDirectory(str(tmp_path))
@@ -46,7 +46,7 @@ def test_a_second_server_is_told_and_the_next_one_let_in(tmp_path: Path) -> None
     DataDirectory(str(tmp_path)).close()
 
 
-def test_the_log_may_live_elsewhere(tmp_path: Path) -> None:
+def test_wal_directory_can_be_outside_the_data_directory(tmp_path: Path) -> None:
     directory = DataDirectory(str(tmp_path / "data"), str(tmp_path / "fast" / "log"))
     create_wal(directory.wal, b"m")
     assert os.path.isdir(tmp_path / "fast" / "log") and not os.path.exists(directory.member + "/wal")
@@ -54,7 +54,7 @@ def test_the_log_may_live_elsewhere(tmp_path: Path) -> None:
     directory.close()
 
 
-def test_permissions_of_what_is_there_stay(tmp_path: Path) -> None:
+def test_existing_directory_keeps_its_permissions(tmp_path: Path) -> None:
     (tmp_path / "data").mkdir(mode=0o755)
     DataDirectory(str(tmp_path / "data")).close()
     assert mode(tmp_path / "data") == 0o755
@@ -63,8 +63,7 @@ def test_permissions_of_what_is_there_stay(tmp_path: Path) -> None:
 # -- the directory as a whole ---------------------------------------------------------------------------------------
 
 
-def test_one_process_holds_a_directory(tmp_path: Path) -> None:
-    """Whatever it is called, and whoever has replaced what is in it."""
+def test_directory_lock_applies_to_the_directory_and_not_to_its_path(tmp_path: Path) -> None:
     path = tmp_path / "a" / "data"
     held = lock_directory(str(path))
     assert mode(path) == 0o700
@@ -78,8 +77,8 @@ def test_one_process_holds_a_directory(tmp_path: Path) -> None:
     os.close(lock_directory(str(tmp_path / "moved")))
 
 
-def test_a_killed_process_lets_go_and_one_that_begins_anew_does_not(tmp_path: Path) -> None:
-    """The second program takes the lock up; between the two nobody gets in."""
+def test_directory_lock_survives_exec_and_is_released_on_kill(tmp_path: Path) -> None:
+    """The new program inherits the lock, so no other process can acquire the lock during the exec."""
     second = (
         "import sys; from pyetcd.storage.directory import lock_directory; "
         "lock_directory(sys.argv[1]); print('held'); sys.stdin.read()"
@@ -115,8 +114,8 @@ def test_lock_holder_is_found_when_one_listing_of_locks_skips_its_line(tmp_path,
     os.close(held)
 
 
-def test_a_log_removes_nothing_but_what_a_log_has_left(tmp_path: Path) -> None:
-    """As a mistyped --wal-dir would have it do."""
+def test_create_wal_does_not_delete_unrelated_files_or_a_wal_with_entries(tmp_path: Path) -> None:
+    """A mistyped --wal-dir must not cause data loss."""
     create_wal(str(tmp_path / "other"), b"m")
     log = OfflineWal(read_wal(str(tmp_path / "other")), Files())
     log.append([Entry(1, 1)], HardState(1, 1, 1))

@@ -1,4 +1,4 @@
-"""Revisions written before the commit from which they count: all or none of them, whatever happens in between."""
+"""Revisions that are written before their commit take effect atomically, even after a crash."""
 
 from __future__ import annotations
 
@@ -37,7 +37,7 @@ def shown(backend: RocksBackend) -> list[tuple[bytes, bytes]]:
     return rows
 
 
-def test_nobody_sees_them_before_they_count(backend: RocksBackend) -> None:
+def test_early_writes_are_invisible_until_the_commit(backend: RocksBackend) -> None:
     early, size = backend.early_batch(main_key(4)), backend.size_in_use()
     for at in range(0, 30, 10):
         early.put_all(KEY, KEYS[at : at + 10], VALUES[at : at + 10])
@@ -55,8 +55,8 @@ def test_nobody_sees_them_before_they_count(backend: RocksBackend) -> None:
 
 
 @pytest.mark.parametrize("flushed", [0, 1, 2, 3])
-def test_a_crash_in_between_takes_them_all(backend: RocksBackend, tmp_path: Path, flushed: int) -> None:
-    """Wherever the memtables were flushed."""
+def test_crash_before_the_commit_discards_all_early_writes(backend: RocksBackend, tmp_path: Path, flushed: int) -> None:
+    """The result does not depend on when the memtables were flushed."""
     backend.flush()
     early = backend.early_batch(main_key(4))
     for at in range(3):
@@ -80,7 +80,7 @@ def test_a_crash_in_between_takes_them_all(backend: RocksBackend, tmp_path: Path
     last.abandon()
 
 
-def test_what_cannot_be_written_is_told_by_the_commit(backend: RocksBackend, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_failed_early_write_is_deferred_to_the_commit(backend: RocksBackend, monkeypatch: pytest.MonkeyPatch) -> None:
     def full(rows: object) -> bool:
         refused.append(rows)
         raise OSError("no space left on device")

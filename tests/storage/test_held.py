@@ -1,4 +1,4 @@
-"""A data directory that is moved, removed or replaced under a server."""
+"""A data directory is moved, removed or replaced while the server runs."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ from pyetcd.storage.wal_reader import CorruptWal, read_wal
 pytestmark = pytest.mark.usefixtures("process_exit")
 
 
-def test_it_is_found_whatever_has_its_name(tmp_path: Path) -> None:
+def test_data_directory_is_tracked_after_rename(tmp_path: Path) -> None:
     directory = DataDirectory(str(tmp_path / "data"))
     create_wal(directory.wal, b"m")
     assert not directory.fate
@@ -34,8 +34,10 @@ def test_it_is_found_whatever_has_its_name(tmp_path: Path) -> None:
     assert not os.listdir(tmp_path / "data")
 
 
-def test_without_proc_a_directory_that_moved_is_left_alone(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """Names are all there is then: they are looked at before anything is written."""
+def test_moved_directory_is_not_modified_when_proc_is_unavailable(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """Without /proc, only paths are available, so the path is checked before every write."""
     monkeypatch.setattr(held, "leads_to", lambda path, descriptor: False)
     directory = DataDirectory(str(tmp_path / "data"))
     assert directory.state == str(tmp_path / "data" / "member" / "snap" / "rocks")
@@ -57,7 +59,7 @@ def test_without_proc_a_directory_that_moved_is_left_alone(tmp_path: Path, monke
     assert sorted((tmp_path / "data").rglob("*")) == before
 
 
-def test_messages_name_places_and_no_descriptors(tmp_path: Path) -> None:
+def test_error_messages_show_paths_instead_of_file_descriptors(tmp_path: Path) -> None:
     directory = DataDirectory(str(tmp_path / "data"))
     assert held.readable(f"{directory.wal}: {directory.state}") == (
         f"{tmp_path}/data/member/wal: {tmp_path}/data/member/snap/rocks"

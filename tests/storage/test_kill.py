@@ -1,4 +1,4 @@
-"""kill -9 of a writer at random moments, again and again on the same directory (seeded)."""
+"""A writer is repeatedly killed with SIGKILL at seeded random times, always on the same directory."""
 
 from __future__ import annotations
 
@@ -55,7 +55,9 @@ def check(directory: Path, acknowledged: int) -> int:
 
 
 @pytest.mark.parametrize(("rounds", "writes"), [(12, 400), pytest.param(30, 1000, marks=pytest.mark.all)])
-def test_kill_9_loses_nothing_acknowledged_and_halves_nothing(rounds: int, writes: int, tmp_path: Path) -> None:
+def test_sigkill_loses_no_acknowledged_write_and_leaves_no_partial_write(
+    rounds: int, writes: int, tmp_path: Path
+) -> None:
     total = 0
     for seed in range(rounds):
         acknowledged = run_and_kill(tmp_path, seed)

@@ -1,4 +1,4 @@
-"""Official etcd 3.7.1 as the judge of our log: it starts on one we wrote, and we read the one it went on writing."""
+"""etcd 3.7.1 starts on a WAL that pyetcd wrote, and pyetcd reads the entries that etcd appended."""
 
 from __future__ import annotations
 
@@ -51,7 +51,7 @@ def ask(port: int, *arguments: str) -> str:
     return etcdctl(f"127.0.0.1:{port}", *arguments).stdout.decode()
 
 
-def test_official_etcd_starts_on_our_log_and_we_read_on(tmp_path: Path) -> None:
+def test_etcd_starts_on_a_pyetcd_wal_and_pyetcd_reads_its_new_entries(tmp_path: Path) -> None:
     write_log(tmp_path / "data" / "member" / "wal")
     before = len(list_segments(str(tmp_path / "data" / "member" / "wal")))
     port = next(free_ports)
@@ -77,6 +77,6 @@ def test_official_etcd_starts_on_our_log_and_we_read_on(tmp_path: Path) -> None:
     shutil.rmtree(tmp_path / "data")
 
 
-def test_metadata_is_etcds() -> None:
+def test_wal_metadata_parses_as_etcd_metadata() -> None:
     metadata = metadata_pb2.Metadata.FromString(METADATA)
     assert metadata.NodeID == ME

@@ -1,4 +1,4 @@
-"""What is written is on disk before it counts, also where the calls for it are others: gVisor, old kernels, macOS."""
+"""Writes are synced before they are acknowledged on gVisor, old kernels and macOS, which need other system calls."""
 
 from __future__ import annotations
 
@@ -42,7 +42,7 @@ def refusing(number: int) -> Callable[..., int]:
 
 
 @pytest.mark.parametrize("number", [errno.EOPNOTSUPP, errno.EINVAL, errno.ENOSYS, errno.EPERM], ids=errno.errorcode.get)
-def test_a_kernel_that_cannot_sync_with_the_write_is_asked_to_sync(
+def test_unsupported_synced_write_falls_back_to_pwrite_and_fdatasync(
     number: int, monkeypatch: pytest.MonkeyPatch, tmp_path: Path
 ) -> None:
     monkeypatch.setattr(os, "pwritev", refusing(number))
@@ -57,7 +57,7 @@ def test_a_kernel_that_cannot_sync_with_the_write_is_asked_to_sync(
     assert [entry.index for entry in log.read().entries] == [1, 2]
 
 
-def test_a_disk_that_fails_is_not_written_to_in_another_way(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
+def test_io_error_does_not_trigger_the_fallback_write(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
     monkeypatch.setattr(os, "pwritev", refusing(errno.EIO))
     calls = Calls(monkeypatch)
     with open(tmp_path / "file", "wb") as file, pytest.raises(OSError, match=os.strerror(errno.EIO)):
@@ -66,10 +66,10 @@ def test_a_disk_that_fails_is_not_written_to_in_another_way(monkeypatch: pytest.
 
 
 @pytest.mark.parametrize("network", [False, True])
-def test_macos_is_asked_to_empty_the_drives_own_memory(
+def test_macos_uses_full_fsync_and_falls_back_to_fsync(
     network: bool, monkeypatch: pytest.MonkeyPatch, tmp_path: Path
 ) -> None:
-    """fsync alone leaves the data there; file systems of a network know nothing better."""
+    """On macOS, fsync leaves the data in the drive's cache. Network file systems support only fsync."""
     calls = Calls(monkeypatch)
 
     def control(fd: int, command: int) -> int:

@@ -1,4 +1,4 @@
-"""What a power cut leaves of the last write, whole logs on real files; and damage that is not from a power cut."""
+"""WAL recovery on real files after a power loss during the last write, after corruption and after disk errors."""
 
 from __future__ import annotations
 
@@ -65,7 +65,7 @@ def variants(tmp_path: Path, data: bytes) -> Path:
     return tmp_path / "cut"
 
 
-def test_the_last_write_cut_at_every_byte(tmp_path: Path) -> None:
+def test_wal_recovers_when_the_last_write_is_truncated_at_any_byte(tmp_path: Path) -> None:
     log, start, end = written(tmp_path / "wal")
     data = Path(log.contents.segments[0].path).read_bytes()
     seen = set()
@@ -78,14 +78,14 @@ def test_the_last_write_cut_at_every_byte(tmp_path: Path) -> None:
     assert seen == {3, 4, 5}
 
 
-def test_the_last_write_zeroed_from_every_byte_on(tmp_path: Path) -> None:
+def test_wal_recovers_when_the_last_write_is_zeroed_from_any_byte(tmp_path: Path) -> None:
     log, start, end = written(tmp_path / "wal")
     data = Path(log.contents.segments[0].path).read_bytes()
     assert {survives(variants(tmp_path, data[:cut] + bytes(len(data) - cut))) for cut in range(start, end)} == {3, 4, 5}
 
 
-def test_any_sectors_of_the_last_write_missing(tmp_path: Path) -> None:
-    """The disk may have written any subset of the sectors, in any order; sectors it had before stay."""
+def test_wal_recovers_when_any_sectors_of_the_last_write_are_missing(tmp_path: Path) -> None:
+    """The disk may write any subset of the sectors in any order. Unwritten sectors keep their old contents."""
     log, start, end = written(tmp_path / "wal")
     data = Path(log.contents.segments[0].path).read_bytes()
     before = data[:start] + bytes(len(data) - start)
@@ -98,7 +98,7 @@ def test_any_sectors_of_the_last_write_missing(tmp_path: Path) -> None:
         survives(variants(tmp_path, bytes(torn)))
 
 
-def test_a_log_that_is_being_written_is_not_repaired(tmp_path: Path) -> None:
+def test_locked_wal_is_not_repaired(tmp_path: Path) -> None:
     log = SteppedLog(tmp_path / "wal", segment_size=SEGMENT)
     log.save(value(1))
     path = Path(log.contents.segments[0].path)
@@ -110,7 +110,7 @@ def test_a_log_that_is_being_written_is_not_repaired(tmp_path: Path) -> None:
     log.close()
 
 
-def test_a_changed_byte_is_refused_with_file_and_offset(tmp_path: Path) -> None:
+def test_changed_byte_is_reported_with_file_and_offset(tmp_path: Path) -> None:
     log, start, _ = written(tmp_path / "wal")
     data = Path(log.contents.segments[0].path).read_bytes()
     offsets = set()
@@ -130,8 +130,8 @@ def test_a_changed_byte_is_refused_with_file_and_offset(tmp_path: Path) -> None:
     assert len(offsets) >= 5
 
 
-def test_a_sector_lost_before_committed_entries_is_no_torn_tail(tmp_path: Path) -> None:
-    """Any sector from the first entry on.  Only in the last two writes it may look like what a power cut leaves."""
+def test_lost_sector_before_committed_entries_is_corruption_not_a_torn_write(tmp_path: Path) -> None:
+    """Each sector after the first entry is tried. Only a loss in the last two writes may look like a power loss."""
     log = SteppedLog(tmp_path / "wal", segment_size=SEGMENT)
     starts = []
     for index in range(1, 13):
@@ -154,7 +154,7 @@ def test_a_sector_lost_before_committed_entries_is_no_torn_tail(tmp_path: Path) 
     assert refused >= (starts[10] - starts[0]) // 512 - 1
 
 
-def test_damage_in_an_older_segment_is_never_taken_for_a_torn_tail(tmp_path: Path) -> None:
+def test_corruption_in_an_older_segment_is_not_treated_as_a_torn_write(tmp_path: Path) -> None:
     log = SteppedLog(tmp_path / "wal", segment_size=SEGMENT)
     for index in range(1, 60):
         log.save(value(index), state=HardState(2, 7, index - 1))
@@ -223,9 +223,7 @@ def drive(log: SteppedLog) -> int:
 
 
 @pytest.mark.parametrize("part", [0.0, 0.3, 1.0])
-def test_a_disk_that_fails_at_any_operation_keeps_what_was_acknowledged_and_nothing_else(
-    tmp_path: Path, part: float
-) -> None:
+def test_disk_failure_at_any_operation_keeps_exactly_the_acknowledged_entries(tmp_path: Path, part: float) -> None:
     fatal = OPENED + 1
     while True:
         files, path = FaultyFiles(fatal, part), tmp_path / f"{fatal}"
@@ -246,8 +244,8 @@ def test_a_disk_that_fails_at_any_operation_keeps_what_was_acknowledged_and_noth
     assert acknowledged == 40 and fatal > 50
 
 
-def test_what_a_failed_sync_left_in_memory_is_not_read_again(tmp_path: Path) -> None:
-    """The kernel keeps it and never writes it: what is acknowledged behind it would be lost with the next power cut."""
+def test_entries_of_a_failed_sync_are_not_read_back_from_the_page_cache(tmp_path: Path) -> None:
+    """The kernel keeps these pages but never writes them. A power loss would then lose later acknowledged entries."""
     log = SteppedLog(tmp_path / "wal", FaultyFiles(OPENED + 2, 1.0, errno.EIO), segment_size=SEGMENT)
     log.save(value(1))
     log.settle()
@@ -257,7 +255,7 @@ def test_what_a_failed_sync_left_in_memory_is_not_read_again(tmp_path: Path) -> 
     assert log.read().entries == [value(1)]
 
 
-def test_a_full_disk_says_so(tmp_path: Path) -> None:
+def test_full_disk_error_reports_no_space_left(tmp_path: Path) -> None:
     log = SteppedLog(tmp_path / "wal", FaultyFiles(OPENED + 1, 0.5), segment_size=SEGMENT)
     drive(log)
     [first, *_] = [error for error in log.heard if error is not None]
@@ -265,8 +263,8 @@ def test_a_full_disk_says_so(tmp_path: Path) -> None:
     assert log.wal.failure is first
 
 
-def test_a_next_segment_that_does_not_fit_gives_its_space_back(tmp_path: Path) -> None:
-    """ext4 keeps what it could reserve; the state would have nothing left to write to."""
+def test_failed_segment_preallocation_frees_its_space(tmp_path: Path) -> None:
+    """ext4 keeps a partial allocation, which would leave no space for the database."""
     files = FaultyFiles(1000, 1.0)
     log = SteppedLog(tmp_path / "wal", files, segment_size=SEGMENT)
     log.save(*(value(index) for index in range(1, 21)))
@@ -277,7 +275,7 @@ def test_a_next_segment_that_does_not_fit_gives_its_space_back(tmp_path: Path) -
     log.close()
 
 
-def test_creating_a_log_on_a_failing_disk_leaves_none(tmp_path: Path) -> None:
+def test_failed_wal_creation_leaves_no_wal_or_a_blank_wal(tmp_path: Path) -> None:
     failures = 0
     for fatal in range(1, 6):
         try:
@@ -303,8 +301,8 @@ def test_unsafe_no_fsync_never_syncs(monkeypatch: pytest.MonkeyPatch, tmp_path: 
     assert len(log.read().entries) == 40
 
 
-def test_without_synced_writes_the_sync_follows(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
-    """Where the kernel has no RWF_DSYNC, and where it writes less than asked."""
+def test_writes_are_completed_and_synced_without_rwf_dsync(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
+    """The simulated kernel has no RWF_DSYNC and makes short writes."""
     calls: list[str] = []
     fdatasync, pwrite = os.fdatasync, os.pwrite
     monkeypatch.delattr(os, "RWF_DSYNC", raising=False)
@@ -317,8 +315,8 @@ def test_without_synced_writes_the_sync_follows(monkeypatch: pytest.MonkeyPatch,
 
 
 @pytest.mark.parametrize("flags_known", [True, False])
-def test_what_the_disk_refuses_is_named(flags_known: bool, monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
-    """Calls on a descriptor fail without the file's name, and a member has files on two disks."""
+def test_disk_errors_include_the_file_name(flags_known: bool, monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
+    """System calls on a descriptor fail without a file name, and a member can have files on two disks."""
 
     def full(*_: object) -> int:
         raise OSError(errno.ENOSPC, os.strerror(errno.ENOSPC))

@@ -182,7 +182,7 @@ def test_checkpoint_with_a_later_term_than_its_entry_discards_nothing(commit, la
     assert log.read(4).entries == [*entries(2, 5, 6), *later]
 
 
-def test_a_state_from_before_an_installed_snapshot_is_refused(tmp_path: Path) -> None:
+def test_database_older_than_an_installed_snapshot_is_rejected(tmp_path: Path) -> None:
     log = open_log(tmp_path / "wal")
     log.save(*entries(2, 1, 9), state=HardState(2, 0, 0))
     record_snapshot(log, 5, 3)

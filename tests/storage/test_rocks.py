@@ -1,4 +1,4 @@
-"""RocksBackend: against the backend in memory, over restarts and crashes."""
+"""RocksBackend is compared with the in-memory backend, and is tested across restarts and crashes."""
 
 from __future__ import annotations
 
@@ -126,7 +126,7 @@ def kill_while_writing(path: Path, seed: int) -> int:
     return max(flushed + [int(n) for n in rest])
 
 
-def test_kill_leaves_the_state_after_some_commit(tmp_path: Path) -> None:
+def test_sigkill_leaves_the_database_at_a_commit_boundary(tmp_path: Path) -> None:
     for seed in range(10):
         flushed = kill_while_writing(tmp_path / "state", seed)
         backend = RocksBackend(str(tmp_path / "state"))
@@ -139,8 +139,8 @@ def test_kill_leaves_the_state_after_some_commit(tmp_path: Path) -> None:
         backend.abandon()
 
 
-def test_what_was_not_flushed_is_lost_and_nothing_else(tmp_path: Path) -> None:
-    """Proof that RocksDB's own log is off: otherwise every commit would be written twice."""
+def test_crash_loses_only_unflushed_commits(tmp_path: Path) -> None:
+    """RocksDB's own WAL must be disabled. Otherwise every commit would be written twice."""
     backend = RocksBackend(str(tmp_path))
     backend.put(Bucket.KEY, b"a", b"1")
     backend.commit()
@@ -184,7 +184,7 @@ except DiskFailure as error:
 """
 
 
-def test_a_full_disk_is_a_disk_failure_and_stays_one(tmp_path: Path) -> None:
+def test_full_disk_raises_disk_failure_on_every_later_write(tmp_path: Path) -> None:
     assert resource.RLIMIT_FSIZE
     run = subprocess.run(
         [sys.executable, "-c", FULL_DISK, str(tmp_path)], capture_output=True, text=True, timeout=60, check=False
@@ -215,7 +215,7 @@ def test_size_is_in_pages_and_survives_a_restart(tmp_path: Path) -> None:
     backend.close()
 
 
-def test_a_delete_that_names_the_value_counts_the_same(tmp_path: Path) -> None:
+def test_delete_with_a_known_value_frees_the_accounted_size(tmp_path: Path) -> None:
     backend = RocksBackend(str(tmp_path))
     empty = backend.size_in_use()
     for n in range(1000):
@@ -234,13 +234,13 @@ def test_page_account_round_trip() -> None:
     assert PageAccount.decode(b"").bytes == 0
 
 
-def test_no_file_is_readable_by_others(tmp_path: Path) -> None:
+def test_database_directory_is_accessible_only_to_its_owner(tmp_path: Path) -> None:
     path = tmp_path / "made"
     RocksBackend(str(path)).close()
     assert os.stat(path).st_mode & 0o777 == 0o700
 
 
-def test_a_second_opener_is_refused(tmp_path: Path) -> None:
+def test_opening_a_database_twice_fails(tmp_path: Path) -> None:
     from pyetcd.errors import DiskFailure
 
     backend = RocksBackend(str(tmp_path))
@@ -249,8 +249,10 @@ def test_a_second_opener_is_refused(tmp_path: Path) -> None:
     backend.close()
 
 
-def test_our_options_count_at_every_start(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """Those of the first start are written down in the directory, without the cache, and would be taken from there."""
+def test_current_options_override_the_stored_options_on_every_start(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """RocksDB stores the options of the first start, without the cache, and would otherwise reuse them."""
     for size in (32 << 20, 32 << 20, 8 << 20):
 
         def chosen(size: int = size) -> Options:

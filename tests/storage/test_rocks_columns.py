@@ -1,4 +1,4 @@
-"""A whole bucket in two columns: the same as a scan, and never a part of it taken for all."""
+"""Reading a bucket as key and value columns matches a scan, and never silently returns partial data."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ def rows(backend: RocksBackend, bucket: Bucket, size: int) -> list[tuple[bytes, 
 
 
 @pytest.mark.parametrize("pending", [False, True])
-def test_columns_are_what_a_scan_finds(tmp_path: Path, pending: bool) -> None:
+def test_columns_match_a_scan(tmp_path: Path, pending: bool) -> None:
     backend = RocksBackend(str(tmp_path))
     for n in range(7):
         backend.put(Bucket.KEY, b"%d" % n, b"value %d" % n)
@@ -55,7 +55,7 @@ def table(tmp_path_factory: pytest.TempPathFactory) -> Path:
 
 
 @pytest.mark.parametrize("place", [0.0, 0.3, 0.6, 0.9, "last"])
-def test_a_corrupt_block_is_a_failure_not_an_end(table: Path, place: float | str) -> None:
+def test_corrupt_block_raises_instead_of_ending_the_iteration(table: Path, place: float | str) -> None:
     good = table.read_bytes()
     backend = RocksBackend(str(table.parent))
     last = backend.get(Bucket.KEY, (ROWS - 1).to_bytes(8, "big"))

@@ -1,4 +1,4 @@
-"""Reading a segment gives what reading the file gives, reserved space and holes included."""
+"""Reading a WAL segment returns the contents of the file, including preallocated space and holes."""
 
 from __future__ import annotations
 
@@ -35,13 +35,15 @@ def made(path: Path, size: int, pieces: dict[int, bytes]) -> Path:
         (MB, {MB + 5: b"behind what was reserved"}),
     ],
 )
-def test_what_is_read_is_the_file(tmp_path: Path, size: int, pieces: dict[int, bytes]) -> None:
+def test_read_segment_returns_the_file_contents(tmp_path: Path, size: int, pieces: dict[int, bytes]) -> None:
     path = made(tmp_path / "segment", size, pieces)
     found = read_segment(str(path))
     assert found[:] == path.read_bytes()
 
 
-def test_a_file_system_that_tells_nothing_has_everything_read(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_entire_segment_is_read_when_the_file_system_cannot_report_holes(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
     path = made(tmp_path / "segment", MB, {MB - 3: b"end"})
 
     def refuse(fd: int, position: int, how: int) -> int:

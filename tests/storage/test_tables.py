@@ -1,4 +1,4 @@
-"""Tables on their way between two members: what arrives is what was sent, and nothing else gets into the folder."""
+"""RocksDB tables are transferred intact between members, and no other files are created."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ def sent(folder: Path) -> bytes:
 
 
 @pytest.mark.parametrize("seed", range(5))
-def test_what_arrives_is_what_was_sent_however_it_is_cut(tmp_path: Path, seed: int) -> None:
+def test_tables_arrive_intact_for_any_chunk_size(tmp_path: Path, seed: int) -> None:
     data, random = sent(tmp_path / "sent"), Random(seed)
     folder = TableFolder(str(tmp_path), 7, Files())
     folder.open()
@@ -47,7 +47,7 @@ def test_what_arrives_is_what_was_sent_however_it_is_cut(tmp_path: Path, seed: i
 
 
 @pytest.mark.parametrize("cut", [3, 100, -1])
-def test_a_state_that_is_cut_off_is_not_kept(tmp_path: Path, cut: int) -> None:
+def test_truncated_transfer_is_discarded(tmp_path: Path, cut: int) -> None:
     folder = TableFolder(str(tmp_path), 7, Files())
     folder.open()
     folder.write(sent(tmp_path / "sent")[:cut])
@@ -64,7 +64,7 @@ def test_a_state_that_is_cut_off_is_not_kept(tmp_path: Path, cut: int) -> None:
         [["a", 0], ["a", 1]],
     ],
 )  # fmt: skip
-def test_a_list_that_no_member_sends_makes_no_file(tmp_path: Path, listed: object) -> None:
+def test_invalid_file_list_is_rejected_without_creating_files(tmp_path: Path, listed: object) -> None:
     head = json.dumps(listed).encode()
     inside = tmp_path / "snap"
     inside.mkdir()
@@ -76,7 +76,7 @@ def test_a_list_that_no_member_sends_makes_no_file(tmp_path: Path, listed: objec
     assert os.listdir(tmp_path) == ["snap"] and os.listdir(inside) == []
 
 
-def test_what_a_crash_has_left_is_removed_at_the_next_start(tmp_path: Path) -> None:
+def test_leftovers_of_an_interrupted_transfer_are_removed_at_startup(tmp_path: Path) -> None:
     for name in (f"{SENT}1a", f"{SENT}1a.tmp", "rocks.incoming.0007", "rocks.incoming.0007.part", "rocks"):
         (tmp_path / name).mkdir()
         (tmp_path / name / "000008.sst").write_bytes(b"table")

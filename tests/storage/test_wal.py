@@ -1,4 +1,4 @@
-"""The log over its life: written, cut, continued, released; byte for byte as etcd writes it."""
+"""Writing, rotating, reopening and releasing WAL segments, in a format that is byte-identical to etcd's."""
 
 from __future__ import annotations
 
@@ -54,8 +54,8 @@ def names(log: SteppedLog) -> list[str]:
     return sorted(os.listdir(log.directory))
 
 
-def test_a_first_start_writes_the_bytes_etcd_writes(stepped: OpenLog) -> None:
-    """The engine's Readys, fed with the recorded proposals, give the recorded log: record by record the same bytes."""
+def test_first_start_writes_the_same_wal_bytes_as_etcd(stepped: OpenLog) -> None:
+    """The engine receives the proposals from a recorded etcd WAL, and must reproduce that WAL."""
     recorded = (TESTDATA / "etcd-3.7.1-fresh.wal").read_bytes()
     proposals, decoder = [], RecordDecoder(recorded)
     while record := decoder.next():
@@ -98,7 +98,7 @@ def test_a_first_start_writes_the_bytes_etcd_writes(stepped: OpenLog) -> None:
     assert Path(list_segments(log.directory)[0].path).read_bytes().rstrip(b"\0") == recorded.rstrip(b"\0")
 
 
-def test_what_is_saved_is_read_again(stepped: OpenLog) -> None:
+def test_saved_entries_and_hard_state_are_read_back(stepped: OpenLog) -> None:
     log = stepped()
     log.save(Entry(1, 1, EntryType.CONF_CHANGE, b"cc"), state=HardState(1, 0, 1))
     log.save(value(2), value(3), state=HardState(2, 7, 1))
@@ -113,7 +113,7 @@ def test_what_is_saved_is_read_again(stepped: OpenLog) -> None:
     assert not contents.is_blank and stepped().contents == contents
 
 
-def test_a_write_leaves_it_to_the_next_one_to_say_that_its_entries_are_committed(stepped: OpenLog) -> None:
+def test_commit_index_for_new_entries_is_deferred_to_the_next_write(stepped: OpenLog) -> None:
     log = stepped()
     log.save(value(1), state=HardState(2, 7, 1))
     log.save(value(2), value(3), state=HardState(2, 7, 3))
@@ -126,8 +126,8 @@ def test_a_write_leaves_it_to_the_next_one_to_say_that_its_entries_are_committed
     assert log.wal.bytes_written == written  # it is said once
 
 
-def test_a_change_of_members_is_known_to_be_committed_before_it_is_acknowledged(stepped: OpenLog) -> None:
-    """Else a power cut right then could leave the member waiting for the vote of one that is gone."""
+def test_membership_change_commit_is_persisted_before_it_is_acknowledged(stepped: OpenLog) -> None:
+    """Otherwise, after a power loss, the member could wait for the vote of a removed member."""
     log = stepped()
     log.save(value(1), state=HardState(2, 7, 1))
     log.save(Entry(2, 2, EntryType.CONF_CHANGE, b"cc"), value(3), state=HardState(2, 7, 3))
@@ -141,7 +141,7 @@ def test_a_log_without_entries_is_blank(stepped: OpenLog) -> None:
     assert stepped().contents.is_blank
 
 
-def test_nothing_counts_as_saved_before_it_is_synced(stepped: OpenLog) -> None:
+def test_save_is_not_acknowledged_before_the_sync(stepped: OpenLog) -> None:
     log = stepped()
     log.save(*map(value, range(1, 11)))
     assert log.heard == [] and log.read().entries == []
@@ -164,7 +164,7 @@ class SlowFiles(Files):
         super().write(fd, data, offset)
 
 
-def test_a_stalling_disk_is_left_to_the_thread_until_it_is_fast_again(stepped: OpenLog, clock: Clock) -> None:
+def test_writes_use_the_worker_thread_while_the_disk_is_slow(stepped: OpenLog, clock: Clock) -> None:
     disk = SlowFiles(clock)
     log = stepped(files=disk)
     disk.seconds = 0.05
@@ -197,7 +197,7 @@ def test_a_commit_index_waits_for_the_next_synced_write(stepped: OpenLog) -> Non
     assert log.read().hard_state == HardState(2, 7, 2)
 
 
-def test_segments_are_cut_and_chained(stepped: OpenLog) -> None:
+def test_full_segments_are_rotated_and_chained(stepped: OpenLog) -> None:
     log = stepped()
     for start in range(1, 400, 10):
         log.save(*(value(index) for index in range(start, start + 10)), state=HardState(2, 7, start - 1))
@@ -219,7 +219,7 @@ def test_segments_are_cut_and_chained(stepped: OpenLog) -> None:
     assert [name for name in names(log) if name.endswith(".tmp")] == []
 
 
-def test_writing_goes_on_after_a_restart_anywhere(stepped: OpenLog) -> None:
+def test_writing_resumes_after_a_restart_at_any_position(stepped: OpenLog) -> None:
     index = 0
     for run in range(12):
         log = stepped()
@@ -244,7 +244,7 @@ def test_files_are_private_preallocated_and_locked(stepped: OpenLog) -> None:
     stepped().close()
 
 
-def test_released_segments_go_but_max_wals_stay(stepped: OpenLog) -> None:
+def test_released_segments_are_deleted_down_to_max_wals(stepped: OpenLog) -> None:
     log = stepped()
     for index in range(1, 400, 2):
         log.save(value(index), value(index + 1), state=HardState(2, 7, index))
@@ -265,7 +265,7 @@ def test_released_segments_go_but_max_wals_stay(stepped: OpenLog) -> None:
         log.read(0)
 
 
-def test_a_snapshot_record_goes_with_its_file_and_commit_index(stepped: OpenLog, tmp_path: Path) -> None:
+def test_save_snapshot_writes_the_record_the_snap_file_and_the_commit_index(stepped: OpenLog, tmp_path: Path) -> None:
     log = stepped()
     log.save(value(1), value(2), state=HardState(2, 7, 0))
     log.save(state=HardState(2, 7, 2), must_sync=False)
@@ -278,7 +278,7 @@ def test_a_snapshot_record_goes_with_its_file_and_commit_index(stepped: OpenLog,
     assert decode_snap(file.read_bytes(), str(file)) == (snapshot, b"v2")
 
 
-def test_old_snap_files_go(tmp_path: Path) -> None:
+def test_purge_keeps_only_the_newest_snap_files(tmp_path: Path) -> None:
     for index in range(1, 8):
         write_snap(str(tmp_path), SnapshotRecord(index, 2, ConfState((7,))), Files())
     (tmp_path / "other").touch()
@@ -288,13 +288,13 @@ def test_old_snap_files_go(tmp_path: Path) -> None:
     assert sorted(os.listdir(tmp_path))[0].endswith("0003.snap") and len(os.listdir(tmp_path)) == 6
 
 
-def test_a_broken_snap_file_is_named() -> None:
+def test_corrupt_snap_file_error_names_the_file() -> None:
     with pytest.raises(CorruptWal, match=r"x\.snap: broken snapshot file: checksum mismatch"):
         decode_snap(b"\x08\x01\x12\x02ab", "x.snap")
 
 
-def test_a_recorded_snapshot_record_is_read() -> None:
-    """Written by etcd 3.7.1 with --snapshot-count 10."""
+def test_snapshot_records_written_by_etcd_are_decoded() -> None:
+    """etcd 3.7.1 wrote this WAL with --snapshot-count 10."""
     decoder = RecordDecoder((TESTDATA / "etcd-3.7.1-snapshot.wal").read_bytes())
     found = []
     while record := decoder.next():
@@ -302,8 +302,8 @@ def test_a_recorded_snapshot_record_is_read() -> None:
     assert found.count(RecordType.SNAPSHOT) == 2
 
 
-def test_the_prepared_segment_of_a_crash_is_reused(stepped: OpenLog) -> None:
-    """A crash leaves 0.tmp, with whatever was in it."""
+def test_temporary_segment_left_by_a_crash_is_reused(stepped: OpenLog) -> None:
+    """A crash can leave 0.tmp with arbitrary contents."""
     log = stepped()
     log.save(value(1))
     log.close()
@@ -315,7 +315,7 @@ def test_the_prepared_segment_of_a_crash_is_reused(stepped: OpenLog) -> None:
     assert log.read().last_index == 80 and len(list_segments(log.directory)) == 2
 
 
-def test_read_log_wants_every_segment(stepped: OpenLog) -> None:
+def test_missing_segment_is_reported_as_corruption(stepped: OpenLog) -> None:
     log = stepped()
     log.save(*(value(index) for index in range(1, 80)))
     log.save(*(value(index) for index in range(80, 160)))
@@ -330,12 +330,12 @@ def test_read_log_wants_every_segment(stepped: OpenLog) -> None:
         read_wal(log.directory)
 
 
-def test_no_segment_at_all(tmp_path: Path) -> None:
+def test_wal_without_segments_is_reported_as_corruption(tmp_path: Path) -> None:
     with pytest.raises(CorruptWal, match="no log segment found"):
         read_wal(str(tmp_path / "nothing"))
 
 
-def test_a_state_ahead_of_the_log_is_refused(stepped: OpenLog) -> None:
+def test_database_ahead_of_the_wal_is_rejected(stepped: OpenLog) -> None:
     log = stepped()
     log.save(value(1))
     log.close()
@@ -344,7 +344,7 @@ def test_a_state_ahead_of_the_log_is_refused(stepped: OpenLog) -> None:
 
 
 def test_uncommitted_entries_may_be_overwritten(stepped: OpenLog) -> None:
-    """As a follower's are, by a new leader."""
+    """A new leader can overwrite a follower's uncommitted entries."""
     log = stepped()
     log.save(value(1), value(2), value(3))
     log.save(Entry(5, 2, 0, b"other"))
@@ -352,7 +352,7 @@ def test_uncommitted_entries_may_be_overwritten(stepped: OpenLog) -> None:
     assert log.read().entries == [value(1), Entry(5, 2, 0, b"other")]
 
 
-def test_the_log_object_is_what_a_member_needs(stepped: OpenLog) -> None:
+def test_wal_implements_the_write_ahead_log_interface(stepped: OpenLog) -> None:
     log = stepped()
     assert isinstance(log.wal, WriteAheadLog) and log.wal.size < 200
     log.wal.save(Ready(1, None, [value(1)], [], True), log.heard.append)

@@ -1,4 +1,4 @@
-"""Framing: against protobuf, against logs etcd 3.7.1 wrote, and every way a last record can be cut."""
+"""WAL record framing is compared with protobuf and with WALs from etcd 3.7.1, and is tested with torn records."""
 
 from __future__ import annotations
 
@@ -47,7 +47,7 @@ def sample() -> tuple[bytes, int]:
 
 
 @pytest.mark.parametrize("name", RECORDED)
-def test_what_etcd_wrote_is_read_and_written_again_byte_for_byte(name: str) -> None:
+def test_etcd_wal_is_reencoded_byte_for_byte(name: str) -> None:
     data = (TESTDATA / name).read_bytes()
     encoder = RecordEncoder()
     out: list[bytes] = []
@@ -66,8 +66,7 @@ large = st.builds(Entry, numbers, numbers, st.just(0), st.integers(3900, 4200).m
 
 @given(st.lists(st.one_of(entries, large), max_size=8), st.integers(0, 2**32 - 1))
 @settings(deadline=None)
-def test_fast_path_twin(batch: list[Entry], crc: int) -> None:
-    """Whatever the sizes, the unrolled encoder gives protobuf's message in etcd's frame."""
+def test_fast_entry_encoder_matches_protobuf_for_any_size(batch: list[Entry], crc: int) -> None:
     encoder = RecordEncoder(crc)
     out: list[bytes] = []
     encoder.entries(batch, out)
@@ -82,7 +81,7 @@ def test_fast_path_twin(batch: list[Entry], crc: int) -> None:
 
 @given(st.lists(st.one_of(entries, large), max_size=8))
 @settings(deadline=None)
-def test_what_is_encoded_is_decoded(batch: list[Entry]) -> None:
+def test_encoded_entries_round_trip(batch: list[Entry]) -> None:
     encoder = RecordEncoder()
     out = [encoder.record(RecordType.CRC)]
     encoder.entries(batch, out)
@@ -94,8 +93,8 @@ def test_what_is_encoded_is_decoded(batch: list[Entry]) -> None:
 
 @given(st.integers(1, 3), st.lists(st.tuples(st.booleans(), st.integers(0, 1) | st.integers(100, 20000)), min_size=1))
 @settings(deadline=None)
-def test_the_reader_finds_every_entry(after: int, shapes: list[tuple[bool, int]]) -> None:
-    """Around the lengths where varints grow, with terms that move on, whatever is asked for."""
+def test_replay_returns_every_entry_after_the_requested_index(after: int, shapes: list[tuple[bool, int]]) -> None:
+    """The entries have increasing terms, and sizes near the varint length boundaries."""
     term, batch = 1, []
     for index, (next_term, size) in enumerate(shapes, start=1):
         term += next_term
@@ -108,7 +107,7 @@ def test_the_reader_finds_every_entry(after: int, shapes: list[tuple[bool, int]]
     assert (contents.last_index, contents.last_term) == (batch[-1].index, batch[-1].term)
 
 
-def test_a_record_cut_at_every_byte_is_torn() -> None:
+def test_record_truncated_at_any_byte_is_reported_as_torn() -> None:
     data, start = sample()
     for cut in range(start + 1, len(data)):
         decoder = RecordDecoder(data[:cut])
@@ -118,7 +117,7 @@ def test_a_record_cut_at_every_byte_is_torn() -> None:
         assert caught.value.torn and caught.value.offset == start, cut
 
 
-def test_a_record_zeroed_from_every_byte_on_is_torn_or_gone() -> None:
+def test_record_zeroed_from_any_byte_is_torn_or_absent() -> None:
     data, start = sample()
     pad = data[start + 7] & 7
     for cut in range(start, len(data) - pad):
@@ -133,15 +132,15 @@ def test_a_record_zeroed_from_every_byte_on_is_torn_or_gone() -> None:
 
 
 @pytest.mark.skipif(sys.platform != "linux", reason="only Linux shortens a mapping")
-def test_a_search_for_records_reads_nothing_behind_the_segment() -> None:
-    """With Debian 12's Python that ended the process, when nothing was mapped there."""
+def test_record_search_does_not_read_past_the_end_of_the_segment() -> None:
+    """With Debian 12's Python, reading the unmapped memory after the segment crashes the process."""
     with mmap.mmap(-1, 2 * mmap.PAGESIZE, flags=mmap.MAP_PRIVATE | mmap.MAP_ANONYMOUS) as segment:
         segment.resize(mmap.PAGESIZE)
         for start in range(8):
             assert not any(list(framed_records(segment, start, len(segment), kind)) for kind in RecordType)
 
 
-def test_a_missing_sector_is_torn() -> None:
+def test_record_with_a_missing_sector_is_reported_as_torn() -> None:
     data, start = sample()
     for sector in range(start // 512 + 1, len(data) // 512):
         broken = data[: sector * 512] + bytes(512) + data[(sector + 1) * 512 :]
@@ -152,8 +151,8 @@ def test_a_missing_sector_is_torn() -> None:
         assert caught.value.torn and caught.value.offset == start
 
 
-def test_any_changed_bit_is_noticed_and_never_taken_for_a_torn_write() -> None:
-    """In the middle: behind the change there are whole records, so nothing may be cut off there."""
+def test_flipped_bit_is_detected_and_not_treated_as_a_torn_write() -> None:
+    """Intact records follow the flipped bit, so the WAL must not be truncated there."""
     data, start = sample()
     for position in range(start):
         for bit in (0x01, 0x80):
@@ -181,7 +180,7 @@ def is_harmless(data: bytes, broken: bytes, position: int) -> bool:
 
 
 @pytest.mark.parametrize("size", [0, 1, 7, 8, 9, 4095, 2**40])
-def test_length_field_states_padding(size: int) -> None:
+def test_length_field_encodes_size_and_padding(size: int) -> None:
     field = int.from_bytes(length_field(size), "little")
     assert field & (1 << 56) - 1 == size
     assert field >> 56 == ((0x80 | -size % 8) if size % 8 else 0)

@@ -1,4 +1,4 @@
-"""Workers: order, outcomes, and what the loop hears."""
+"""Workers run jobs in order and report each result to the event loop."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ def fail() -> None:
     raise OSError("broken")
 
 
-def test_jobs_run_in_order_on_another_thread_and_done_where_the_loop_says() -> None:
+def test_jobs_run_in_order_on_a_thread_and_callbacks_run_on_the_loop() -> None:
     calls: SimpleQueue[tuple[Callable[..., object], tuple[object, ...]]] = SimpleQueue()
     worker = ThreadWorker(lambda function, *args: calls.put((function, args)), "test")
     ran: list[object] = []
@@ -29,7 +29,7 @@ def test_jobs_run_in_order_on_another_thread_and_done_where_the_loop_says() -> N
     assert heard[:50] == [None] * 50 and str(heard[50]) == "broken"
 
 
-def test_a_stepped_worker_does_one_job_at_a_time() -> None:
+def test_stepped_worker_runs_one_job_per_step() -> None:
     worker = SteppedWorker()
     trace: list[object] = []
     worker.submit(lambda: trace.append("first"), trace.append)

@@ -1,4 +1,4 @@
-"""Files read back: ours against what was written, official ones against official tools, damaged ones refused."""
+"""The bbolt reader reads files from pyetcd and etcd correctly, and rejects corrupt files."""
 
 from __future__ import annotations
 
@@ -65,7 +65,9 @@ def read(path: Path) -> Buckets:
 
 @settings(max_examples=examples(30), suppress_health_check=NOT_CHECKED)
 @given(rows=rows, data=st.data())
-def test_rows_are_read_from_a_key_on(tmp_path: Path, rows: list[Row], data: st.DataObject) -> None:
+def test_rows_from_returns_all_rows_at_or_after_the_start_key(
+    tmp_path: Path, rows: list[Row], data: st.DataObject
+) -> None:
     begin = data.draw(st.binary(max_size=2) | st.sampled_from([key for key, _ in rows] or [b""]))
     with BboltReader(str(save(tmp_path / "db", image_of({"key": rows})))) as reader:
         assert list(reader.rows_from("key", begin)) == [row for row in rows if row[0] >= begin]
@@ -73,7 +75,7 @@ def test_rows_are_read_from_a_key_on(tmp_path: Path, rows: list[Row], data: st.D
 
 @settings(suppress_health_check=NOT_CHECKED)
 @given(databases)
-def test_what_was_written_is_read(tmp_path: Path, buckets: Buckets) -> None:
+def test_written_buckets_are_read_back_in_both_directions(tmp_path: Path, buckets: Buckets) -> None:
     path = save(tmp_path / "db", image_of(buckets))
     assert read(path) == buckets
     with BboltReader(str(path)) as reader:
@@ -91,8 +93,8 @@ def large() -> Buckets:
     }
 
 
-def test_a_file_with_more_behind_its_pages(tmp_path: Path) -> None:
-    """The digest of a snapshot, or what bbolt has allocated in advance."""
+def test_trailing_bytes_after_the_last_page_are_ignored(tmp_path: Path) -> None:
+    """Trailing bytes are a snapshot's digest or space that bbolt has preallocated."""
     path = save(tmp_path / "db", image_of(large()) + bytes(32))
     with BboltReader(str(path)) as reader:
         assert reader.size == path.stat().st_size - 32
@@ -101,13 +103,13 @@ def test_a_file_with_more_behind_its_pages(tmp_path: Path) -> None:
         assert list(reader.rows("tree", backwards=True)) == large()["tree"][::-1]
 
 
-def test_the_second_meta_page_steps_in(tmp_path: Path) -> None:
+def test_file_is_readable_when_one_meta_page_is_corrupt(tmp_path: Path) -> None:
     data = image_of(large())
     assert read(save(tmp_path / "db", bytes(100) + data[100:])) == large()
     assert read(save(tmp_path / "db", data[:PAGE_SIZE] + bytes(100) + data[PAGE_SIZE + 100 :])) == large()
 
 
-def test_the_later_transaction_counts(tmp_path: Path) -> None:
+def test_meta_page_with_the_higher_transaction_id_is_used(tmp_path: Path) -> None:
     data = image_of(large())
     meta = decode_meta(data[HEADER.size :])
     empty_root = encode_leaf(meta.pages, [])
@@ -228,7 +230,7 @@ def element_of(data: bytes, page: int, number: int) -> bytes:
 
 
 @pytest.mark.parametrize("name", DAMAGES)
-def test_damage_is_refused_with_what_and_where(tmp_path: Path, name: str) -> None:
+def test_corrupt_file_error_names_the_file_and_the_problem(tmp_path: Path, name: str) -> None:
     damage, words = DAMAGES[name]
     path = save(tmp_path / "db", damage(image_of(large())))
     with pytest.raises(BrokenFile) as refused:
@@ -236,7 +238,7 @@ def test_damage_is_refused_with_what_and_where(tmp_path: Path, name: str) -> Non
     assert str(path) in str(refused.value) and words in str(refused.value)
 
 
-def test_two_buckets_on_one_page(tmp_path: Path) -> None:
+def test_two_buckets_sharing_a_root_page_are_rejected(tmp_path: Path) -> None:
     data = image_of(large())
     shared = BUCKET.pack(tree_root(data), 0)
     path = save(tmp_path / "db", with_root(data, encode_leaf(root_of(data), [(b"a", shared), (b"b", shared)], 1)))
@@ -248,8 +250,8 @@ def test_two_buckets_on_one_page(tmp_path: Path) -> None:
     ("free", "words"),
     [([3], "page 3: listed as free, but in use"), ([], "page 4: neither in use nor free"), ([4, 4], "listed twice")],
 )
-def test_a_list_of_free_pages_is_checked(tmp_path: Path, free: list[int], words: str) -> None:
-    """Other writers of the format store it; page 4 is in no tree."""
+def test_inconsistent_freelist_is_rejected(tmp_path: Path, free: list[int], words: str) -> None:
+    """Other bbolt writers store a freelist. Page 4 belongs to no tree."""
 
     def file(free: list[int]) -> bytes:
         meta = Meta(PAGE_SIZE, 3, 0, 2, 5, 2)
@@ -263,8 +265,10 @@ def test_a_list_of_free_pages_is_checked(tmp_path: Path, free: list[int], words:
 
 @settings(suppress_health_check=NOT_CHECKED, max_examples=examples(200))
 @given(st.lists(st.tuples(st.integers(0, 10**9), st.binary(min_size=1, max_size=8)), min_size=1, max_size=4))
-def test_any_damage_is_refused_or_harmless(tmp_path: Path, changes: list[tuple[int, bytes]]) -> None:
-    """No exception but ours, no endless walk; values have no checksum, so they may be read as they are."""
+def test_random_corruption_raises_broken_file_or_yields_sorted_keys(
+    tmp_path: Path, changes: list[tuple[int, bytes]]
+) -> None:
+    """The reader must terminate and raise no other exception. Values have no checksum, so they may be corrupt."""
     data = bytearray(_SMALL)
     for place, change in changes:
         at = place % (len(data) - 8)
@@ -281,7 +285,7 @@ def test_any_damage_is_refused_or_harmless(tmp_path: Path, changes: list[tuple[i
 _SMALL = image_of({"a": [(b"%03d" % at, b"v" * 60) for at in range(200)], "b": [(b"k", b"v")]})
 
 
-def test_meta_pages_as_etcd_writes_them() -> None:
+def test_meta_page_round_trips() -> None:
     meta = Meta(PAGE_SIZE, 3, 0, 2, 4, 1)
     page = encode_meta(1, meta)
     assert len(page) == PAGE_SIZE and decode_meta(page[HEADER.size : HEADER.size + META_BYTES]) == meta

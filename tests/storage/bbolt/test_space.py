@@ -1,4 +1,4 @@
-"""The page account of the state against the files it stands for."""
+"""The database size estimate is compared with the size of the equivalent bbolt file."""
 
 from __future__ import annotations
 
@@ -23,23 +23,23 @@ def pages_of(sizes: list[int]) -> int:
 
 
 @given(st.integers(min_value=0, max_value=20_000), st.integers(min_value=1, max_value=600))
-def test_rows_of_one_size_are_counted_as_the_tree_packs_them(size: int, count: int) -> None:
+def test_page_estimate_for_equal_rows_is_within_one_percent(size: int, count: int) -> None:
     real = pages_of([size] * count)
     assert abs(account_of([size] * count) - real) <= 2 + real // 100
 
 
 @given(st.lists(st.integers(min_value=0, max_value=1000), min_size=1, max_size=600))
-def test_rows_of_small_sizes_are_counted_closely(sizes: list[int]) -> None:
+def test_page_estimate_for_mixed_small_rows_is_within_twenty_percent(sizes: list[int]) -> None:
     real = pages_of(sizes)
     assert abs(account_of(sizes) - real) <= 2 + real // 5
 
 
 @given(st.integers(min_value=0, max_value=SMALL - 1))
-def test_the_table_has_the_shares_of_small_rows(size: int) -> None:
+def test_precomputed_shares_match_the_formula(size: int) -> None:
     assert SHARES[size] == share(size)
 
 
-def test_what_is_deleted_is_given_back() -> None:
+def test_deleting_rows_frees_pages_but_only_shrink_lowers_the_high_water_mark() -> None:
     account = PageAccount()
     fresh = account.in_use
     account.bytes += share(1_000_000) + share(300)

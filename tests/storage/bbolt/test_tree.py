@@ -1,4 +1,4 @@
-"""Nodes of a B+tree cut from ordered rows: what must hold whatever the rows are."""
+"""Invariants of a B+tree that is built from sorted rows."""
 
 from __future__ import annotations
 
@@ -48,7 +48,7 @@ def test_every_row_is_reached_once_in_order(rows: list[Row]) -> None:
 
 
 @given(rows_of_any_size)
-def test_pages_follow_each_other_and_hold_their_node(rows: list[Row]) -> None:
+def test_node_pages_are_contiguous_and_just_large_enough(rows: list[Row]) -> None:
     tree = Tree(rows, FIRST)
     nodes = list(tree)
     at = FIRST
@@ -67,14 +67,14 @@ def test_no_branch_has_a_single_child(rows: list[Row]) -> None:
 
 
 @given(rows_of_any_size)
-def test_neighbouring_leaves_could_not_be_one(rows: list[Row]) -> None:
+def test_leaf_is_filled_before_the_next_leaf_starts(rows: list[Row]) -> None:
     leaves = [node for node in Tree(rows, FIRST) if isinstance(node, LeafNode)]
     for left, right in pairwise(leaves):
         first = ELEMENT_BYTES + len(right.rows[0][0]) + len(right.rows[0][1])
         assert used(left) + first > PAGE_SIZE * 9 // 10
 
 
-def test_a_million_small_rows_make_four_levels() -> None:
+def test_million_small_rows_fill_the_minimum_number_of_leaves_at_height_three() -> None:
     rows = ((at.to_bytes(8, "big"), b"") for at in range(1_000_000))
     tree = Tree(rows, FIRST)
     nodes = list(tree)
