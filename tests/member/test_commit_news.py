@@ -1,4 +1,4 @@
-"""When followers hear of a commit: hardly later than the clients, and in no message of its own if an append comes."""
+"""Followers learn of a commit soon after the clients do, from the next append if there is one."""
 
 from __future__ import annotations
 
@@ -33,12 +33,12 @@ class World:
         return self.told[0] - committed
 
 
-def test_a_single_write_is_told_at_once() -> None:
+def test_isolated_commit_is_sent_to_followers_immediately() -> None:
     world = World()
     assert [world.put(after=1.0) for _ in range(3)] == [0.0] * 3
 
 
-def test_while_writes_follow_each_other_the_next_append_is_waited_for() -> None:
+def test_commit_notification_waits_for_the_next_append_during_continuous_writes() -> None:
     world = World()
     for _ in range(5):
         world.news.committed(OWN)
@@ -52,14 +52,17 @@ def test_while_writes_follow_each_other_the_next_append_is_waited_for() -> None:
 
 
 @pytest.mark.parametrize("entries", [[Entry(2, 5, 0, b"of another member's client")], OWN * 100])
-def test_who_waits_at_a_follower_is_not_kept_waiting(entries: list[Entry]) -> None:
+def test_commit_of_a_forwarded_proposal_or_large_batch_is_sent_immediately(entries: list[Entry]) -> None:
     world = World()
     world.news.committed(OWN)
     assert world.put(WAIT / 5, entries) == 0.0
 
 
-def test_of_a_login_followers_hear_before_the_client() -> None:
-    """Its token may be shown to any member at once, and official ones refuse it until they have applied the entry."""
+def test_authenticate_commit_is_sent_to_followers_before_the_client_response() -> None:
+    """The client may use its token on any member immediately.
+
+    etcd members reject the token until they apply the entry.
+    """
     world = World()
     for after in (1.0, WAIT / 5, WAIT / 5):
         world.loop.advance(after)

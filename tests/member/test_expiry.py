@@ -1,4 +1,4 @@
-"""A lease never ends before the renewals that had arrived are read."""
+"""A lease never expires before the renewals that have already arrived are read."""
 
 from __future__ import annotations
 
@@ -61,8 +61,8 @@ class Watched:
         self.loop.time += seconds
 
 
-def test_a_renewal_that_lay_in_its_socket_counts() -> None:
-    """Whether the loop looks at its timers first or at its sockets."""
+def test_renewal_waiting_in_a_socket_during_a_pause_keeps_the_lease_alive() -> None:
+    """The event loop may process either its timers or its sockets first."""
     for timers_first in (True, False):
         watched = Watched()
         watched.loop.advance(1.0)
@@ -75,7 +75,7 @@ def test_a_renewal_that_lay_in_its_socket_counts() -> None:
         assert watched.revoked == [ID]
 
 
-def test_a_lease_that_nobody_renewed_ends_after_a_standstill() -> None:
+def test_unrenewed_lease_expires_after_a_pause() -> None:
     watched = Watched()
     watched.stand_still(60.0)
     watched.loop.advance(0.6)
@@ -83,15 +83,15 @@ def test_a_lease_that_nobody_renewed_ends_after_a_standstill() -> None:
     assert watched.revoked == [ID] and watched.answers == [0]
 
 
-def test_a_renewal_is_hardly_later_than_its_lease() -> None:
+def test_renewal_shortly_after_expiry_returns_ttl_zero() -> None:
     watched = Watched()
     watched.loop.advance(TTL + 0.25)
     watched.renew()
     assert watched.answers == [0]
 
 
-def test_what_is_readable_is_read_before_the_turn_after_the_next() -> None:
-    """The loop keeps what LeaseRevoker relies on, when a timer finds bytes in a socket."""
+def test_uvloop_reads_ready_sockets_within_two_iterations() -> None:
+    """LeaseRevoker relies on this order when a timer fires while a socket has unread data."""
     order: list[str] = []
 
     async def look() -> None:
@@ -117,8 +117,8 @@ def test_what_is_readable_is_read_before_the_turn_after_the_next() -> None:
     assert order == ["read", "heard"]
 
 
-def test_the_remaining_time_of_a_long_lease_goes_through_the_log() -> None:
-    """With checkpoints a new leader goes on from there; a renewal has to take it back first."""
+def test_remaining_ttl_of_a_long_lease_is_checkpointed_through_raft() -> None:
+    """A new leader continues from the checkpoint, so a renewal must first clear the checkpoint."""
     loop, proposed = SteppedLoop(), []
     lessor = Lessor(MemoryBackend(), checkpoint_interval=300.0)
     lessor.promote(loop.now(), 0.0)

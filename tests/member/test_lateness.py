@@ -1,4 +1,4 @@
-"""The texts of time-outs, by the leader and by how long this member hears the others."""
+"""The timeout error depends on the leader and on how long this member has been connected to its peers."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ OWN, MEMBERS, NOW = 1, (1, 2, 3), 100.0
         (None, 93.0, 0, {}, Timeout),
     ],
 )
-def test_why_it_is_late(
+def test_timeout_error_reflects_leader_changes_and_peer_connectivity(
     elected: float | None, began: float, leader: int, active_for: dict[int, float], expected: type
 ) -> None:
     lateness = Lateness(OWN, election_timeout=1.0)

@@ -1,4 +1,7 @@
-"""No turn of the loop grows with the keys of a request.  CPU time of the thread, on the real backend."""
+"""No event loop iteration grows with the number of keys in a request.
+
+The test measures thread CPU time with the real backend.
+"""
 
 from __future__ import annotations
 
@@ -83,7 +86,7 @@ def turns(served: Served) -> list[float]:
 
 @pytest.mark.all
 @pytest.mark.parametrize("name", REQUESTS)
-def test_longest_turn(served: Served, name: str) -> None:
+def test_longest_loop_iteration_is_a_small_fraction_of_a_large_request(served: Served, name: str) -> None:
     field, request = REQUESTS[name]
     if name.startswith("watched"):
         session, call = served.watch()

@@ -1,4 +1,4 @@
-"""The member's promises, each seen on a world that moves step by step."""
+"""The guarantees of a member, tested with a stepped event loop and disk."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ def test_a_fresh_member_is_in_term_two_after_two_entries(world: World) -> None:
     assert world.member.leader == world.member.id
 
 
-def test_before_the_election_writes_wait() -> None:
+def test_writes_wait_until_a_leader_is_elected() -> None:
     world = World()
     results = world.put(b"k")
     world.loop.run()
@@ -37,7 +37,7 @@ def test_before_the_election_writes_wait() -> None:
     assert isinstance(results[0], ApplyResult)
 
 
-def test_without_a_leader_writes_end_at_their_deadline() -> None:
+def test_writes_fail_at_their_deadline_without_a_leader() -> None:
     world = World()
     world.member.pending.watch_deadlines()
     results = world.put(b"k")
@@ -45,7 +45,7 @@ def test_without_a_leader_writes_end_at_their_deadline() -> None:
     assert [type(result) for result in results] == [DeadlineExceeded]
 
 
-def test_one_turn_is_one_write_and_one_entry_per_request(world: World) -> None:
+def test_requests_of_one_loop_iteration_share_a_wal_write_with_one_entry_each(world: World) -> None:
     saves, index = world.log.saves, world.member.applied_index
     results = [world.put(b"k%d" % i) for i in range(5)]
     world.settle()
@@ -54,7 +54,7 @@ def test_one_turn_is_one_write_and_one_entry_per_request(world: World) -> None:
     assert [r[0].revision for r in results] == [2, 3, 4, 5, 6]  # type: ignore[attr-defined]
 
 
-def test_nothing_is_acknowledged_before_its_entry_is_on_disk(world: World) -> None:
+def test_write_is_not_acknowledged_before_its_entry_is_on_disk(world: World) -> None:
     result = world.put(b"k")
     world.loop.run()
     assert len(world.log.waiting) == 1 and result == []
@@ -64,7 +64,7 @@ def test_nothing_is_acknowledged_before_its_entry_is_on_disk(world: World) -> No
     assert isinstance(result[0], ApplyResult)
 
 
-def test_answers_leave_in_the_turn_that_gives_them(world: World) -> None:
+def test_responses_are_flushed_in_the_iteration_that_produces_them(world: World) -> None:
     left: list[int] = []
     result = world.put(b"k")
     world.member.flush_answers = lambda: left.append(len(result))
@@ -85,7 +85,7 @@ def test_requests_that_come_while_the_disk_is_busy_become_the_next_batch(world: 
     assert all(later)
 
 
-def test_a_failing_disk_refuses_everyone_and_acknowledges_nobody(world: World) -> None:
+def test_wal_write_error_fails_pending_and_new_writes(world: World) -> None:
     waiting = world.put(b"a")
     world.loop.run()
     behind = world.put(b"b")
@@ -95,7 +95,7 @@ def test_a_failing_disk_refuses_everyone_and_acknowledges_nobody(world: World) -
     assert world.member.store.revision == 1
 
 
-def test_a_stuck_disk_times_the_caller_out_but_the_entry_may_still_land(world: World) -> None:
+def test_write_times_out_on_a_stalled_disk_but_can_still_be_applied(world: World) -> None:
     result = world.put(b"k")
     world.loop.run()
     world.loop.advance(8.0)
@@ -104,12 +104,12 @@ def test_a_stuck_disk_times_the_caller_out_but_the_entry_may_still_land(world: W
     assert world.member.store.get(b"k") is not None and len(result) == 1
 
 
-def test_a_request_larger_than_allowed_never_reaches_the_log(world: World) -> None:
+def test_oversized_request_is_rejected_before_it_reaches_the_wal(world: World) -> None:
     assert isinstance(world.refused(b"k", bytes(world.member.limits.max_request_bytes)), RequestTooLarge)
     assert world.put(b"k", bytes(world.member.limits.max_request_bytes - 100)) == []
 
 
-def test_stopping_answers_what_is_under_way_and_refuses_the_rest(world: World) -> None:
+def test_stop_finishes_in_flight_requests_and_rejects_new_requests(world: World) -> None:
     under_way = world.put(b"a")
     world.loop.run()
     stopped: list[bool] = []
@@ -119,7 +119,7 @@ def test_stopping_answers_what_is_under_way_and_refuses_the_rest(world: World) -
     assert isinstance(under_way[0], ApplyResult) and stopped == [True]
 
 
-def test_a_restart_replays_what_the_state_has_not_seen(world: World) -> None:
+def test_restart_replays_unapplied_wal_entries(world: World) -> None:
     world.put(b"a")
     world.settle()
     world.put(b"b")
@@ -132,14 +132,14 @@ def test_a_restart_replays_what_the_state_has_not_seen(world: World) -> None:
     assert world.member.term == 3 and world.member.store.revision == 3
 
 
-def test_each_restart_costs_one_term(world: World) -> None:
+def test_each_restart_increments_the_term_by_one(world: World) -> None:
     for term in (3, 4, 5):
         world.restart()
         world.elect()
         assert world.member.term == term
 
 
-def test_changes_reach_the_hub_once_with_their_revision(world: World) -> None:
+def test_changes_reach_the_watch_hub_once_with_their_revision(world: World) -> None:
     world.put(b"a")
     world.put(b"b")
     world.settle()
@@ -149,9 +149,7 @@ def test_changes_reach_the_hub_once_with_their_revision(world: World) -> None:
     assert world.hub.heard == [(2, 1), (3, 1), (4, 2)]
 
 
-def test_consensus_hears_of_membership_changes_that_were_not_refused(
-    world: World, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_only_accepted_membership_changes_reach_the_raft_engine(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
     heard: list[ConfChange] = []
     monkeypatch.setattr(SoloEngine, "apply_conf_change", lambda engine, change: heard.append(change))
     learner = changes.addition(MemberInfo(77, ("http://l:1",), is_learner=True))
@@ -163,14 +161,14 @@ def test_consensus_hears_of_membership_changes_that_were_not_refused(
     assert [(change.type, change.node_id) for change in heard] == [(ConfChangeType.ADD_LEARNER_NODE, 77)]
 
 
-def test_an_unknown_request_in_the_log_ends_the_process(world: World) -> None:
+def test_unknown_request_in_the_raft_log_crashes_the_member(world: World) -> None:
     request = rpc.DowngradeVersionTestRequest()
     world.member.propose("downgrade_version_test", request.SerializeToString(), request, lambda _: None)
     world.settle()
     assert [type(e) for e in world.crashes] == [LookupError]
 
 
-def test_a_state_that_takes_no_more_refuses_later_writes_but_not_what_the_log_has(
+def test_database_failure_rejects_new_writes_but_keeps_logged_writes(
     world: World, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     def commit() -> None:
@@ -187,8 +185,10 @@ def test_a_state_that_takes_no_more_refuses_later_writes_but_not_what_the_log_ha
     assert world.member.store.get(b"a") is not None and world.member.store.get(b"b") is None
 
 
-def test_among_others_a_member_whose_state_takes_no_more_ends(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
-    """It once stayed, a leader perhaps, and refused every write for good."""
+def test_database_failure_crashes_a_member_of_a_multi_node_cluster(
+    world: World, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """A member that kept running could remain the leader and reject every write permanently."""
 
     def commit() -> None:
         raise DiskFailure("full")
@@ -200,8 +200,8 @@ def test_among_others_a_member_whose_state_takes_no_more_ends(world: World, monk
     assert [type(error) for error in world.crashes] == [DiskFailure]
 
 
-def test_each_request_has_its_own_deadline_also_while_the_disk_hangs(world: World) -> None:
-    """The second and the third wait for the same write, and one of them has waited long enough."""
+def test_each_request_times_out_at_its_own_deadline_while_the_disk_is_stalled(world: World) -> None:
+    """The second and third requests wait for the same write, but only the second reaches its deadline."""
     begun: list[tuple[float, list[object]]] = []
     for seconds in (0.0, 1.0, 5.9):
         world.loop.advance(seconds)
@@ -217,8 +217,8 @@ def test_each_request_has_its_own_deadline_also_while_the_disk_hangs(world: Worl
     assert world.member.pending.failed == 2 and world.member.pending.count() == 0
 
 
-def test_an_exchanged_engine_is_the_one_of_every_part(world: World) -> None:
-    """One that a part had kept would take proposals and never commit them."""
+def test_every_component_uses_the_new_engine_after_an_engine_switch(world: World) -> None:
+    """A component that kept the old engine would accept proposals and never commit them."""
     member, before = world.member, world.member.engine
 
     def successor(engine: Engine) -> Engine:

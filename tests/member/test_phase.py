@@ -1,4 +1,4 @@
-"""The life of a member, tested whole: every phase with every event, and the requests each phase takes."""
+"""Every transition between member phases, and the requests that each phase accepts."""
 
 from __future__ import annotations
 
@@ -62,14 +62,14 @@ def cells() -> list[tuple[Phase, Event, Phase]]:
 
 
 @pytest.mark.parametrize(("before", "event", "after"), cells())
-def test_every_event_in_every_phase(before: Phase, event: Event, after: Phase) -> None:
+def test_event_moves_the_member_to_the_expected_phase(before: Phase, event: Event, after: Phase) -> None:
     availability = bring(Availability(ignore), before)
     happen(availability, event)
     assert availability.phase is after
 
 
 @pytest.mark.parametrize("phase", Phase)
-def test_what_a_member_takes(phase: Phase) -> None:
+def test_phase_accepts_or_rejects_writes_and_reads(phase: Phase) -> None:
     world = World()
     world.elect()
     world.member.availability = bring(Availability(ignore), phase)
@@ -81,8 +81,8 @@ def test_what_a_member_takes(phase: Phase) -> None:
     assert type(reads[0]) is (unread or type(None))
 
 
-def test_a_member_serves_as_long_as_it_follows_a_leader() -> None:
-    """It need not be the leader itself."""
+def test_member_is_serving_only_while_it_has_a_leader() -> None:
+    """The member does not have to be the leader itself."""
     world = World()
     world.elect()
     for leader, phase in ((77, Phase.SERVING), (0, Phase.ELECTING)):
@@ -92,7 +92,7 @@ def test_a_member_serves_as_long_as_it_follows_a_leader() -> None:
         assert (world.member.leader, world.member.availability.phase) == (leader, phase)
 
 
-def test_a_failed_disk_keeps_its_reason() -> None:
+def test_disk_failure_is_retained_after_the_member_stops() -> None:
     assert bring(Availability(ignore), Phase.READ_ONLY).refusal is FULL
     stopping = bring(Availability(ignore), Phase.READ_ONLY)
     stopping.on(Event.STOPPED)

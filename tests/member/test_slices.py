@@ -1,4 +1,4 @@
-"""An entry about very many keys, seen by all other callers: it takes many turns, and theirs come in between."""
+"""An entry that changes many keys is applied over many event loop iterations, and other requests run in between."""
 
 from __future__ import annotations
 
@@ -80,7 +80,7 @@ LONG: dict[str, Any] = {
 
 
 @pytest.mark.parametrize("field", LONG)
-def test_renewals_reads_and_new_requests_go_on(field: str) -> None:
+def test_renewals_reads_and_proposals_continue_during_a_large_entry(field: str) -> None:
     busy = Busy()
     session, renewals = busy.keep_alive()
     watching, watch = busy.watch()
@@ -108,7 +108,7 @@ def test_renewals_reads_and_new_requests_go_on(field: str) -> None:
     busy.hub.check()
 
 
-def test_nobody_is_told_that_he_knows_everything_before_he_does() -> None:
+def test_watch_progress_is_withheld_until_all_events_of_a_large_entry_are_sent() -> None:
     busy = Busy()
     watching, watch = busy.watch()
     busy.create(watching, b"k", range_end=b"l")
@@ -128,7 +128,7 @@ def test_nobody_is_told_that_he_knows_everything_before_he_does() -> None:
     assert [each for each in told if not each[1]] == [(KEYS, False, revision + 1), (0, False, revision + 1)]
 
 
-def test_a_slow_caller_hears_of_it_and_the_entry_lands() -> None:
+def test_large_entry_is_applied_even_if_its_request_times_out() -> None:
     busy = Busy()
     results = busy.begin("delete_range", LONG["delete_range"])
     turns, busy.world.loop.turns = busy.world.loop.turns, type(busy.world.loop.turns)()
@@ -139,7 +139,7 @@ def test_a_slow_caller_hears_of_it_and_the_entry_lands() -> None:
     assert busy.count() == 0 and len(results) == 1
 
 
-def test_stopping_waits_until_it_is_through() -> None:
+def test_stop_waits_until_a_large_entry_is_applied() -> None:
     busy = Busy()
     results = busy.begin("delete_range", LONG["delete_range"])
     stopped: list[int] = []
@@ -150,7 +150,7 @@ def test_stopping_waits_until_it_is_through() -> None:
     assert stopped == [0] and isinstance(results[0], ApplyResult)
 
 
-def test_a_crash_in_the_middle_leaves_the_state_before_and_the_log_has_the_rest() -> None:
+def test_crash_during_a_large_entry_keeps_the_old_state_and_replays_the_entry() -> None:
     busy = Busy()
     busy.begin("delete_range", LONG["delete_range"])
     behind = busy.propose("put", rpc.PutRequest(key=b"behind"))
@@ -166,7 +166,7 @@ def test_a_crash_in_the_middle_leaves_the_state_before_and_the_log_has_the_rest(
     store.check()
 
 
-def test_not_too_many_wait_behind_it(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_proposals_are_rejected_when_too_many_wait_for_a_large_entry(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(applier, "MOST_BEHIND", 3)
     busy = Busy()
     busy.begin("delete_range", LONG["delete_range"])
@@ -179,7 +179,7 @@ def test_not_too_many_wait_behind_it(monkeypatch: pytest.MonkeyPatch) -> None:
     assert all(waiting) and busy.propose("put", rpc.PutRequest(key=b"behind")) == []
 
 
-def test_a_compaction_waits_and_hashes_do_not_change() -> None:
+def test_compaction_and_hash_during_a_large_entry_leave_the_store_consistent() -> None:
     busy = Busy()
     for at in range(10):
         busy.put(b"k%02d" % at, b"again")
@@ -198,7 +198,7 @@ def test_a_compaction_waits_and_hashes_do_not_change() -> None:
     store.check()
 
 
-def test_what_another_cluster_did_waits_its_turn() -> None:
+def test_mirrored_revision_waits_for_a_large_entry() -> None:
     busy = Busy()
     busy.begin("delete_range", LONG["delete_range"])
     revision = busy.member.store.revision + 2
@@ -213,7 +213,7 @@ def test_what_another_cluster_did_waits_its_turn() -> None:
     assert (result[0].body, busy.count(), busy.member.store.revision) == (b"", 1, revision)
 
 
-def test_what_another_cluster_did_to_very_many_keys() -> None:
+def test_large_mirrored_revision_is_applied_incrementally_and_atomically() -> None:
     busy = Busy()
     revision = busy.member.store.revision + 1
     request = mirror.MirrorRequest(revision=revision, ended_leases=[5])
@@ -232,8 +232,8 @@ def test_what_another_cluster_did_to_very_many_keys() -> None:
     busy.member.store.check()
 
 
-def test_what_fails_half_way_ends_the_process(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Its changes are in the history already; the log has the entry."""
+def test_error_during_a_large_entry_crashes_the_member(monkeypatch: pytest.MonkeyPatch) -> None:
+    """The entry's changes are already in the revision history, and the entry can be replayed from the WAL."""
     busy = Busy()
 
     def damaged(*_: object) -> None:
@@ -245,8 +245,8 @@ def test_what_fails_half_way_ends_the_process(monkeypatch: pytest.MonkeyPatch) -
     assert [type(error) for error in busy.world.crashes] == [DamagedState] and not results
 
 
-def test_a_batch_that_takes_long_goes_on_in_the_next_turn() -> None:
-    """Here every look at the clock costs a millisecond."""
+def test_slow_batch_continues_in_the_next_loop_iteration() -> None:
+    """In this test, each clock read advances the time by one millisecond."""
     busy = Busy()
     results = [busy.propose("put", rpc.PutRequest(key=b"a%d" % at)) for at in range(20)]
 
@@ -259,8 +259,8 @@ def test_a_batch_that_takes_long_goes_on_in_the_next_turn() -> None:
     assert len(set(done)) > 3 and [result[0].revision - revision for result in results] == list(range(1, 21))
 
 
-def test_a_state_from_the_leader_ends_an_entry_in_the_middle() -> None:
-    """Else the rest of it would get into the new state, while the log is still being told of that."""
+def test_snapshot_from_the_leader_aborts_a_partly_applied_entry() -> None:
+    """Otherwise the rest of the entry would change the new database while the snapshot is still being logged."""
     busy = Busy()
     busy.begin("delete_range", LONG["delete_range"])
     busy.member.applier.replaced()
@@ -281,7 +281,7 @@ def test_a_snapshot_ends_the_overload_that_a_large_entry_caused(monkeypatch: pyt
     assert busy.member.availability.refusal is None
 
 
-def test_a_member_alone_reports_a_missing_lease_only_after_committed_entries_are_applied() -> None:
+def test_single_node_reports_a_missing_lease_only_after_committed_entries_are_applied() -> None:
     busy = Busy()
     busy.begin("delete_range", LONG["delete_range"])
     busy.propose("lease_grant", rpc.LeaseGrantRequest(ID=9, TTL=60))
