@@ -1,6 +1,6 @@
-"""The same calls to our core and to etcd's own raft library: the same messages, members and hard states.
+"""The Raft extension and etcd's Raft library produce the same messages, membership and hard states.
 
-Every member is there twice, and hears what its twin hears.
+Each member runs in both implementations, and both copies receive the same input.
 """
 
 from __future__ import annotations
@@ -141,7 +141,7 @@ class Twins:
                 sent += self.members[to].call("step", ours, theirs=theirs)
 
 
-def test_elections_proposals_reads_and_transfers(library: Library) -> None:
+def test_elections_proposals_reads_and_transfers_match_etcd_raft(library: Library) -> None:
     twins = Twins(3, library)
     twins(1, "campaign")
     for id in (1, 2, 3):
@@ -154,7 +154,7 @@ def test_elections_proposals_reads_and_transfers(library: Library) -> None:
     assert twins.members[2].core.status()[0] == 2
 
 
-def test_a_member_that_missed_something_catches_up(library: Library) -> None:
+def test_catch_up_of_a_lagging_member_matches_etcd_raft(library: Library) -> None:
     twins = Twins(3, library)
     twins(1, "campaign")
     for number in range(5):
@@ -165,7 +165,7 @@ def test_a_member_that_missed_something_catches_up(library: Library) -> None:
     assert {twin.core.status()[3:] for twin in twins.members.values()} == {(9, 9, 9)}
 
 
-def test_entries_of_a_leader_that_nobody_followed_are_replaced(library: Library) -> None:
+def test_overwriting_uncommitted_entries_matches_etcd_raft(library: Library) -> None:
     twins = Twins(3, library)
     twins(1, "campaign")
     for number in range(4):
@@ -181,8 +181,8 @@ def test_entries_of_a_leader_that_nobody_followed_are_replaced(library: Library)
 
 
 @pytest.mark.parametrize("at", [1, 2])
-def test_membership_changes(library: Library, at: int) -> None:
-    """Proposed to the leader, or to another member."""
+def test_membership_changes_match_etcd_raft(library: Library, at: int) -> None:
+    """The changes are proposed on the leader or on a follower."""
     twins = Twins(2, library)
     twins(1, "campaign")
     add, remove, update, add_learner = ConfChangeType

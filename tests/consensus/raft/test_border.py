@@ -1,6 +1,7 @@
-"""What other members send is checked before raft sees it: the odd is refused, and the engine lives.
+"""Messages from peers are validated before Raft sees them, and the engine survives invalid messages.
 
-Each of these messages would end the process, pass for one of this member's own, or count for what it does not say.
+Without validation, each of these messages would crash the process, be mistaken for a local message, or be
+misinterpreted.
 """
 
 from __future__ import annotations
@@ -58,7 +59,7 @@ ODD = {
 
 
 @pytest.mark.parametrize("odd", ODD.values(), ids=ODD.keys())
-def test_odd_messages_are_refused_and_the_engine_lives(odd: bytes) -> None:
+def test_follower_rejects_invalid_messages_and_keeps_working(odd: bytes) -> None:
     core = follower()
     before = core.status()
     assert not core.step(odd)
@@ -67,7 +68,7 @@ def test_odd_messages_are_refused_and_the_engine_lives(odd: bytes) -> None:
     assert core.step(append(entry(2, 4, b"x")))
 
 
-def test_the_leader_refuses_them_too() -> None:
+def test_leader_rejects_invalid_messages_and_stays_leader() -> None:
     core = leader()
     for odd in ODD.values():
         assert not core.step(odd)
@@ -91,7 +92,7 @@ def drain(core: Core) -> None:
         core.persisted(batch[0])
 
 
-def test_bytes_that_are_no_message_are_refused() -> None:
+def test_unparsable_message_is_rejected() -> None:
     core = follower()
     with pytest.raises(ValueError):
         core.step(b"\x3a\x7fnonsense")
@@ -99,7 +100,7 @@ def test_bytes_that_are_no_message_are_refused() -> None:
 
 
 @pytest.mark.parametrize("number", [0, 2, 9])
-def test_batches_that_were_never_handed_out_are_refused(number: int) -> None:
+def test_persisted_rejects_an_unknown_batch_number(number: int) -> None:
     core = follower()
     core.step(append(entry(2, 4)))
     assert core.ready() is not None
@@ -109,7 +110,7 @@ def test_batches_that_were_never_handed_out_are_refused(number: int) -> None:
 
 
 @pytest.mark.parametrize("index", [2, 4, 9])
-def test_only_what_is_committed_and_on_disk_is_applied(index: int) -> None:
+def test_applied_rejects_an_index_that_is_not_committed_and_persisted(index: int) -> None:
     core = follower()
     core.step(append(entry(2, 4), commit=4))
     core.ready()
@@ -119,8 +120,8 @@ def test_only_what_is_committed_and_on_disk_is_applied(index: int) -> None:
     core.applied(4)
 
 
-def test_what_raft_gives_up_on_is_one_exception_and_the_end() -> None:
-    """A heartbeat commits what this member acknowledged and has lost: it can only leave the cluster."""
+def test_raft_panic_raises_runtime_error_and_stops_the_engine() -> None:
+    """A heartbeat commits entries that this member acknowledged and then lost. The member must leave the cluster."""
     core = follower()
     with pytest.raises(RuntimeError, match="to_commit 9 is out of range"):
         core.step(message(raftpb.MsgHeartbeat, term=2, commit=9))

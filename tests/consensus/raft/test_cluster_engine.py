@@ -1,4 +1,4 @@
-"""ClusterEngine: what its member may rely on, and each case that the raft crate alone would lose or stop at."""
+"""The guarantees of ClusterEngine, including the cases in which the raft crate alone would lose requests or stop."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ def sent(cluster: Cluster) -> Counter[tuple[int, int]]:
 # -- proposals --------------------------------------------------------------------------------------------------------
 
 
-def test_a_new_cluster_counts_as_etcd_does() -> None:
+def test_new_cluster_has_the_same_term_and_indexes_as_etcd() -> None:
     cluster = Cluster(3)
     leader = cluster.elect(1).engine
     assert (leader.term, leader.last_index, leader.commit_index, leader.applied_index) == (2, 4, 4, 4)
@@ -41,8 +41,8 @@ def test_a_new_cluster_counts_as_etcd_does() -> None:
 
 
 @pytest.mark.parametrize("at", [1, 2])
-def test_requests_come_back_with_their_entries(at: int) -> None:
-    """Whether this member leads or passes them on."""
+def test_committed_entries_carry_their_requests_on_the_proposing_member(at: int) -> None:
+    """The proposing member is either the leader or a follower that forwards the proposals."""
     cluster = Cluster(3)
     cluster.elect(1)
     requests = [object(), object()]
@@ -51,7 +51,7 @@ def test_requests_come_back_with_their_entries(at: int) -> None:
     assert {id: member.answered for id, member in cluster.members.items() if member.answered} == {at: requests}
 
 
-def test_nothing_can_be_asked_without_a_leader() -> None:
+def test_proposals_and_reads_raise_no_leader_without_a_leader() -> None:
     alone = engine()
     with pytest.raises(NoLeader):
         alone.propose([(b"a", None)])
@@ -61,7 +61,7 @@ def test_nothing_can_be_asked_without_a_leader() -> None:
         alone.read_index("read")
 
 
-def test_proposals_passed_on_in_one_turn_are_one_message_to_each_follower() -> None:
+def test_proposals_of_one_iteration_are_sent_in_one_append_per_follower() -> None:
     cluster = Cluster(3)
     leader = cluster.elect(1)
     for at in (2, 3):
@@ -78,7 +78,7 @@ def test_proposals_passed_on_in_one_turn_are_one_message_to_each_follower() -> N
     assert [member.answered for member in cluster.members.values()] == [[1], [2], [3]]
 
 
-def test_one_acknowledgement_is_enough_for_a_batch() -> None:
+def test_follower_acknowledges_a_batch_of_appends_once() -> None:
     follower = engine(hard_state=HardState(2, 0, 3), applied=3, applied_term=2)
     for index in (4, 5):
         entries = [raftpb.Entry(Term=2, Index=index)]
@@ -89,7 +89,7 @@ def test_one_acknowledgement_is_enough_for_a_batch() -> None:
     assert [(one.type, one.index) for one in acknowledged] == [(raftpb.MsgAppResp, 5)]
 
 
-def test_followers_hear_of_a_commit_with_the_next_append() -> None:
+def test_commit_index_is_sent_with_the_next_append() -> None:
     cluster = Cluster(3)
     leader = cluster.elect(1).engine
     leader.propose([(b"first", 1)])
@@ -104,7 +104,7 @@ def test_followers_hear_of_a_commit_with_the_next_append() -> None:
     assert persist(leader) == []  # they know
 
 
-def test_a_commit_that_no_append_tells_is_told_when_asked_for() -> None:
+def test_follower_read_triggers_a_pending_commit_notification() -> None:
     cluster = Cluster(3)
     leader = cluster.elect(1).engine
     leader.propose([(b"only", 1)])
@@ -116,7 +116,7 @@ def test_a_commit_that_no_append_tells_is_told_when_asked_for() -> None:
     assert {(one.to, one.commit) for one in told if one.type == raftpb.MsgApp} == {(2, 5), (3, 5)}
 
 
-def test_a_follower_acknowledges_no_entry_twice_but_answers_a_question() -> None:
+def test_follower_does_not_acknowledge_a_commit_update_but_responds_to_a_probe() -> None:
     follower = engine(hard_state=HardState(2, 0, 3), applied=3, applied_term=2)
     follower.step(message(raftpb.MsgApp, term=2, logTerm=2, index=3, commit=3, entries=[raftpb.Entry(Term=2, Index=4)]))
     news = message(raftpb.MsgApp, term=2, logTerm=2, index=4, commit=4)
@@ -140,7 +140,7 @@ def persist(engine: Engine) -> list[Ready]:
 # -- reads ------------------------------------------------------------------------------------------------------------
 
 
-def test_reads_wait_until_a_new_leader_knows_what_is_committed() -> None:
+def test_reads_wait_until_a_new_leader_commits_an_entry() -> None:
     cluster = Cluster(3)
     cluster.lost = {raftpb.MsgAppResp}
     cluster.elect(1)
@@ -153,8 +153,8 @@ def test_reads_wait_until_a_new_leader_knows_what_is_committed() -> None:
     assert (cluster.members[1].reads, cluster.members[2].reads) == ([(1, 4)], [(2, 4)])
 
 
-def test_a_late_confirmation_of_a_repeated_question_confirms_no_other_read() -> None:
-    """The leader may have been replaced since, while it stood still."""
+def test_late_confirmation_of_a_repeated_read_index_confirms_no_other_read() -> None:
+    """The leader may have been paused and replaced since the confirmation was sent."""
     cluster = Cluster(3)
     leader, follower = cluster.elect(1), cluster.members[2]
 
@@ -182,7 +182,7 @@ def test_a_late_confirmation_of_a_repeated_question_confirms_no_other_read() -> 
     assert ([read for read, _ in leader.reads], [read for read, _ in follower.reads]) == (["new"], ["old"])
 
 
-def test_a_lost_question_is_asked_again_and_answered_once() -> None:
+def test_lost_read_index_request_is_retried_and_answered_once() -> None:
     cluster = Cluster(3)
     cluster.elect(1)
     follower = cluster.members[2]
@@ -218,8 +218,8 @@ def test_every_read_retry_has_a_new_context_and_the_first_response_counts(answer
         assert follower.reads == [("read", 4)]
 
 
-def test_answers_to_an_earlier_run_are_not_taken() -> None:
-    """Their index may be older than the question."""
+def test_read_index_responses_from_before_a_restart_are_ignored() -> None:
+    """The index in such a response may be older than the new read."""
     cluster = Cluster(3)
     cluster.elect(1)
     follower = cluster.members[2]
@@ -238,7 +238,7 @@ def test_answers_to_an_earlier_run_are_not_taken() -> None:
 # -- writes -----------------------------------------------------------------------------------------------------------
 
 
-def test_a_batch_without_a_write_does_not_speak_for_those_before_it() -> None:
+def test_persisting_an_empty_batch_does_not_mark_earlier_batches_as_persisted() -> None:
     follower = engine(hard_state=HardState(2, 0, 3), applied=3, applied_term=2)
     entries = [raftpb.Entry(Term=2, Index=4)]
     follower.step(message(raftpb.MsgApp, term=2, logTerm=2, index=3, commit=4, entries=entries))
@@ -253,8 +253,8 @@ def test_a_batch_without_a_write_does_not_speak_for_those_before_it() -> None:
     assert third is not None and [entry.index for entry in third.committed] == [4]
 
 
-def test_a_lone_voter_stands_only_when_its_log_is_on_disk() -> None:
-    """It wins at once, and counts its log as a majority's."""
+def test_sole_voter_campaigns_only_after_its_log_is_persisted() -> None:
+    """A sole voter wins immediately, and treats its own log as stored on a quorum."""
     lone = ClusterEngine(
         1, HardState(2, 0, 3), [], 3, applied_term=2, members=ConfState((1,), (2,)), chance=lambda below: 0
     )
@@ -275,7 +275,7 @@ def test_a_lone_voter_stands_only_when_its_log_is_on_disk() -> None:
 # -- starts -----------------------------------------------------------------------------------------------------------
 
 
-def test_the_hard_state_may_be_behind_the_state() -> None:
+def test_engine_starts_when_the_hard_state_is_behind_the_applied_index() -> None:
     started = engine(Entry(5, 9), hard_state=HardState(3, 2, 4), applied=8, applied_term=5)
     assert (started.term, started.commit_index, started.applied_index, started.last_index) == (5, 8, 8, 9)
     started.step(message(raftpb.MsgVote, term=5, index=9, logTerm=5, sender=3))
@@ -283,7 +283,7 @@ def test_the_hard_state_may_be_behind_the_state() -> None:
     assert ready is not None and ready.hard_state == (5, 3, 8)
 
 
-def test_logs_that_do_not_fit_the_state_are_refused() -> None:
+def test_log_inconsistent_with_the_applied_or_commit_index_is_rejected() -> None:
     with pytest.raises(ValueError):
         engine(Entry(2, 10), hard_state=HardState(2, 0, 8), applied=8, applied_term=2)
     with pytest.raises(ValueError):
@@ -302,7 +302,7 @@ def lagging() -> tuple[Cluster, Member]:
     return cluster, cluster.members[3]
 
 
-def test_who_is_too_far_behind_gets_the_state() -> None:
+def test_follower_that_is_too_far_behind_receives_a_snapshot() -> None:
     cluster, follower = lagging()
     cluster.tick(3)
     assert follower.state == follower.disk.state == cluster.members[1].state
@@ -335,7 +335,7 @@ def taking_a_state() -> tuple[Cluster, Member]:
 
 
 @pytest.mark.parametrize("steps", range(6))
-def test_a_crash_after_each_step_of_taking_a_snapshot(steps: int) -> None:
+def test_follower_recovers_from_a_crash_at_any_step_of_installing_a_snapshot(steps: int) -> None:
     cluster, follower = taking_a_state()
     for _ in range(steps):
         follower.write()
@@ -344,8 +344,8 @@ def test_a_crash_after_each_step_of_taking_a_snapshot(steps: int) -> None:
     assert follower.state == cluster.members[1].state
 
 
-def test_who_takes_a_state_stands_for_no_election() -> None:
-    """The entries are gone among which raft would look for changes of members."""
+def test_follower_does_not_campaign_while_installing_a_snapshot() -> None:
+    """The entries that Raft would scan for membership changes no longer exist."""
     cluster, follower = taking_a_state()
     follower.engine.campaign()
     for _ in range(30):
@@ -357,14 +357,14 @@ def test_who_takes_a_state_stands_for_no_election() -> None:
 # -- members ----------------------------------------------------------------------------------------------------------
 
 
-def test_leadership_is_handed_over() -> None:
+def test_transfer_leader_makes_the_target_the_leader() -> None:
     cluster = Cluster(3)
     cluster.elect(1).engine.transfer_leader(2)
     cluster.settle()
     assert cluster.members[2].engine.role is Role.LEADER
 
 
-def test_a_leader_whose_process_has_ended_is_not_waited_for() -> None:
+def test_election_starts_immediately_when_the_leader_process_exits() -> None:
     cluster = Cluster(4)
     cluster.elect(3)
     cluster.cut_off = {3}
@@ -375,8 +375,8 @@ def test_a_leader_whose_process_has_ended_is_not_waited_for() -> None:
     assert {cluster.members[id].engine.leader for id in (1, 2, 4)} == {1}
 
 
-def test_what_a_leader_took_with_it_is_known_to_be_lost() -> None:
-    """As soon as an entry of the next one is committed.  What it passed on before comes back as ever."""
+def test_proposal_lost_with_a_dead_leader_is_reported_as_lost() -> None:
+    """The loss is known once the next leader commits an entry. Proposals that were replicated earlier still succeed."""
     cluster = Cluster(3)
     cluster.elect(3)
     follower = cluster.members[1]
@@ -393,7 +393,7 @@ def test_what_a_leader_took_with_it_is_known_to_be_lost() -> None:
     assert (follower.answered, follower.lost) == (["kept", "new"], ["lost"])
 
 
-def test_proposals_that_never_left_can_be_made_again() -> None:
+def test_unsent_proposals_can_be_taken_back_for_a_retry() -> None:
     cluster = Cluster(3)
     cluster.elect(3)
     follower = cluster.members[1]
@@ -412,7 +412,7 @@ def test_proposals_that_never_left_can_be_made_again() -> None:
     assert not follower.lost
 
 
-def test_the_next_stands_when_the_first_does_not() -> None:
+def test_next_member_campaigns_when_the_first_candidate_is_unreachable() -> None:
     cluster = Cluster(5)
     cluster.elect(5)
     cluster.cut_off = {1, 5}
@@ -422,7 +422,7 @@ def test_the_next_stands_when_the_first_does_not() -> None:
     assert {cluster.members[id].engine.leader for id in (2, 3, 4)} == {2}
 
 
-def test_the_first_stands_again_when_the_others_hear_late_of_it() -> None:
+def test_first_candidate_campaigns_again_when_others_detect_the_leader_exit_late() -> None:
     cluster = Cluster(3)
     term = cluster.elect(3).engine.term
     cluster.cut_off = {3}
@@ -433,8 +433,7 @@ def test_the_first_stands_again_when_the_others_hear_late_of_it() -> None:
     assert {(cluster.members[id].engine.leader, cluster.members[id].engine.term) for id in (1, 2)} == {(1, term + 1)}
 
 
-def test_a_leader_that_is_there_after_all_stays() -> None:
-    """Whatever one member believes."""
+def test_false_report_of_a_leader_exit_does_not_replace_the_leader() -> None:
     cluster = Cluster(3)
     term = cluster.elect(1).engine.term
     cluster.members[2].engine.process_ended(3)
@@ -444,7 +443,7 @@ def test_a_leader_that_is_there_after_all_stays() -> None:
     assert {(member.engine.leader, member.engine.term) for member in cluster.members.values()} == {(1, term)}
 
 
-def test_a_learner_stands_for_no_election() -> None:
+def test_learner_does_not_campaign_when_the_leader_exits() -> None:
     cluster = Cluster(2)
     cluster.elect(2)
     cluster.join(0x10)
@@ -472,7 +471,7 @@ def test_a_learner_catches_up_and_is_promoted() -> None:
 
 
 @pytest.mark.parametrize("is_handed_out", [False, True])
-def test_a_change_that_is_applied_behind_a_snapshot_leaves_its_members_alone(is_handed_out: bool) -> None:
+def test_old_conf_change_applied_after_a_snapshot_does_not_change_the_membership(is_handed_out: bool) -> None:
     """The applier may still hold old entries when Raft has already taken the configuration of a snapshot."""
     follower = engine()
     follower.step(message(raftpb.MsgSnap, term=2, snapshot=snapshot(2, 20, (1, 2, 3, 4))))
@@ -482,8 +481,8 @@ def test_a_change_that_is_applied_behind_a_snapshot_leaves_its_members_alone(is_
     assert sorted(follower.matched()) == [1, 2, 3, 4]
 
 
-def test_a_second_change_waits_for_the_first() -> None:
-    """An empty entry takes its place, and nobody is answered."""
+def test_second_concurrent_conf_change_is_dropped() -> None:
+    """An empty entry replaces the change, and its request gets no response."""
     cluster = Cluster(3)
     leader = cluster.elect(1)
     for member in (4, 5):
@@ -495,7 +494,7 @@ def test_a_second_change_waits_for_the_first() -> None:
     assert leader.state.index == 6
 
 
-def test_those_who_stay_go_on_without_a_leader_that_was_removed() -> None:
+def test_remaining_members_elect_a_leader_after_the_leader_is_removed() -> None:
     cluster = Cluster(3)
     cluster.elect(1)
     cluster.change(1, ConfChangeType.REMOVE_NODE, 1)
@@ -506,7 +505,7 @@ def test_those_who_stay_go_on_without_a_leader_that_was_removed() -> None:
     assert cluster.members[2].answered == ["a"]
 
 
-def test_both_engines_do_what_a_member_needs() -> None:
+def test_both_engines_implement_the_engine_interface() -> None:
     def is_engine(engine: Engine) -> Engine:
         return engine
 

@@ -1,7 +1,7 @@
-"""Three and five members while everything happens that can: raft's promises hold at every step (see cluster.py).
+"""Raft's invariants hold at every step in clusters of three and five members under random faults (see cluster.py).
 
-Messages get lost, overtake each other and come late; writes take their time; members crash between any two steps.
-At the end all are up, and come to the same state.
+Messages are lost, reordered and delayed. Writes are slow, and members crash between any two steps. At the end, all
+members run and converge to the same state.
 """
 
 from __future__ import annotations
@@ -85,14 +85,14 @@ ACTIONS: dict[Callable[[Cluster, Member], object], int] = {
 
 @pytest.mark.parametrize("size", [3, 5])
 @pytest.mark.parametrize("seed", SEEDS)
-def test_the_promises_hold_whatever_happens(seed: int, size: int) -> None:
+def test_raft_invariants_hold_under_random_faults(seed: int, size: int) -> None:
     live_through(Cluster(size, seed))
 
 
 @pytest.mark.all
 @pytest.mark.parametrize("officials", [(2,), (2, 3)])
 @pytest.mark.parametrize("seed", SEEDS)
-def test_they_hold_among_members_of_official_etcds_library(
+def test_raft_invariants_hold_in_a_mixed_cluster_with_etcd_raft(
     seed: int, officials: tuple[int, ...], library: Library
 ) -> None:
     cluster = Cluster(3, seed)

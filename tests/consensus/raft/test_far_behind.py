@@ -1,4 +1,4 @@
-"""A member that is far behind: what the leader hands out for it in one turn is bounded, and all of it arrives."""
+"""The leader sends a lagging member a bounded amount of data per iteration, and the member catches up."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ def in_flight(cluster: Cluster) -> int:
     return sum(len(data) for _, to, data in cluster.sent if to == 3)
 
 
-def test_no_turn_hands_out_more_than_the_window() -> None:
+def test_data_in_flight_to_a_lagging_member_stays_within_the_window() -> None:
     cluster = Cluster(3)
     leader = lagging(cluster)
     most, send = 0, leader.send
@@ -46,8 +46,8 @@ def test_no_turn_hands_out_more_than_the_window() -> None:
 
 
 @pytest.mark.parametrize("every", [2, 5, 30])
-def test_what_is_lost_on_the_way_is_sent_again(every: int) -> None:
-    """The leader is not told: the follower has to ask."""
+def test_lost_appends_are_resent(every: int) -> None:
+    """The leader is not notified of the loss, so the follower has to request the entries."""
     cluster = Cluster(3)
     leader = lagging(cluster)
     deliver, large = cluster.deliver, 0
@@ -65,8 +65,8 @@ def test_what_is_lost_on_the_way_is_sent_again(every: int) -> None:
     assert cluster.members[3].state == leader.state
 
 
-def test_writes_go_on_meanwhile() -> None:
-    """They wait their turn behind the backlog, and no heartbeat does."""
+def test_writes_commit_while_a_member_catches_up() -> None:
+    """New entries are queued after the backlog, but heartbeats are not."""
     cluster = Cluster(3)
     leader = lagging(cluster)
     cluster.lost = {raftpb.MsgAppResp}

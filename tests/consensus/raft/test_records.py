@@ -1,4 +1,4 @@
-"""Raft's records: our bytes against protobuf's, and against bytes etcd 3.7.1 wrote."""
+"""The encoding of Raft records is compared with protobuf and with bytes that etcd 3.7.1 wrote."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ RECORDED_VOTE = bytes.fromhex("080210cdd2918bd2b881cf8e011801")
 RECORDED_CONF_STATE = bytes.fromhex("08ecd481eea0a6dd8fb7012800")
 
 
-def test_the_first_entry_is_the_one_etcd_writes() -> None:
+def test_bootstrap_entry_encoding_matches_etcd() -> None:
     [entry] = bootstrap_entries([(MEMBER, RECORDED_CONTEXT)])
     assert encode_entry(entry) == RECORDED_BOOTSTRAP
     assert decode_entry(RECORDED_BOOTSTRAP) == entry
@@ -45,7 +45,7 @@ def test_bootstrap_entries_are_in_order_of_member_id() -> None:
     assert [(e.term, e.index, decode_conf_change(e.data).node_id) for e in entries] == [(1, 1, 2), (1, 2, 5), (1, 3, 9)]
 
 
-def test_hard_state_and_conf_state_are_the_ones_etcd_writes() -> None:
+def test_hard_state_and_conf_state_encodings_match_etcd() -> None:
     assert encode_hard_state(HardState(2, MEMBER, 1)) == RECORDED_VOTE
     assert encode_hard_state(HardState(1, 0, 1)) == bytes.fromhex("080110001801")
     assert encode_conf_state(ConfState((0xB71F75320DC06A6C,))) == RECORDED_CONF_STATE
@@ -55,14 +55,14 @@ def test_an_empty_entry_is_term_and_index_only() -> None:
     assert encode_entry(Entry(2, 2)) == bytes.fromhex("10021802")
 
 
-def test_entries_of_older_releases_name_every_field() -> None:
+def test_entries_with_explicit_default_fields_from_older_etcd_are_decoded() -> None:
     assert decode_entry(bytes.fromhex("080010021802")) == Entry(2, 2)
     assert decode_entry(bytes.fromhex("0800100218022200")) == Entry(2, 2)
 
 
 @given(numbers, numbers, st.integers(0, 2), st.binary(max_size=200))
 @settings(deadline=None)
-def test_entry_twin(term: int, index: int, kind: int, data: bytes) -> None:
+def test_entry_encoding_matches_protobuf(term: int, index: int, kind: int, data: bytes) -> None:
     twin = raft_pb2.Entry(Term=term, Index=index)
     if kind:
         twin.Type = raft_pb2.EntryType.Name(kind)  # type: ignore[assignment]
@@ -75,7 +75,7 @@ def test_entry_twin(term: int, index: int, kind: int, data: bytes) -> None:
 
 @given(numbers, numbers, numbers)
 @settings(deadline=None)
-def test_hard_state_twin(term: int, vote: int, commit: int) -> None:
+def test_hard_state_encoding_matches_protobuf(term: int, vote: int, commit: int) -> None:
     state = HardState(term, vote, commit)
     twin = raft_pb2.HardState(term=term, vote=vote, commit=commit).SerializeToString()
     assert encode_hard_state(state) == twin
@@ -84,7 +84,7 @@ def test_hard_state_twin(term: int, vote: int, commit: int) -> None:
 
 @given(members, members, members, members, st.booleans())
 @settings(deadline=None)
-def test_conf_state_twin(a: Members, b: Members, c: Members, d: Members, e: bool) -> None:
+def test_conf_state_encoding_matches_protobuf(a: Members, b: Members, c: Members, d: Members, e: bool) -> None:
     state = ConfState(a, b, c, d, e)
     twin = raft_pb2.ConfState(voters=a, learners=b, voters_outgoing=c, learners_next=d, auto_leave=e)
     assert encode_conf_state(state) == twin.SerializeToString()
@@ -93,7 +93,7 @@ def test_conf_state_twin(a: Members, b: Members, c: Members, d: Members, e: bool
 
 @given(st.integers(0, 3), numbers, st.binary(max_size=50), numbers)
 @settings(deadline=None)
-def test_conf_change_twin(kind: int, node_id: int, context: bytes, request: int) -> None:
+def test_conf_change_encoding_matches_protobuf(kind: int, node_id: int, context: bytes, request: int) -> None:
     twin = raft_pb2.ConfChange(type=raft_pb2.ConfChangeType.Name(kind), node_id=node_id)
     if context:
         twin.context = context

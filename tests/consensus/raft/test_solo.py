@@ -1,4 +1,4 @@
-"""SoloEngine: its stories from start to restart, and the whole table of states and inputs."""
+"""SoloEngine scenarios from bootstrap to restart, and the complete table of states and inputs."""
 
 from __future__ import annotations
 
@@ -77,8 +77,8 @@ def test_a_restart_adds_one_term_and_one_empty_entry() -> None:
     ]
 
 
-def test_a_restart_replays_what_the_state_lacks() -> None:
-    """Entries 4 and 5 were committed, 6 and 7 on disk when the commit index was still on its way."""
+def test_restart_replays_unapplied_entries() -> None:
+    """Entries 4 and 5 were committed. Entries 6 and 7 were on disk, but their commit index was not."""
     log = [Entry(2, index, 0, b"x") for index in (4, 5, 6, 7)]
     engine = SoloEngine(ME, HardState(2, ME, 5), log, 3)
     engine.campaign()
@@ -90,12 +90,12 @@ def test_a_restart_replays_what_the_state_lacks() -> None:
     ]
 
 
-def test_a_state_ahead_of_the_lazily_written_commit_index_is_committed() -> None:
+def test_applied_index_ahead_of_the_stored_commit_index_counts_as_committed() -> None:
     engine = SoloEngine(ME, HardState(2, ME, 5), (), 9)
     assert (engine.commit_index, engine.last_index) == (9, 9)
 
 
-def test_proposals_of_one_turn_are_one_batch_and_commit_when_persisted() -> None:
+def test_proposals_of_one_iteration_are_one_batch_and_commit_when_persisted() -> None:
     engine = leader()
     engine.propose([(b"a", "first"), (b"b", None)])
     engine.propose([(b"c", None)])
@@ -120,8 +120,8 @@ def test_batches_in_flight_commit_in_order() -> None:
     assert repr(engine.ready()) == "Ready 7 hard=(3,7,5) committed=[3/5]"
 
 
-def test_a_batch_handed_out_never_grows() -> None:
-    """Found by the twin: a Ready without entries took in the next proposal, which then counted as persisted."""
+def test_returned_ready_does_not_receive_later_proposals() -> None:
+    """If a Ready without entries received the next proposal, that proposal would wrongly count as persisted."""
     engine = candidate()
     while (ready := next_ready(engine)).must_sync:
         engine.persisted(ready)
@@ -151,7 +151,7 @@ def test_a_read_waits_for_an_entry_of_the_new_term() -> None:
     assert next_ready(engine).reads == [ReadState("r", 4)]
 
 
-def test_log_and_state_must_fit_together() -> None:
+def test_log_inconsistent_with_the_applied_or_commit_index_is_rejected() -> None:
     with pytest.raises(ValueError, match="entry 5 where 4 belongs"):
         SoloEngine(ME, HardState(2, ME, 3), [Entry(2, 5)], 3)
     with pytest.raises(ValueError, match="log ends at 3, but 9 was committed"):
@@ -213,7 +213,7 @@ def state_of(engine: SoloEngine) -> tuple[Role, int, int, int]:
 
 @pytest.mark.parametrize("name", INPUTS)
 @pytest.mark.parametrize("state", STATES)
-def test_every_state_takes_every_input(state: str, name: str) -> None:
+def test_every_input_in_every_state_gives_the_expected_transition(state: str, name: str) -> None:
     engine = STATES[state]()
     before = state_of(engine)
     refused = ValueError if name in ("applied_too_much", "applied_backwards") else before

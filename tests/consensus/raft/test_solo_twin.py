@@ -1,4 +1,4 @@
-"""SoloEngine against a list: whatever the order of events, with restarts from what reached the disk."""
+"""SoloEngine matches a list model for any order of events, including restarts from the persisted data."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Streams and bodies between members, on what official etcd 3.7.1 sent, cut wherever a network may cut it."""
+"""The peer stream and body codecs decode traffic recorded from etcd 3.7.1, split at arbitrary offsets."""
 
 from __future__ import annotations
 
@@ -38,7 +38,7 @@ def halves(data: bytes) -> Iterable[tuple[bytes, bytes]]:
     return ((data[:at], data[at:]) for at in range(len(data) + 1))
 
 
-def test_recorded_appends_give_the_whole_log() -> None:
+def test_recorded_append_stream_decodes_to_the_complete_log() -> None:
     _, body = recorded("msgapp.answer")
     log: dict[int, bytes] = {}
     for data in decoded(appends, [body]):
@@ -56,14 +56,14 @@ def test_recorded_appends_give_the_whole_log() -> None:
     assert all(key in data for key, data in zip(keys, written, strict=True))
 
 
-def test_recorded_appends_are_between_the_two_ends() -> None:
+def test_decoded_appends_have_the_sender_and_receiver_of_their_stream() -> None:
     _, body = recorded("msgapp.answer")
     headers, _ = recorded("msgapp.request")
     ends = {(header.to, header.sender) for header in map(read_header, decoded(appends, [body]))}
     assert ends == {(int(headers["x-server-from"], 16), int(headers["x-raft-to"], 16))}
 
 
-def test_recorded_messages_come_without_link_heartbeats() -> None:
+def test_link_heartbeats_are_dropped_when_decoding_a_message_stream() -> None:
     _, body = recorded("message.answer")
     assert MESSAGE_HEARTBEAT in body
     found = [raft_pb2.Message.FromString(data) for data in decoded(decode_messages, [body])]
@@ -72,7 +72,9 @@ def test_recorded_messages_come_without_link_heartbeats() -> None:
 
 
 @pytest.mark.parametrize(("name", "decoder"), [("msgapp", appends), ("message", decode_messages)])
-def test_a_stream_may_be_cut_anywhere(name: str, decoder: Callable[[Callable[[bytes], object]], Decoder]) -> None:
+def test_stream_decodes_identically_when_split_at_any_offset(
+    name: str, decoder: Callable[[Callable[[bytes], object]], Decoder]
+) -> None:
     _, body = recorded(f"{name}.answer")
     whole = decoded(decoder, [body])
     assert decoded(decoder, (body[at : at + 1] for at in range(len(body)))) == whole
@@ -81,7 +83,7 @@ def test_a_stream_may_be_cut_anywhere(name: str, decoder: Callable[[Callable[[by
     assert all(decoded(decoder, pieces) == head for pieces in halves(body[:HEAD]))
 
 
-def test_chunks_may_be_cut_anywhere() -> None:
+def test_chunked_body_decodes_identically_when_split_at_any_offset() -> None:
     data = gzip.decompress((TESTDATA / "msgapp.answer.gz").read_bytes()).partition(b"\r\n\r\n")[2]
     whole = Unchunker().feed(data[:HEAD])
     for first, second in halves(data[:HEAD]):
@@ -92,7 +94,7 @@ def test_chunks_may_be_cut_anywhere() -> None:
 
 
 @pytest.mark.parametrize("wrong", [b"x\r\n", b"-1\r\n", b"\r\n", b"1" * 5000])
-def test_what_is_no_chunk_is_refused(wrong: bytes) -> None:
+def test_malformed_chunk_header_is_rejected(wrong: bytes) -> None:
     with pytest.raises(ValueError, match=r"invalid literal|chunk"):
         Unchunker().feed(wrong)
 
@@ -104,7 +106,7 @@ def test_the_last_chunk_ends_the_stream() -> None:
 
 
 @given(st.lists(st.binary(max_size=40), max_size=5), st.integers(0, 2**64 - 1), st.integers(0, 2**64 - 1))
-def test_appends_we_write_are_read_as_they_were(data: list[bytes], term: int, index: int) -> None:
+def test_encoded_appends_round_trip(data: list[bytes], term: int, index: int) -> None:
     entries = [raft_pb2.Entry(Term=term, Index=(index + at) % 2**64, Data=item) for at, item in enumerate(data)]
     message = raft_pb2.Message(type=APPEND, to=1, term=term, index=index, entries=entries, commit=3)
     written = message.SerializeToString()
@@ -113,13 +115,13 @@ def test_appends_we_write_are_read_as_they_were(data: list[bytes], term: int, in
     assert log_end(written) == (term, entries[-1].Index if entries else index)
 
 
-def test_a_frame_of_unknown_type_ends_the_stream_of_appends() -> None:
+def test_unknown_frame_type_in_an_append_stream_is_rejected() -> None:
     with pytest.raises(ValueError, match="type 3"):
         decoded(appends, [b"\x03"])
 
 
 @pytest.mark.parametrize("decoder", [appends, decode_messages])
-def test_too_large_a_message_is_refused_before_it_comes(
+def test_oversized_message_is_rejected_from_its_length_prefix(
     decoder: Callable[[Callable[[bytes], object]], Decoder],
 ) -> None:
     kind = b"\x02" if decoder is appends else b""
@@ -131,22 +133,22 @@ def test_too_large_a_message_is_refused_before_it_comes(
     "release",
     ["0808", "0808100018002000280030004000500058006800", "08081000180020002800300040004a060a0012001000500058006800"],
 )
-def test_link_heartbeats_of_all_releases_are_known(release: str) -> None:
+def test_link_heartbeats_of_all_etcd_versions_are_recognized(release: str) -> None:
     assert stream_codecs.is_link_heartbeat(bytes.fromhex(release))
 
 
-def test_a_heartbeat_of_raft_is_none_of_the_link() -> None:
+def test_raft_heartbeat_is_not_a_link_heartbeat() -> None:
     assert not stream_codecs.is_link_heartbeat(raft_pb2.Message(type=HEARTBEAT, to=2, term=5).SerializeToString())
 
 
-def test_a_recorded_single_message_has_its_header() -> None:
+def test_header_of_a_recorded_pipeline_message_is_decoded() -> None:
     headers, body = recorded("pipeline.request")
     header = read_header(body)
     assert header.sender == int(headers["x-server-from"], 16)
     assert header == Header(HEARTBEAT, header.to, header.sender, header.term)
 
 
-def test_a_recorded_snapshot_is_its_message_and_a_database() -> None:
+def test_recorded_snapshot_body_splits_into_a_message_and_a_database() -> None:
     _, body = recorded("snapshot.request")
     for step in (1, 1000, len(body)):
         messages: list[bytes] = []

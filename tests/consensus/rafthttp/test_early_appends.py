@@ -1,4 +1,4 @@
-"""Appends in any order reach the log in theirs; what never fits is left to raft."""
+"""Appends that arrive out of order are reordered. Appends after a persistent gap are passed to Raft."""
 
 from __future__ import annotations
 
@@ -44,7 +44,7 @@ class Log:
 
 
 @given(st.permutations(range(8)))
-def test_any_order_is_put_right(order: list[int]) -> None:
+def test_appends_in_any_order_reach_raft_in_log_order(order: list[int]) -> None:
     log = Log()
     for index in order:
         log.early.take(append(index))
@@ -54,14 +54,14 @@ def test_any_order_is_put_right(order: list[int]) -> None:
         log.pass_time()
 
 
-def test_an_empty_append_that_was_sent_behind_the_entries_is_taken_behind_them() -> None:
+def test_empty_append_is_delivered_after_the_entries_that_precede_it() -> None:
     log = Log()
     for message in (append(3, 0), append(2), append(0, 2)):
         log.early.take(message)
     assert log.stepped == [append(0, 2), append(2), append(3, 0)]
 
 
-def test_other_messages_do_not_wait() -> None:
+def test_other_messages_bypass_held_appends() -> None:
     log = Log()
     heartbeat = raft_pb2.Message(type=raft_pb2.MsgHeartbeat, to=1, term=2).SerializeToString()
     log.early.take(append(5))
@@ -69,7 +69,7 @@ def test_other_messages_do_not_wait() -> None:
     assert log.stepped == [heartbeat]
 
 
-def test_a_gap_that_stays_is_for_raft() -> None:
+def test_held_appends_are_passed_to_raft_when_the_gap_persists() -> None:
     log = Log()
     log.early.take(append(5))
     log.early.take(append(3))
@@ -82,7 +82,7 @@ def test_a_gap_that_stays_is_for_raft() -> None:
     assert len(log.timers) == 1
 
 
-def test_no_more_is_held_than_fits(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_appends_beyond_the_buffer_limit_are_not_held(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(early_appends, "MOST_HELD", 2 * len(append(5)))
     log = Log()
     for index in (7, 6, 5):

@@ -1,4 +1,4 @@
-"""Who is let in: one table of requests, put to our judgement and to official etcd."""
+"""One table of peer stream requests is checked against both pyetcd and etcd."""
 
 from __future__ import annotations
 
@@ -93,7 +93,7 @@ def request_headers(row: Row, own: int, peer: int, cluster: int) -> dict[str, st
 
 
 @pytest.mark.parametrize("row", TABLE, ids=names)
-def test_our_judgement(row: Row) -> None:
+def test_pyetcd_accepts_or_rejects_stream_requests_as_in_the_table(row: Row) -> None:
     path = "/raft/stream/" + row.path.format(own=SELF, peer=PEER, removed=REMOVED, stranger=STRANGER)
     headers = {name.lower(): value for name, value in request_headers(row, SELF, PEER, CLUSTER).items()}
     own = MemberIdentity(SELF, CLUSTER, "3.7.1", ())
@@ -134,7 +134,7 @@ def official(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Official]:
 
 
 @pytest.mark.parametrize("row", TABLE, ids=names)
-def test_official_judgement(row: Row, official: Official) -> None:
+def test_etcd_accepts_or_rejects_stream_requests_as_in_the_table(row: Row, official: Official) -> None:
     ids = official.ids
     connection = http.client.HTTPConnection("127.0.0.1", official.port, timeout=60)
     try:
@@ -149,7 +149,7 @@ def test_official_judgement(row: Row, official: Official) -> None:
     assert found == row.answer
 
 
-def test_our_requests_carry_what_official_ones_do() -> None:
+def test_peer_request_headers_match_etcd() -> None:
     for name, to in (("msgapp", True), ("pipeline", False)):
         headers, _ = recorded(f"{name}.request")
         own = MemberIdentity(
@@ -165,15 +165,15 @@ def test_our_requests_carry_what_official_ones_do() -> None:
 
 
 @pytest.mark.parametrize(("version", "known"), [("3.7.1", True), ("2.1.0", True), ("2.0.9", False), (None, False)])
-def test_streams_are_read_from_members_that_know_them(version: str | None, known: bool) -> None:
+def test_streams_require_peer_version_2_1_or_later(version: str | None, known: bool) -> None:
     assert supports_streams({} if version is None else {"x-server-version": version}) == known
 
 
-def test_a_sender_is_introduced_by_id_and_urls() -> None:
+def test_sender_is_identified_only_with_both_id_and_url_headers() -> None:
     both = {"x-server-from": "1f", "x-peerurls": "http://a:1,http://b:2"}
     assert introduced(both) == (31, ("http://a:1", "http://b:2"))
     assert all(introduced({name: both[name]}) is None for name in both)
 
 
-def test_ids_are_hexadecimal() -> None:
+def test_member_ids_are_parsed_as_strict_hexadecimal() -> None:
     assert [parse_id(text) for text in ("a", "A", "0", "", " 1", "0x1", "+1", "\u0661")] == [10, 10, 0, *[None] * 5]

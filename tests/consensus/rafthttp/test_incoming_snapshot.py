@@ -1,4 +1,4 @@
-"""Snapshots that arrive: broken ones are refused in official etcd's words, whole ones are on disk before the answer."""
+"""Malformed snapshots are rejected with etcd's messages, and valid snapshots are on disk before the response."""
 
 from __future__ import annotations
 
@@ -91,7 +91,7 @@ class Arrival:
 
 
 @pytest.mark.parametrize("name", BROKEN)
-def test_broken_ones_are_refused(name: str, tmp_path: Path) -> None:
+def test_malformed_snapshot_is_rejected(name: str, tmp_path: Path) -> None:
     body, text = BROKEN[name]
     arrival = Arrival(tmp_path)
     arrival.send(body, b"more") if body[8:] == b"\x08\x08" else arrival.send(body)
@@ -101,7 +101,7 @@ def test_broken_ones_are_refused(name: str, tmp_path: Path) -> None:
     assert not arrival.raft.worker.jobs
 
 
-def test_official_etcd_refuses_them_in_these_words(tmp_path: Path) -> None:
+def test_etcd_rejects_malformed_snapshots_with_the_same_messages(tmp_path: Path) -> None:
     server = Server((str(need("etcd")),), tmp_path)
     server.start()
     try:
@@ -119,7 +119,7 @@ def test_official_etcd_refuses_them_in_these_words(tmp_path: Path) -> None:
         server.stop()
 
 
-def test_raft_hears_of_it_once_it_is_on_disk(tmp_path: Path) -> None:
+def test_snapshot_is_passed_to_raft_only_after_it_is_on_disk(tmp_path: Path) -> None:
     arrival = Arrival(tmp_path)
     arrival.send(encode_snapshot_message(MESSAGE) + b"data", b"base")
     arrival.end()
@@ -130,7 +130,7 @@ def test_raft_hears_of_it_once_it_is_on_disk(tmp_path: Path) -> None:
     assert (arrival.transfers.successes, arrival.transfers.in_flight) == (1, 0)
 
 
-def test_of_one_that_breaks_off_nothing_is_left(tmp_path: Path) -> None:
+def test_interrupted_snapshot_leaves_no_file(tmp_path: Path) -> None:
     arrival = Arrival(tmp_path)
     arrival.send(encode_snapshot_message(MESSAGE) + b"data")
     arrival.incoming.lost()
@@ -139,7 +139,7 @@ def test_of_one_that_breaks_off_nothing_is_left(tmp_path: Path) -> None:
     assert (arrival.transfers.failures, arrival.transfers.in_flight) == (1, 0)
 
 
-def test_a_full_disk_is_told(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_full_disk_fails_the_snapshot_with_status_500(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     written: list[bytes] = []
 
     def write(descriptor: int, data: bytes, offset: int) -> int:
@@ -158,7 +158,7 @@ def test_a_full_disk_is_told(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) ->
     assert (written, list(tmp_path.iterdir()), arrival.raft.messages) == ([b"a", b"b"], [], [])
 
 
-def test_the_sender_waits_for_a_slow_disk(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_slow_disk_applies_backpressure_to_the_sender(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(received_snapshot, "_MOST_PENDING", 10)
     arrival = Arrival(tmp_path)
     assert arrival.send(encode_snapshot_message(MESSAGE), b"x" * 10, b"x") == [True, True, False]
@@ -171,7 +171,7 @@ def test_the_sender_waits_for_a_slow_disk(tmp_path: Path, monkeypatch: pytest.Mo
         pass
 
 
-def test_one_refused_by_its_headers_is_not_looked_at(tmp_path: Path) -> None:
+def test_snapshot_rejected_by_its_headers_is_not_stored(tmp_path: Path) -> None:
     refusal = Refusal(412, "cluster ID mismatch")
     arrival = Arrival(tmp_path, refusal)
     arrival.send(encode_snapshot_message(MESSAGE) + b"data")
@@ -179,7 +179,9 @@ def test_one_refused_by_its_headers_is_not_looked_at(tmp_path: Path) -> None:
     assert (arrival.answers, list(tmp_path.iterdir())) == ([refusal], [])
 
 
-def test_a_member_may_have_no_place_for_it(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_failure_to_create_the_snapshot_file_returns_status_500(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
     def full(_self: Raft, _message: bytes) -> ReceivedSnapshot:
         raise OSError("no place")
 

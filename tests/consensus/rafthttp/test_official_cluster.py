@@ -1,4 +1,4 @@
-"""A follower made of this transport lives among official members."""
+"""A follower built on pyetcd's peer transport runs in a cluster of etcd members."""
 
 from __future__ import annotations
 
@@ -40,7 +40,7 @@ def test_a_learner_is_seen_active_gets_all_entries_and_is_promoted(cluster: Clus
     asyncio.run(main())
 
 
-def test_it_finds_the_official_member_again_after_a_restart(cluster: Cluster) -> None:
+def test_follower_reconnects_after_the_etcd_member_restarts(cluster: Cluster) -> None:
     async def main() -> None:
         async with following(cluster) as follower:
             await cluster.ctl("put", "key0000", "x")
@@ -55,7 +55,7 @@ def test_it_finds_the_official_member_again_after_a_restart(cluster: Cluster) ->
     asyncio.run(main())
 
 
-def test_both_sides_tell_of_each_other_in_the_same_metrics(cluster: Cluster) -> None:
+def test_peer_metrics_have_the_same_names_and_labels_as_in_etcd(cluster: Cluster) -> None:
     names = ("active_peers", "peer_sent_bytes_total", "peer_received_bytes_total", "peer_round_trip_time_seconds_count")
 
     async def main() -> None:
@@ -76,7 +76,7 @@ def test_both_sides_tell_of_each_other_in_the_same_metrics(cluster: Cluster) -> 
     asyncio.run(main())
 
 
-def test_it_is_sent_a_snapshot_and_goes_on_behind_it(cluster: Cluster) -> None:
+def test_follower_receives_a_snapshot_from_etcd_and_then_later_entries(cluster: Cluster) -> None:
     async def main() -> None:
         cluster.server.stop()
         cluster.server.flags += ("--snapshot-count=10", "--snapshot-catchup-entries=1")
@@ -98,8 +98,8 @@ def test_it_is_sent_a_snapshot_and_goes_on_behind_it(cluster: Cluster) -> None:
     asyncio.run(main())
 
 
-def test_official_members_take_our_snapshots(cluster: Cluster) -> None:
-    """A leader stores it, and lets raft ignore its message."""
+def test_etcd_accepts_a_snapshot_from_pyetcd(cluster: Cluster) -> None:
+    """The etcd leader stores the snapshot, and its Raft library ignores the message."""
 
     async def blocks() -> AsyncIterator[bytes]:
         for _ in range(100):
@@ -121,7 +121,7 @@ def test_official_members_take_our_snapshots(cluster: Cluster) -> None:
     asyncio.run(main())
 
 
-def test_over_tls_each_side_shows_a_certificate_of_the_right_name(tmp_path: Path) -> None:
+def test_follower_replicates_from_etcd_over_mutual_tls_with_an_allowed_cn(tmp_path: Path) -> None:
     cluster = Cluster(tmp_path, "https")
     authority = Authority(tmp_path / "certificates")
     pair = authority.issue("member", "member", ips=["127.0.0.1"])
@@ -148,8 +148,8 @@ def test_over_tls_each_side_shows_a_certificate_of_the_right_name(tmp_path: Path
         cluster.server.stop()
 
 
-def test_a_backlog_comes_once(cluster: Cluster) -> None:
-    """Although official 3.7 sends its last part first."""
+def test_backlog_from_etcd_arrives_without_rejected_appends(cluster: Cluster) -> None:
+    """etcd 3.7 sends the last part of a backlog first."""
 
     async def main() -> None:
         await cluster.put_all([("large", letter * 120_000) for letter in "xy"] * 20)

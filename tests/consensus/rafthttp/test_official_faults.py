@@ -1,4 +1,4 @@
-"""Official members are killed and frozen; a follower of ours misses nothing."""
+"""A pyetcd follower misses no entries while etcd members are killed or paused."""
 
 from __future__ import annotations
 
@@ -75,7 +75,7 @@ def three(tmp_path: Path) -> Iterator[Three]:
         server.stop()
 
 
-def test_members_are_killed_one_by_one(three: Three) -> None:
+def test_follower_misses_no_entry_while_etcd_members_are_killed_and_restarted(three: Three) -> None:
     async def main() -> None:
         await three.start()
         follower = await three.follow()
@@ -93,7 +93,7 @@ def test_members_are_killed_one_by_one(three: Three) -> None:
     asyncio.run(main())
 
 
-def test_the_leader_is_frozen(three: Three, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_follower_detects_a_paused_etcd_leader_and_reconnects(three: Three, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(stream_reader, "PROGRESS_TIMEOUT", 2.0)  # heartbeats come every 5/3 s
 
     async def main() -> None:

@@ -1,4 +1,4 @@
-"""TLS between members of ours: who calls and who is called both have to show the right name."""
+"""TLS between pyetcd members. Both the client and the server must present a certificate with an allowed name."""
 
 from __future__ import annotations
 
@@ -46,7 +46,7 @@ async def dial(timeout: float, contexts: ClientContexts | None, url: str) -> Non
     await Deferred.fromCoroutine(Dialer(reactor, timeout, contexts).connect(url, Protocol())).asFuture(loop)
 
 
-def test_members_with_certificates_talk(tmp_path: Path) -> None:
+def test_members_exchange_messages_over_mutual_tls(tmp_path: Path) -> None:
     certificates = Certificates(tmp_path)
 
     async def main() -> None:
@@ -60,7 +60,7 @@ def test_members_with_certificates_talk(tmp_path: Path) -> None:
     asyncio.run(main())
 
 
-def test_the_name_counts_on_the_called_as_well(tmp_path: Path) -> None:
+def test_allowed_cn_is_also_checked_on_the_server_certificate(tmp_path: Path) -> None:
     certificates = Certificates(tmp_path)
     choosy = certificates.info("member", allowed_cns=("member",))
 
@@ -77,7 +77,7 @@ def test_the_name_counts_on_the_called_as_well(tmp_path: Path) -> None:
     asyncio.run(main())
 
 
-def test_a_handshake_may_take_its_time_and_no_more(tmp_path: Path) -> None:
+def test_stalled_tls_handshake_times_out(tmp_path: Path) -> None:
     async def main() -> None:
         async with Deaf() as deaf:
             contexts = ClientContexts(Certificates(tmp_path).info("a"))
@@ -87,12 +87,12 @@ def test_a_handshake_may_take_its_time_and_no_more(tmp_path: Path) -> None:
     asyncio.run(main())
 
 
-def test_without_certificates_https_is_an_error_like_any_other() -> None:
+def test_dialing_https_without_certificates_raises_connection_error() -> None:
     with pytest.raises(ConnectionError, match="no certificates"):
         asyncio.run(dial(1.0, None, "https://127.0.0.1:1"))
 
 
-def test_new_files_count_from_the_next_handshake_on(tmp_path: Path) -> None:
+def test_changed_certificate_files_take_effect_on_the_next_handshake(tmp_path: Path) -> None:
     certificates = Certificates(tmp_path)
     contexts = ClientContexts(certificates.info("a"))
     first = contexts.current()
@@ -104,7 +104,7 @@ def test_new_files_count_from_the_next_handshake_on(tmp_path: Path) -> None:
         contexts.current()
 
 
-def test_certificates_that_members_make_themselves_are_not_verified(tmp_path: Path) -> None:
+def test_self_signed_peer_certificates_are_not_verified(tmp_path: Path) -> None:
     info = Certificates(tmp_path).info("a")
     assert ClientContexts(info, verify=False).current().verify_mode == ssl.CERT_NONE
     assert ClientContexts(info).current().verify_mode == ssl.CERT_REQUIRED

@@ -1,4 +1,4 @@
-"""Two members of ours on one loop, and peers that behave badly."""
+"""The peer transport between two pyetcd members on one event loop, and with misbehaving peers."""
 
 from __future__ import annotations
 
@@ -77,7 +77,7 @@ def run(request: pytest.FixtureRequest) -> Run:
     return chosen
 
 
-def test_messages_arrive_in_order_and_say_from_whom(run: Run) -> None:
+def test_messages_arrive_in_order_with_their_sender(run: Run) -> None:
     async def main() -> None:
         async with members(CLUSTER, CLUSTER) as (one, two):
             await until(lambda: streams(one, 2) == 2)
@@ -106,8 +106,8 @@ def test_without_streams_messages_are_posted(run: Run) -> None:
     run(main())
 
 
-def test_late_answers_to_heartbeats_crowd_out_nothing(run: Run) -> None:
-    """A member that was busy with a received state has a hundred of them before the leader has its stream."""
+def test_queued_heartbeat_responses_do_not_displace_other_messages(run: Run) -> None:
+    """After loading a snapshot, a member can have a hundred responses queued before the leader opens its stream."""
 
     async def main() -> None:
         async with members(CLUSTER, CLUSTER) as (one, two):
@@ -125,7 +125,7 @@ def test_late_answers_to_heartbeats_crowd_out_nothing(run: Run) -> None:
     run(main())
 
 
-def test_a_remote_that_becomes_a_member_gets_what_is_on_its_way(run: Run) -> None:
+def test_queued_messages_are_delivered_when_a_remote_becomes_a_peer(run: Run) -> None:
     async def main() -> None:
         async with members(CLUSTER, CLUSTER) as (one, two):
             urls = two.transport.own.peer_urls
@@ -139,7 +139,7 @@ def test_a_remote_that_becomes_a_member_gets_what_is_on_its_way(run: Run) -> Non
     run(main())
 
 
-def test_members_of_different_clusters_do_not_talk(run: Run) -> None:
+def test_members_of_different_clusters_reject_each_other(run: Run) -> None:
     async def main() -> None:
         async with members(CLUSTER, CLUSTER + 1) as (one, two):
             await until(lambda: one.log.count(TOLD) == 2 and two.log.count(TOLD) == 2)
@@ -158,7 +158,7 @@ def test_members_of_different_clusters_do_not_talk(run: Run) -> None:
     run(main())
 
 
-def test_a_removed_member_hears_so(run: Run) -> None:
+def test_removed_member_learns_of_its_removal(run: Run) -> None:
     async def main() -> None:
         async with members(CLUSTER, CLUSTER) as (one, two):
             await until(lambda: streams(one, 2) == 2)
@@ -169,7 +169,7 @@ def test_a_removed_member_hears_so(run: Run) -> None:
     run(main())
 
 
-def test_a_peer_is_found_at_its_new_address(run: Run) -> None:
+def test_peer_is_reached_at_its_updated_address(run: Run) -> None:
     async def main() -> None:
         async with members(CLUSTER, CLUSTER) as (one, two):
             await until(lambda: streams(one, 2) == 2)
@@ -187,8 +187,8 @@ def test_a_peer_is_found_at_its_new_address(run: Run) -> None:
     run(main())
 
 
-def test_a_process_that_ends_is_noticed_once(run: Run) -> None:
-    """And one that never was there is not taken for one that has ended."""
+def test_peer_process_exit_is_reported_once(run: Run) -> None:
+    """A peer that was never reachable is not reported as exited."""
 
     async def main() -> None:
         async with members(CLUSTER, CLUSTER) as (one, two):
@@ -208,7 +208,7 @@ def test_a_process_that_ends_is_noticed_once(run: Run) -> None:
     run(main())
 
 
-def test_what_is_refused_was_not_sent(run: Run) -> None:
+def test_message_is_reported_as_unsent_only_if_the_connection_was_refused(run: Run) -> None:
     async def main() -> None:
         async with members(CLUSTER) as (one,), Deaf(b"junk\r\n\r\n") as odd:
             one.transport.add_remote(2, [url()])
@@ -220,7 +220,7 @@ def test_what_is_refused_was_not_sent(run: Run) -> None:
     run(main())
 
 
-def test_a_stream_that_ends_says_nothing_of_the_process(run: Run) -> None:
+def test_closed_stream_is_not_reported_as_a_process_exit(run: Run) -> None:
     async def main() -> None:
         async with members(CLUSTER, CLUSTER) as (one, two):
             closed: set[stream_writer.StreamWriter] = set()
@@ -239,7 +239,7 @@ def test_a_stream_that_ends_says_nothing_of_the_process(run: Run) -> None:
     run(main())
 
 
-def test_of_several_addresses_one_is_used_until_it_fails(run: Run) -> None:
+def test_peer_with_several_urls_fails_over_to_a_working_url(run: Run) -> None:
     async def main() -> None:
         async with members(CLUSTER, CLUSTER) as (one, two):
             urls = [url(), *two.transport.own.peer_urls]
@@ -285,7 +285,7 @@ async def ask_for_stream(own: MemberIdentity, kind: str, to: Follower) -> asynci
     return reader
 
 
-def test_a_peer_that_reads_nothing_costs_the_others_nothing(run: Run, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_peer_that_stops_reading_does_not_delay_other_peers(run: Run, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(stream_writer, "MOST_PENDING", 4 << 20)
     monkeypatch.setattr("pyetcd.consensus.rafthttp.transport.BEAT", 0.05)
 
@@ -305,7 +305,7 @@ def test_a_peer_that_reads_nothing_costs_the_others_nothing(run: Run, monkeypatc
     run(main())
 
 
-def test_a_silent_stream_is_dialled_anew(run: Run, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_silent_stream_is_redialed(run: Run, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(stream_reader, "PROGRESS_TIMEOUT", 0.05)
     head = b"HTTP/1.1 200 OK\r\nX-Server-Version: 3.7.1\r\nTransfer-Encoding: chunked\r\n\r\n"
 
@@ -329,7 +329,7 @@ def test_a_silent_stream_is_dialled_anew(run: Run, monkeypatch: pytest.MonkeyPat
         b"x" * 100_000,
     ],
 )
-def test_a_peer_that_answers_junk_is_asked_again(run: Run, answer: bytes) -> None:
+def test_invalid_stream_response_is_retried(run: Run, answer: bytes) -> None:
     async def main() -> None:
         async with members(CLUSTER) as (one,), Deaf(answer) as odd:
             one.transport.add_peer(3, [odd.url])
@@ -354,7 +354,7 @@ def test_a_new_stream_replaces_the_old_one(run: Run) -> None:
     run(main())
 
 
-def test_strangers_who_introduce_themselves_are_counted(run: Run) -> None:
+def test_number_of_unknown_remotes_is_limited(run: Run) -> None:
     async def main() -> None:
         async with members(CLUSTER) as (one,):
             for id in range(100, 300):
@@ -368,8 +368,8 @@ def test_strangers_who_introduce_themselves_are_counted(run: Run) -> None:
     run(main())
 
 
-def test_a_member_takes_tables_as_long_as_it_says_so(run: Run) -> None:
-    """Its next start may be one of official etcd, or of a version that takes other ones."""
+def test_table_snapshot_support_follows_the_latest_headers_of_the_peer(run: Run) -> None:
+    """The peer may restart as etcd, or as a pyetcd version with another table format."""
 
     async def main() -> None:
         async with members(CLUSTER) as (one,):
@@ -385,7 +385,7 @@ def test_a_member_takes_tables_as_long_as_it_says_so(run: Run) -> None:
     run(main())
 
 
-def test_a_message_that_raises_costs_its_connection_and_no_more(run: Run) -> None:
+def test_exception_in_a_message_handler_closes_only_its_connection(run: Run) -> None:
     async def main() -> None:
         async with members(CLUSTER, CLUSTER) as (one, two):
             await until(lambda: streams(one, 2) == 2)
@@ -435,8 +435,8 @@ async def slow_disk(pause: float) -> AsyncIterator[str]:
         server.close()
 
 
-def test_a_state_is_given_to_a_slow_disk_however_long_it_takes(run: Run, monkeypatch: pytest.MonkeyPatch) -> None:
-    """A limit made the leader send one state after the other."""
+def test_snapshot_transfer_to_a_slow_disk_does_not_time_out(run: Run, monkeypatch: pytest.MonkeyPatch) -> None:
+    """With a timeout, the leader would send one snapshot after another."""
     monkeypatch.setattr(http_client, "PROGRESS_TIMEOUT", 0.05)
     monkeypatch.setattr("pyetcd.consensus.rafthttp.dialer._USER_TIMEOUT", 0.05)
 

@@ -1,4 +1,4 @@
-"""Coroutines that run side by side end as one, and leave no error behind that nobody has seen."""
+"""Concurrent coroutines finish together, and leave no unhandled errors."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ def asked(*answers: Deferred) -> tuple[Deferred, list]:
     return Deferred.fromCoroutine(together(map(wait, answers))).addBoth(results.append), results
 
 
-def test_answers_come_in_the_order_of_the_questions() -> None:
+def test_results_are_returned_in_request_order() -> None:
     first, second = Deferred(), Deferred()
     _, results = asked(first, second)
     second.callback(2)
@@ -40,13 +40,13 @@ def test_answers_come_in_the_order_of_the_questions() -> None:
     assert results == [[1, 2]]
 
 
-def test_a_member_that_stops_while_it_asks_the_others_logs_no_error() -> None:
+def test_cancellation_logs_no_unhandled_error() -> None:
     asking, results = asked(Deferred(), Deferred())
     asking.cancel()
     assert [result.type for result in results] == [CancelledError]
 
 
-def test_an_error_is_raised_as_what_it_is() -> None:
+def test_exception_propagates_with_its_original_type() -> None:
     failing = Deferred()
     _, results = asked(failing)
     failing.errback(KeyError("unforeseen"))
