@@ -1,4 +1,4 @@
-"""A member that is alone, contacted by a member of another cluster."""
+"""A single node is contacted by a member of another cluster."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Every recorded exchange with official etcd, byte for byte (except the date)."""
+"""HTTP responses match every exchange recorded from etcd byte for byte, except for the date."""
 
 from __future__ import annotations
 
@@ -62,14 +62,14 @@ RULES = {"listed": {"host_whitelist": ("good.example",), "cors": ("http://friend
 
 
 @pytest.mark.parametrize("exchange", EXCHANGES, ids=lambda e: f"{e['state']} {e['request'][:60]!r}")
-def test_answers_as_official_etcd(exchange: dict[str, str]) -> None:
+def test_http_response_matches_the_recorded_etcd_response(exchange: dict[str, str]) -> None:
     state = exchange["state"]
     answer, still_open = talk(MEMBERS[state], exchange["request"], **RULES.get(state, {}))
     assert answer == exchange["answer"]
     assert still_open == exchange["open"]
 
 
-def test_reads_that_fail() -> None:
+def test_health_and_livez_report_a_failed_read() -> None:
     member = FakeMember(read="etcdserver: no leader")
     answer, _ = talk(member, "GET /health HTTP/1.1\r\nHost: a\r\n\r\n")
     assert answer.endswith('\r\n\r\n{"health":"false","reason":"RANGE ERROR:etcdserver: no leader"}\n')
@@ -86,7 +86,7 @@ def test_no_leader_only_matters_for_linearizable_health() -> None:
     assert answer.startswith("HTTP/1.1 200 ")
 
 
-def test_versions_before_the_cluster_has_decided() -> None:
+def test_version_endpoint_reports_not_decided_before_the_cluster_version_is_set() -> None:
     member = FakeMember()
     member.cluster_version = member.storage_version = None
     answer, _ = talk(member, "GET /version HTTP/1.1\r\nHost: a\r\n\r\n")
@@ -100,7 +100,7 @@ def test_learner_is_not_ready() -> None:
     assert answer.endswith("[-]non_learner failed: not supported for learner\n\n")
 
 
-def test_what_is_no_request_is_refused_once() -> None:
+def test_invalid_or_oversized_request_gets_exactly_one_error_response() -> None:
     answer, still_open = talk(
         FakeMember(), "POST /foo HTTP/1.1\r\nHost: a\r\nContent-Length: 900000\r\n\r\n" + "x" * 900_000
     )
@@ -113,8 +113,8 @@ def test_what_is_no_request_is_refused_once() -> None:
     assert answer.count("HTTP/1.1") == 1
 
 
-def test_an_answer_for_somebody_who_left_is_dropped() -> None:
-    """A linearizable read may end after its connection did."""
+def test_response_for_a_disconnected_client_is_dropped() -> None:
+    """A linearizable read can finish after its connection has closed."""
     waiting: list[Callable[[str | None], object]] = []
 
     class Slow(FakeMember):

@@ -1,4 +1,4 @@
-"""What a hostile client of the HTTP side may cost: an answer at most, never an error of ours or everybody's time."""
+"""A malicious HTTP client gets an error response, and causes no internal error and no delay for other clients."""
 
 from __future__ import annotations
 
@@ -45,8 +45,8 @@ class Talk:
         "X: a\rb\r\n\r\n",
     ],
 )
-def test_doubtful_framing_is_refused_and_nothing_behind_it_read(rest: str) -> None:
-    """What one server takes for a body and the next for a request is a way past whoever stands between them."""
+def test_ambiguous_framing_is_rejected_and_closes_the_connection(rest: str) -> None:
+    """Ambiguous framing would allow request smuggling through a proxy."""
     answer, still_open = talk(Member(), HEAD + rest + "GET /version HTTP/1.1\r\nHost: a\r\n\r\n")
     assert answer.startswith(("HTTP/1.1 400 Bad Request", "HTTP/1.1 501 Not Implemented"))
     assert answer.count("HTTP/1.1") == 1 and not still_open
@@ -61,28 +61,27 @@ class Member:
     [b"", b"[" * 60_000, b'{"revision":1e999}', b'{"revision":1.5}', b'{"revision":true}', b'{"revision":"1"}']
     + [b'{"revision":%s}' % (b"9" * digits) for digits in (20, 5000)],
 )
-def test_no_revision_to_hash(body: bytes) -> None:
-    """Official etcd refuses the same; some of them ended in an error of ours."""
+def test_invalid_hashkv_revision_is_rejected(body: bytes) -> None:
+    """etcd rejects the same bodies."""
     with pytest.raises((ValueError, RecursionError)):
         asked_revision(body)
 
 
-def test_a_revision_to_hash() -> None:
-    """As official etcd reads them, odd ones included."""
+def test_hashkv_revision_is_parsed_as_in_etcd() -> None:
     bodies = (b"{}", b"null", b'{"revision":null}', b'{"revision":-5}', b'{"revision":7,"x":[]}')
     assert [asked_revision(body) for body in bodies] == [0, 0, 0, -5, 7]
 
 
 @pytest.mark.parametrize("line", ["GET  / HTTP/1.1", "GET /\u00c3 HTTP/1.1", "GET / HTTP/1.1 x"])
-def test_a_bad_request_line_with_headers_behind_it(line: str) -> None:
-    """They were read nevertheless, and ended in an error of ours with its trace in the log."""
+def test_bad_request_line_followed_by_headers_gets_one_400_response(line: str) -> None:
+    """Parsing the headers after a bad request line would raise an internal error and log a traceback."""
     connection = Talk()
     connection.channel.dataReceived(f"{line}\r\nHost: a\r\nX: y\r\n\r\n".encode("latin-1"))
     assert connection.transport.value().count(b"HTTP/1.1 400 Bad Request") == 1
     connection.channel.connectionLost(Any)
 
 
-def test_whoever_sends_a_head_drop_by_drop_is_given_the_same_time() -> None:
+def test_slowly_sent_headers_do_not_extend_the_timeout() -> None:
     connection = Talk(timeout=300)
     connection.channel.dataReceived(b"GET / HTTP/1.1\r\n")
     for _ in range(29):
@@ -93,7 +92,7 @@ def test_whoever_sends_a_head_drop_by_drop_is_given_the_same_time() -> None:
     assert connection.closed
 
 
-def test_a_body_may_take_longer() -> None:
+def test_slowly_sent_body_does_not_time_out() -> None:
     connection = Talk(timeout=300)
     connection.channel.dataReceived(b"POST / HTTP/1.1\r\nHost: a\r\nContent-Length: 100\r\n\r\n")
     for _ in range(99):
@@ -102,14 +101,14 @@ def test_a_body_may_take_longer() -> None:
         assert not connection.closed
 
 
-def test_a_header_folded_thousands_of_times() -> None:
-    """Each line copies what there is of it."""
+def test_header_folded_thousands_of_times_is_rejected_with_431() -> None:
+    """Each continuation line copies the header, so the cost would be quadratic."""
     connection = Talk()
     connection.channel.dataReceived(b"GET / HTTP/1.1\r\nX: y\r\n" + b" z\r\n" * 5000)
     assert connection.transport.value().startswith(b"HTTP/1.1 431 ")
 
 
-def test_parts_of_a_websocket_message_that_bring_nothing_are_not_kept() -> None:
+def test_empty_websocket_fragments_are_not_buffered() -> None:
     reader = FrameReader(limit=100)
     empty, end = b"\x00\x80\0\0\0\0", b"\x80\x80\0\0\0\0"
     reader.feed(b"\x01\x82\0\0\0\0ab" + empty * 1000)

@@ -1,4 +1,4 @@
-"""Large JSON, read without holding up anybody else."""
+"""Large JSON requests are parsed without blocking other clients."""
 
 from __future__ import annotations
 
@@ -102,7 +102,7 @@ class KeepAlive:
         self.call.finish()
 
 
-def test_a_value_of_very_many_parts_is_read_on_another_thread() -> None:
+def test_json_with_many_elements_is_parsed_on_a_worker_thread() -> None:
     world = World()
     client = world.post("/v3/kv/range", b'{"key":"YQ==","x":[' + b"[]," * 50_000 + b"1]}")
     while world.loop.turn():
@@ -112,7 +112,7 @@ def test_a_value_of_very_many_parts_is_read_on_another_thread() -> None:
     assert client.answers[0][0] == 200
 
 
-def test_what_is_wrong_there_is_told() -> None:
+def test_parse_error_on_the_worker_thread_returns_400() -> None:
     world = World()
     client = world.post("/v3/kv/range", b'{"x":[' + b"[]," * 50_000 + b'1],"key":7}')
     while world.loop.turn():
@@ -122,7 +122,7 @@ def test_what_is_wrong_there_is_told() -> None:
     assert code == 400 and b"invalid value for bytes field key: 7" in body and not world.heard
 
 
-def test_a_body_of_very_many_requests_takes_many_turns() -> None:
+def test_body_with_many_requests_is_processed_over_many_iterations() -> None:
     world = World()
     client = world.post("/v3/lease/keepalive", b'{"ID":1}' * 20_000)
     most = before = len(world.heard)
@@ -132,7 +132,7 @@ def test_a_body_of_very_many_requests_takes_many_turns() -> None:
     assert client.answers[-1] == "end"
 
 
-def test_requests_wait_for_a_client_that_does_not_read_the_answers() -> None:
+def test_requests_are_paused_while_the_client_does_not_read_responses() -> None:
     world = World()
     Client.pending = 1 << 24
     try:

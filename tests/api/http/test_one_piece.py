@@ -1,4 +1,4 @@
-"""A short answer reaches the transport in one write: clients may give up their context once they have the head."""
+"""A short response is sent in one write, because clients may cancel their context once they have the headers."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ class Writes(StringTransport):
 
 
 @pytest.mark.parametrize(("size", "method"), [(0, "GET"), (5, "GET"), (5, "HEAD"), (2048, "GET"), (60_000, "GET")])
-def test_head_and_body_leave_together(size: int, method: str) -> None:
+def test_headers_and_body_are_sent_in_one_write(size: int, method: str) -> None:
     def handler(request: Request, done: Done) -> None:
         done(Response(200, b"x" * size))
 

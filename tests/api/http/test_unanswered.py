@@ -1,4 +1,4 @@
-"""A handler that cannot answer closes the way to its client, as Go's does: nobody waits for ever."""
+"""As in Go, a handler that cannot respond closes the connection or stream, so that the client does not hang."""
 
 from __future__ import annotations
 
@@ -27,8 +27,8 @@ def fails_later(_store: Store, _revision: int) -> Iterator[None]:
     raise LookupError
 
 
-def test_a_question_of_a_peer_ends_when_the_work_for_it_fails(monkeypatch: pytest.MonkeyPatch) -> None:
-    """In a later turn, where the connection that has asked is not looked at any more."""
+def test_peer_connection_is_closed_when_deferred_work_fails(monkeypatch: pytest.MonkeyPatch) -> None:
+    """The failure happens in a later event loop iteration, outside the handler of the connection."""
     world, answers = World(), list[Response]()
     monkeypatch.setattr(Store, "hash_kv_steps", fails_later)
     peer = PeerHandlers(world.member, "3.7.1", strict=True)
@@ -59,5 +59,5 @@ def exchange(handler: Callable[[Request, Done], None]) -> list[str]:
     return [type(event).__name__ for event in events if getattr(event, "stream_id", 0) == 1]
 
 
-def test_a_stream_is_reset_instead_of_answered() -> None:
+def test_http2_stream_is_reset_when_the_handler_hangs_up() -> None:
     assert exchange(hang_up) == ["StreamReset"]

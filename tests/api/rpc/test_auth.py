@@ -1,4 +1,4 @@
-"""The Auth service: passwords on their worker, log entries, retries, expiry, restarts."""
+"""The Auth service: the password worker, Raft log entries, retries, token expiry and restarts."""
 
 from __future__ import annotations
 
@@ -45,7 +45,7 @@ def login(world: AuthWorld, name: str, password: str) -> Any:
 # -- what the log holds -----------------------------------------------------------------------------------------
 
 
-def test_no_password_is_ever_written(world: AuthWorld) -> None:
+def test_plaintext_passwords_never_reach_the_wal(world: AuthWorld) -> None:
     secrets = ["hunter2", "correct horse", "not for logging"]
     world.must("Auth/UserAdd", rpc.AuthUserAddRequest(name="s", password=secrets[0]))
     world.must("Auth/UserChangePassword", rpc.AuthUserChangePasswordRequest(name="s", password=secrets[1]))
@@ -59,7 +59,7 @@ def test_no_password_is_ever_written(world: AuthWorld) -> None:
     assert added.password == "" and is_password(secrets[0].encode(), b64decode(added.hashedPassword))
 
 
-def test_entries_name_who_asked_and_since_when(world: AuthWorld) -> None:
+def test_entries_record_the_user_and_auth_revision(world: AuthWorld) -> None:
     world.call("KV/Put", rpc.PutRequest(key=b"a"), user="u")
     world.call("KV/Put", rpc.PutRequest(key=b"a"))
     revision = world.auth.revision
@@ -67,8 +67,8 @@ def test_entries_name_who_asked_and_since_when(world: AuthWorld) -> None:
     assert named == [Caller("u", revision), Caller("", 0)]
 
 
-def test_a_restart_judges_the_log_as_it_was_judged(world: AuthWorld) -> None:
-    """Refused entries stay refused, allowed ones stay allowed, and nobody keeps a token."""
+def test_replaying_the_log_makes_the_same_authorization_decisions(world: AuthWorld) -> None:
+    """Denied entries stay denied, permitted entries stay permitted, and no token survives."""
     world.must("KV/Put", rpc.PutRequest(key=b"z", value=b"1"))
     for key in (b"a", b"z"):
         world.call("KV/Put", rpc.PutRequest(key=key, value=b"u"), user="u")
@@ -85,7 +85,7 @@ def test_a_restart_judges_the_log_as_it_was_judged(world: AuthWorld) -> None:
     assert fresh.auth.users == users and fresh.auth.revision == world.auth.revision and fresh.auth.enabled
 
 
-def test_the_store_comes_back_from_its_buckets(world: AuthWorld) -> None:
+def test_auth_store_is_reloaded_from_the_backend(world: AuthWorld) -> None:
     back = AuthStore(world.world.backend, NoTokens())
     back.load()
     assert (back.enabled, back.revision) == (True, world.auth.revision)
@@ -98,7 +98,7 @@ def test_the_store_comes_back_from_its_buckets(world: AuthWorld) -> None:
 # -- the worker -------------------------------------------------------------------------------------------------
 
 
-def test_other_calls_go_on_while_passwords_are_hashed(world: AuthWorld) -> None:
+def test_other_requests_continue_while_passwords_are_hashed(world: AuthWorld) -> None:
     storm = [world.start("Auth/Authenticate", rpc.AuthenticateRequest(name="u", password=PASSWORD)) for _ in range(100)]
     put = world.start("KV/Put", rpc.PutRequest(key=b"a"), user="u")
     world.world.settle()  # the loop and the disk, not the worker
@@ -109,14 +109,14 @@ def test_other_calls_go_on_while_passwords_are_hashed(world: AuthWorld) -> None:
     assert len({call.sent[0].token for call in storm}) == 100
 
 
-def test_logins_are_answered_in_the_order_they_came(world: AuthWorld) -> None:
+def test_authenticate_requests_are_answered_in_arrival_order(world: AuthWorld) -> None:
     calls = [world.start("Auth/Authenticate", rpc.AuthenticateRequest(name="u", password=PASSWORD)) for _ in range(9)]
     world.settle()
     indexes = [int(call.sent[0].token.partition(".")[2]) for call in calls]
     assert indexes == sorted(indexes)
 
 
-def test_who_has_gone_away_costs_nothing(world: AuthWorld, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_canceled_authenticate_skips_the_password_check(world: AuthWorld, monkeypatch: pytest.MonkeyPatch) -> None:
     compared: list[bytes] = []
 
     def compare(password: bytes, stored: bytes) -> bool:
@@ -132,7 +132,9 @@ def test_who_has_gone_away_costs_nothing(world: AuthWorld, monkeypatch: pytest.M
     assert len(world.world.log.entries) == before + 2
 
 
-def test_the_queue_has_an_end(world: AuthWorld, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_authenticate_is_rejected_when_password_queue_is_full(
+    world: AuthWorld, monkeypatch: pytest.MonkeyPatch
+) -> None:
     monkeypatch.setattr(password_worker, "MOST_WAITING", 2)
     calls = [world.start("Auth/Authenticate", rpc.AuthenticateRequest(name="u", password=PASSWORD)) for _ in range(3)]
     assert calls[2].status == (Code.UNKNOWN, "etcdserver: too many requests")
@@ -141,7 +143,7 @@ def test_the_queue_has_an_end(world: AuthWorld, monkeypatch: pytest.MonkeyPatch)
     assert not isinstance(login(world, "u", PASSWORD), tuple)
 
 
-def test_a_stopping_server_does_not_finish_the_queue(world: AuthWorld) -> None:
+def test_queued_authenticate_requests_fail_when_the_server_stops(world: AuthWorld) -> None:
     calls = [world.start("Auth/Authenticate", rpc.AuthenticateRequest(name="u", password="x")) for _ in range(3)]
     world.passwords.close()
     world.settle()
@@ -153,7 +155,7 @@ def test_a_stopping_server_does_not_finish_the_queue(world: AuthWorld) -> None:
 # -- logging in while things change -----------------------------------------------------------------------------
 
 
-def test_a_password_changed_meanwhile_makes_the_login_start_over(world: AuthWorld) -> None:
+def test_authenticate_fails_if_the_password_changes_concurrently(world: AuthWorld) -> None:
     call = world.start("Auth/Authenticate", rpc.AuthenticateRequest(name="u", password=PASSWORD))
     assert world.worker.step()  # compared, and right
     change = rpc.AuthUserChangePasswordRequest(name="u", hashedPassword="eA==")
@@ -162,7 +164,7 @@ def test_a_password_changed_meanwhile_makes_the_login_start_over(world: AuthWorl
     assert call.status == FAILED
 
 
-def test_any_change_meanwhile_makes_the_login_start_over_and_a_right_one_succeeds(world: AuthWorld) -> None:
+def test_authenticate_is_retried_and_succeeds_after_an_unrelated_auth_change(world: AuthWorld) -> None:
     call = world.start("Auth/Authenticate", rpc.AuthenticateRequest(name="u", password=PASSWORD))
     assert world.worker.step()
     world.start("Auth/RoleAdd", rpc.AuthRoleAddRequest(name="another"), user="root")
@@ -173,14 +175,14 @@ def test_any_change_meanwhile_makes_the_login_start_over_and_a_right_one_succeed
     assert len(attempts) == 3  # one from the world's start, one that came too late, one that counts
 
 
-def test_a_user_deleted_meanwhile_gets_nothing(world: AuthWorld) -> None:
+def test_authenticate_fails_if_the_user_is_deleted_concurrently(world: AuthWorld) -> None:
     call = world.start("Auth/Authenticate", rpc.AuthenticateRequest(name="u", password=PASSWORD))
     world.start("Auth/UserDelete", rpc.AuthUserDeleteRequest(name="u"), user="root")
     world.settle()
     assert call.status == FAILED
 
 
-def test_switched_off_meanwhile(world: AuthWorld) -> None:
+def test_authenticate_fails_if_auth_is_disabled_concurrently(world: AuthWorld) -> None:
     call = world.start("Auth/Authenticate", rpc.AuthenticateRequest(name="u", password=PASSWORD))
     world.start("Auth/AuthDisable", user="root")
     world.settle()
@@ -190,7 +192,7 @@ def test_switched_off_meanwhile(world: AuthWorld) -> None:
 # -- tokens -----------------------------------------------------------------------------------------------------
 
 
-def test_use_keeps_a_token_alive_and_rest_ends_it(world: AuthWorld) -> None:
+def test_token_stays_valid_while_used_and_expires_when_idle(world: AuthWorld) -> None:
     get = rpc.RangeRequest(key=b"a")
     for _ in range(4):
         world.elapse(TOKEN_TTL * 0.9)
@@ -208,13 +210,13 @@ def test_use_keeps_a_token_alive_and_rest_ends_it(world: AuthWorld) -> None:
         ("Auth/UserDelete", rpc.AuthUserDeleteRequest(name="u")),
     ],
 )
-def test_a_new_password_and_deletion_take_the_tokens(world: AuthWorld, method: str, request_: Any) -> None:
+def test_password_change_and_user_deletion_invalidate_tokens(world: AuthWorld, method: str, request_: Any) -> None:
     world.must(method, request_)
     assert world.call("KV/Range", rpc.RangeRequest(key=b"a"), user="u") == INVALID
     assert not isinstance(world.call("KV/Range", rpc.RangeRequest(key=b"a"), user="root"), tuple)
 
 
-def test_roles_act_at_once_on_the_token_at_hand(world: AuthWorld) -> None:
+def test_role_changes_apply_immediately_to_existing_tokens(world: AuthWorld) -> None:
     get = rpc.RangeRequest(key=b"a")
     assert world.call("KV/Range", get, user="u").count == 0
     world.must("Auth/UserRevokeRole", rpc.AuthUserRevokeRoleRequest(name="u", role="u"))
@@ -223,8 +225,8 @@ def test_roles_act_at_once_on_the_token_at_hand(world: AuthWorld) -> None:
     assert world.call("KV/Range", get, user="u").count == 0
 
 
-def test_a_request_on_its_way_when_roles_change_is_old(world: AuthWorld) -> None:
-    """Proposed under one auth revision, applied under the next."""
+def test_in_flight_write_fails_with_old_auth_revision_when_roles_change(world: AuthWorld) -> None:
+    """The write is proposed at one auth revision and applied at the next."""
     change = world.start("Auth/RoleAdd", rpc.AuthRoleAddRequest(name="another"), user="root")
     put = world.start("KV/Put", rpc.PutRequest(key=b"a"), user="u")
     world.settle()
@@ -233,7 +235,7 @@ def test_a_request_on_its_way_when_roles_change_is_old(world: AuthWorld) -> None
     assert world.call("KV/Put", rpc.PutRequest(key=b"a"), user="u").header.revision == 2
 
 
-def test_a_request_on_its_way_when_it_is_switched_on_has_no_name(world: AuthWorld) -> None:
+def test_in_flight_write_fails_with_empty_user_when_auth_is_enabled(world: AuthWorld) -> None:
     world.must("Auth/AuthDisable")
     enable = world.start("Auth/AuthEnable")
     put = world.start("KV/Put", rpc.PutRequest(key=b"a"))
@@ -242,7 +244,7 @@ def test_a_request_on_its_way_when_it_is_switched_on_has_no_name(world: AuthWorl
     assert put.status == EMPTY
 
 
-def test_a_range_in_slices_looks_again_at_its_end(world: AuthWorld) -> None:
+def test_long_range_fails_if_the_auth_revision_changes_before_it_finishes(world: AuthWorld) -> None:
     fill = [rpc.RequestOp(request_put=rpc.PutRequest(key=b"a%05d" % n, value=b"v" * 100)) for n in range(128)]
     for base in range(0, 128 * 40, 128):
         for n, op in enumerate(fill):
@@ -258,7 +260,7 @@ def test_a_range_in_slices_looks_again_at_its_end(world: AuthWorld) -> None:
     assert call.status == OLD
 
 
-def test_a_range_stream_looks_again_at_its_end(world: AuthWorld) -> None:
+def test_range_stream_fails_if_the_auth_revision_changes_before_it_finishes(world: AuthWorld) -> None:
     for n in range(15):
         world.must("KV/Put", rpc.PutRequest(key=b"a%02d" % n))
     call = world.start("KV/RangeStream", rpc.RangeRequest(key=b"a", range_end=b"b"), user="u")
@@ -271,7 +273,7 @@ def test_a_range_stream_looks_again_at_its_end(world: AuthWorld) -> None:
 # -- the lease that ends ----------------------------------------------------------------------------------------
 
 
-def test_the_member_ends_leases_in_the_name_of_root(world: AuthWorld) -> None:
+def test_expired_leases_are_revoked_as_root(world: AuthWorld) -> None:
     world.must("Lease/LeaseGrant", rpc.LeaseGrantRequest(ID=3, TTL=2))
     world.must("KV/Put", rpc.PutRequest(key=b"z", lease=3))
     world.expiry.start()

@@ -1,6 +1,7 @@
-"""Every RPC of the client port, called by nobody, with a wrong token, by a user without rights, with rights, by root.
+"""Every client RPC is called anonymously, with an invalid token, with and without permissions, and as root.
 
-The table is held against the services: an RPC that is not in it fails the test, so none can be added unguarded.
+The table is compared with the services. An RPC that is missing from the table fails a test, so no RPC can be added
+without an authorization check.
 """
 
 from __future__ import annotations
@@ -130,12 +131,14 @@ MAY_NOT = [(user, row) for user in USERS for row in TABLE if user not in SUFFICE
 
 
 @pytest.mark.parametrize(("user", "row"), MAY, ids=label)
-def test_who_may(user: str, row: tuple[str, Any, str]) -> None:
+def test_rpc_is_allowed_for_a_user_with_permission(user: str, row: tuple[str, Any, str]) -> None:
     assert not refused(make_world().call(row[0], row[1], user=user))
 
 
 @pytest.mark.parametrize(("user", "row"), MAY_NOT, ids=label)
-def test_who_may_not(world: AuthWorld, user: str, row: tuple[str, Any, str]) -> None:
+def test_rpc_is_denied_without_side_effects_for_a_user_without_permission(
+    world: AuthWorld, user: str, row: tuple[str, Any, str]
+) -> None:
     before = state(world)
     answer = world.call(row[0], row[1], user=user)
     assert answer[1] == DENIED[1] and (answer[0] == DENIED[0] or answer[0] == Code.UNKNOWN)
@@ -143,7 +146,7 @@ def test_who_may_not(world: AuthWorld, user: str, row: tuple[str, Any, str]) -> 
 
 
 @pytest.mark.parametrize("row", TABLE, ids=label)
-def test_nobody_may_more_than_anybody(world: AuthWorld, row: tuple[str, Any, str]) -> None:
+def test_anonymous_request_is_allowed_only_for_public_rpcs(world: AuthWorld, row: tuple[str, Any, str]) -> None:
     method, request, needs = row
     before = state(world)
     answer = world.call(method, request)
@@ -156,7 +159,9 @@ def test_nobody_may_more_than_anybody(world: AuthWorld, row: tuple[str, Any, str
 
 @pytest.mark.parametrize("row", TABLE, ids=label)
 @pytest.mark.parametrize("token", [b"", b"x", b"abcdefghijklmnop.3", b"Bearer "])
-def test_a_wrong_token_is_worse_than_none(world: AuthWorld, row: tuple[str, Any, str], token: bytes) -> None:
+def test_invalid_token_is_rejected_even_for_public_rpcs(
+    world: AuthWorld, row: tuple[str, Any, str], token: bytes
+) -> None:
     method, request, _ = row
     before = state(world)
     answer = world.call(method, request, headers=((b"token", token),))

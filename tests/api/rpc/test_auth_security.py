@@ -1,4 +1,4 @@
-"""Known ways around authentication, each tried."""
+"""Known authentication and authorization bypasses must fail."""
 
 from __future__ import annotations
 
@@ -48,14 +48,14 @@ BEYOND = [
 
 @pytest.mark.parametrize(("key", "end"), [each for each in BEYOND if each[0]])
 @pytest.mark.parametrize("method", ["KV/Range", "KV/RangeStream"])
-def test_no_range_reaches_beyond(world: AuthWorld, method: str, key: bytes, end: bytes) -> None:
+def test_range_outside_the_permitted_keys_is_denied(world: AuthWorld, method: str, key: bytes, end: bytes) -> None:
     for extra in ({}, {"serializable": True}, {"count_only": True}, {"keys_only": True}, {"limit": 1}):
         assert world.call(method, rpc.RangeRequest(key=key, range_end=end, **extra), user="u") == DENIED
 
 
 @pytest.mark.parametrize(("key", "end"), BEYOND)
-def test_no_watch_reaches_beyond(world: AuthWorld, key: bytes, end: bytes) -> None:
-    """An open end was once taken for an empty one, and so was an empty key."""
+def test_watch_outside_the_permitted_keys_is_denied(world: AuthWorld, key: bytes, end: bytes) -> None:
+    """An open range end or an empty key must not be treated as an empty range."""
     call = watch(world, "u", key, end, start_revision=1, prev_kv=True)
     (answer,) = call.sent
     assert answer.created and answer.canceled and answer.watch_id == -1
@@ -64,7 +64,7 @@ def test_no_watch_reaches_beyond(world: AuthWorld, key: bytes, end: bytes) -> No
     assert len(call.sent) == 1
 
 
-def test_watches_without_a_name_or_with_a_wrong_one(world: AuthWorld) -> None:
+def test_watch_with_a_missing_or_invalid_token_is_canceled(world: AuthWorld) -> None:
     request = rpc.WatchRequest(create_request=rpc.WatchCreateRequest(key=b"a"))
     for headers, code, text in (
         ((), "InvalidArgument", EMPTY[1]), (((b"token", b""),), "Unauthenticated", INVALID[1]),
@@ -75,7 +75,7 @@ def test_watches_without_a_name_or_with_a_wrong_one(world: AuthWorld) -> None:
         assert call.open
 
 
-def test_a_permitted_watch_hears_what_it_may(world: AuthWorld) -> None:
+def test_permitted_watch_receives_only_events_in_its_range(world: AuthWorld) -> None:
     call = watch(world, "r", b"a", b"c")
     world.must("KV/Put", rpc.PutRequest(key=b"b"))
     world.must("KV/Put", rpc.PutRequest(key=b"z"))
@@ -125,15 +125,15 @@ WAYS: dict[str, rpc.TxnRequest] = {
 
 
 @pytest.mark.parametrize("way", WAYS)
-def test_no_transaction_reaches_beyond(world: AuthWorld, way: str) -> None:
+def test_transaction_outside_the_permitted_keys_is_denied(world: AuthWorld, way: str) -> None:
     before = world.member.store.revision
     assert world.call("KV/Txn", WAYS[way], user="u") == DENIED
     assert world.call("KV/Txn", WAYS[way]) == EMPTY
     assert world.member.store.revision == before
 
 
-def test_previous_values_are_reads(world: AuthWorld) -> None:
-    """Who may only write must not be told what stood there."""
+def test_prev_kv_and_compare_require_read_permission(world: AuthWorld) -> None:
+    """A user with only write permission must not learn the stored value."""
     for method, request in (
         ("KV/Put", rpc.PutRequest(key=b"a", prev_kv=True)),
         ("KV/DeleteRange", rpc.DeleteRangeRequest(key=b"a", prev_kv=True)),
@@ -158,15 +158,15 @@ def leased(world: AuthWorld) -> AuthWorld:
     return world
 
 
-def test_attaching_to_a_lease_is_power_over_all_its_keys(leased: AuthWorld) -> None:
-    """Otherwise a user could hang an own key on a foreign lease and have a say in its end."""
+def test_attaching_to_a_lease_requires_write_permission_on_all_its_keys(leased: AuthWorld) -> None:
+    """Otherwise a user could attach a key to another user's lease and affect who can renew or revoke the lease."""
     assert leased.call("KV/Put", rpc.PutRequest(key=b"a", lease=5), user="u") == DENIED
     txn = rpc.TxnRequest(success=[nested(put(b"a", lease=5))])
     assert leased.call("KV/Txn", txn, user="u") == DENIED
     assert not isinstance(leased.call("KV/Put", rpc.PutRequest(key=b"a", lease=6), user="u"), tuple)
 
 
-def test_a_lease_is_ended_and_kept_alive_by_who_may_write_all_of_it(leased: AuthWorld) -> None:
+def test_lease_revoke_and_keep_alive_require_write_permission_on_all_its_keys(leased: AuthWorld) -> None:
     leased.must("KV/Put", rpc.PutRequest(key=b"a", lease=6))
     assert leased.call("Lease/LeaseRevoke", rpc.LeaseRevokeRequest(ID=5), user="u") == DENIED
     assert leased.call("Lease/LeaseKeepAlive", rpc.LeaseKeepAliveRequest(ID=5), user="u") == DENIED
@@ -176,7 +176,7 @@ def test_a_lease_is_ended_and_kept_alive_by_who_may_write_all_of_it(leased: Auth
     assert leased.call("Lease/LeaseRevoke", rpc.LeaseRevokeRequest(ID=6), user="u") == DENIED
 
 
-def test_a_keep_alive_stream_is_judged_at_every_renewal(leased: AuthWorld) -> None:
+def test_keep_alive_stream_is_authorized_on_every_renewal(leased: AuthWorld) -> None:
     call = leased.start("Lease/LeaseKeepAlive", rpc.LeaseKeepAliveRequest(ID=6), user="u")
     assert call.sent[0].TTL == 1000
     leased.must("KV/Put", rpc.PutRequest(key=b"z", lease=6))
@@ -184,14 +184,14 @@ def test_a_keep_alive_stream_is_judged_at_every_renewal(leased: AuthWorld) -> No
     assert call.status == DENIED and len(call.sent) == 1
 
 
-def test_a_stream_with_an_ended_token_ends(leased: AuthWorld) -> None:
+def test_keep_alive_stream_fails_when_its_token_is_invalidated(leased: AuthWorld) -> None:
     call = leased.start("Lease/LeaseKeepAlive", rpc.LeaseKeepAliveRequest(ID=6), user="u")
     leased.must("Auth/UserChangePassword", rpc.AuthUserChangePasswordRequest(name="u", password="new"))
     call.session.message(rpc.LeaseKeepAliveRequest(ID=6).SerializeToString())
     assert call.status == INVALID
 
 
-def test_names_of_foreign_keys_stay_hidden(leased: AuthWorld) -> None:
+def test_lease_queries_do_not_reveal_keys_without_read_permission(leased: AuthWorld) -> None:
     asked = rpc.LeaseTimeToLiveRequest(ID=5, keys=True)
     assert leased.call("Lease/LeaseTimeToLive", asked, user="u") == DENIED
     assert leased.call("Lease/LeaseTimeToLive", rpc.LeaseTimeToLiveRequest(ID=5), user="u").grantedTTL == 1000
@@ -203,7 +203,7 @@ def test_names_of_foreign_keys_stay_hidden(leased: AuthWorld) -> None:
 # -- identity ---------------------------------------------------------------------------------------------------
 
 
-def test_the_first_token_counts_and_token_beats_authorization(world: AuthWorld) -> None:
+def test_first_token_header_is_used_and_overrides_the_authorization_header(world: AuthWorld) -> None:
     get_z, root, user = rpc.RangeRequest(key=b"z"), world.tokens["root"], world.tokens["u"]
     cases: list[tuple[Any, Any]] = [
         (((b"token", user), (b"token", root)), DENIED),
@@ -227,7 +227,7 @@ def test_the_first_token_counts_and_token_beats_authorization(world: AuthWorld) 
         assert world.call("KV/Range", get_z, headers=headers).count == 1
 
 
-def test_a_certificate_speaks_for_its_holder_but_not_for_a_gateway() -> None:
+def test_client_certificate_authenticates_direct_requests_but_not_gateway_requests() -> None:
     names = {"now": "u"}
     world = AuthWorld(common_name=lambda call: names["now"])
     world.allow("u", 2, b"a")
@@ -243,8 +243,7 @@ def test_a_certificate_speaks_for_its_holder_but_not_for_a_gateway() -> None:
         assert world.call("KV/Range", get_a) == answer
 
 
-def test_root_by_name_alone_is_nobody(world: AuthWorld) -> None:
-    """The role makes root; and a user without roles may nothing."""
+def test_root_role_grants_full_access_and_a_user_without_roles_has_none(world: AuthWorld) -> None:
     world.must("Auth/UserAdd", rpc.AuthUserAddRequest(name="admin", password="p"))
     world.must("Auth/UserGrantRole", rpc.AuthUserGrantRoleRequest(user="admin", role="root"))
     world.must("Auth/UserAdd", rpc.AuthUserAddRequest(name="bare", password="p"))
@@ -254,7 +253,7 @@ def test_root_by_name_alone_is_nobody(world: AuthWorld) -> None:
     assert world.call("KV/Range", rpc.RangeRequest(key=b"a"), user="bare") == DENIED
 
 
-def test_a_role_that_was_deleted_does_not_come_back_with_its_name(world: AuthWorld) -> None:
+def test_recreated_role_is_not_granted_to_users_of_the_deleted_role(world: AuthWorld) -> None:
     world.must("Auth/RoleDelete", rpc.AuthRoleDeleteRequest(role="u"))
     world.must("Auth/RoleAdd", rpc.AuthRoleAddRequest(name="u"))
     permission = rpc.AuthRoleGrantPermissionRequest(name="u", perm={"key": b"\0", "range_end": b"\0"})
@@ -262,13 +261,13 @@ def test_a_role_that_was_deleted_does_not_come_back_with_its_name(world: AuthWor
     assert world.call("KV/Range", rpc.RangeRequest(key=b"a"), user="u") == DENIED
 
 
-def test_a_user_made_anew_is_somebody_else(world: AuthWorld) -> None:
+def test_token_of_a_deleted_user_is_invalid_for_a_recreated_user(world: AuthWorld) -> None:
     world.must("Auth/UserDelete", rpc.AuthUserDeleteRequest(name="u"))
     world.must("Auth/UserAdd", rpc.AuthUserAddRequest(name="u", password="other"))
     assert world.call("KV/Range", rpc.RangeRequest(key=b"a"), user="u") == INVALID
 
 
-def test_who_has_no_password_logs_in_with_none(world: AuthWorld) -> None:
+def test_user_without_a_password_cannot_authenticate_with_any_password(world: AuthWorld) -> None:
     world.must("Auth/UserAdd", rpc.AuthUserAddRequest(name="n", options={"no_password": True}))
     world.must("Auth/UserAdd", rpc.AuthUserAddRequest(name="e", password="x"))
     world.must("Auth/UserChangePassword", rpc.AuthUserChangePasswordRequest(name="e"))
@@ -281,7 +280,7 @@ def test_who_has_no_password_logs_in_with_none(world: AuthWorld) -> None:
 # -- the member as its own client -------------------------------------------------------------------------------
 
 
-def test_elections_are_read_only_by_who_may(world: AuthWorld) -> None:
+def test_election_rpcs_require_permission_on_the_election_keys(world: AuthWorld) -> None:
     world.must("KV/Put", rpc.PutRequest(key=b"z/1", value=b"the leader"))
     for user, text in (("u", DENIED[1]), (None, EMPTY[1])):
         leader = world.call("Election/Leader", election.LeaderRequest(name=b"z"), user=user)
@@ -297,7 +296,7 @@ def test_elections_are_read_only_by_who_may(world: AuthWorld) -> None:
         assert world.call(method, request, user="u") == (Code.UNKNOWN, DENIED[1])
 
 
-def test_locks_are_taken_only_where_one_may_write(world: AuthWorld) -> None:
+def test_lock_and_unlock_require_write_permission(world: AuthWorld) -> None:
     world.must("Lease/LeaseGrant", rpc.LeaseGrantRequest(ID=5, TTL=1000))
     for name, verdict in ((b"z", True), (b"a", False)):
         answer = world.call("Lock/Lock", lock.LockRequest(name=name, lease=5), user="u")

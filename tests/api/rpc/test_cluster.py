@@ -69,7 +69,7 @@ class Cluster(Served):
         return self.member.applied_index
 
 
-def test_a_learner_comes_changes_and_goes() -> None:
+def test_learner_can_be_added_updated_and_removed() -> None:
     cluster = Cluster()
     answer = cluster.add("abc")
     assert (answer.header.revision, answer.member.ID, answer.member.isLearner) == (0, 3, True)
@@ -82,7 +82,7 @@ def test_a_learner_comes_changes_and_goes() -> None:
     assert cluster.remove(3) == (Code.NOT_FOUND, "etcdserver: member not found")
 
 
-def test_the_entry_is_the_one_etcd_writes() -> None:
+def test_member_add_entry_matches_etcd() -> None:
     cluster = Cluster()
     cluster.add("abc")
     entry = cluster.world.log.entries[-1]
@@ -113,7 +113,7 @@ def test_a_second_voter_is_refused_without_an_entry() -> None:
     assert cluster.entries() == before
 
 
-def test_a_second_voter_whose_way_was_cleared_meanwhile_is_refused_when_applied() -> None:
+def test_second_voter_that_passes_the_early_check_is_rejected_when_applied() -> None:
     cluster = Cluster()
     cluster.update(MEMBER_ID, "abc")
     update, add = (RecordedCall(kind) for kind in (rpc.MemberUpdateResponse, rpc.MemberAddResponse))
@@ -127,7 +127,7 @@ def test_a_second_voter_whose_way_was_cleared_meanwhile_is_refused_when_applied(
 
 
 @pytest.mark.parametrize("strict", [True, False])
-def test_the_last_voter_stays(strict: bool) -> None:
+def test_removing_the_last_voter_is_rejected(strict: bool) -> None:
     cluster = Cluster(strict=strict)
     before = cluster.entries()
     assert cluster.remove(MEMBER_ID) == (
@@ -136,12 +136,12 @@ def test_the_last_voter_stays(strict: bool) -> None:
     assert cluster.entries() == before
 
 
-def test_wrong_urls() -> None:
+def test_member_add_without_urls_is_rejected() -> None:
     assert Cluster().add() == (Code.INVALID_ARGUMENT, "etcdserver: given member URLs are invalid")
 
 
-def test_answers_show_the_members_as_they_were_after_each_change() -> None:
-    """Two changes of one turn are applied together and answered one by one."""
+def test_each_response_shows_the_members_after_its_own_change() -> None:
+    """Two changes in one event loop iteration are applied together, but get separate responses."""
     cluster = Cluster()
     calls = [RecordedCall(rpc.MemberUpdateResponse) for _ in range(2)]
     for call, url in zip(calls, ("one", "two"), strict=True):
@@ -151,7 +151,7 @@ def test_answers_show_the_members_as_they_were_after_each_change() -> None:
     assert [call.sent[0].members[0].peerURLs[0] for call in calls] == ["one", "two"]
 
 
-def test_changes_and_writes_of_one_turn_are_answered() -> None:
+def test_membership_change_and_writes_in_one_iteration_all_complete() -> None:
     cluster = Cluster()
     call = RecordedCall(rpc.MemberAddResponse)
     results = cluster.world.put(b"a")
@@ -164,7 +164,7 @@ def test_changes_and_writes_of_one_turn_are_answered() -> None:
     assert cluster.member.pending.count() == 0
 
 
-def test_trouble_is_told() -> None:
+def test_member_add_fails_with_unavailable_on_disk_failure() -> None:
     cluster = Cluster()
     call = RecordedCall(rpc.MemberAddResponse)
     request = rpc.MemberAddRequest(peerURLs=["abc"], isLearner=True)

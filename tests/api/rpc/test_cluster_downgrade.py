@@ -48,7 +48,7 @@ class Versioned(Served):
         return self.member.membership.version, (stored or b"").decode()
 
 
-def test_the_story_of_a_downgrade() -> None:
+def test_downgrade_lowers_the_cluster_version_and_cancel_restores_it() -> None:
     served = Versioned()
     assert served.known() == ("3.7.0", "3.7.0")
     assert served.downgrade(VALIDATE, "3.6") == "3.7"
@@ -68,7 +68,7 @@ def test_the_story_of_a_downgrade() -> None:
     assert served.member.backend.get(Bucket.CLUSTER, b"downgrade") == b'{"target-version":"","enabled":false}'
 
 
-def test_a_job_survives_a_restart_and_keeps_the_version_down() -> None:
+def test_enabled_downgrade_survives_a_restart() -> None:
     served = Versioned()
     served.downgrade(ENABLE, "3.6")
     served.elapse(PERIOD)
@@ -83,7 +83,7 @@ def test_a_job_survives_a_restart_and_keeps_the_version_down() -> None:
     assert served.member.membership.downgrade.enabled
 
 
-def test_what_is_refused_is_no_entry() -> None:
+def test_rejected_downgrade_request_writes_no_entry() -> None:
     served = Versioned()
     before = served.member.applied_index
     assert served.downgrade(VALIDATE) == served.downgrade(ENABLE, "x") == WRONG_FORMAT
@@ -93,14 +93,14 @@ def test_what_is_refused_is_no_entry() -> None:
     assert served.member.applied_index == before
 
 
-def test_before_the_first_version() -> None:
+def test_downgrade_is_rejected_before_the_cluster_version_is_set() -> None:
     served = Versioned()
     served.member.membership.version = ""
     unknown = (Code.FAILED_PRECONDITION, "etcdserver: cluster version not found during downgrade")
     assert served.downgrade(VALIDATE, "3.6") == served.downgrade(ENABLE, "3.6") == unknown
 
 
-def test_versions_stand_still_while_a_member_cannot_be_asked() -> None:
+def test_cluster_version_does_not_change_while_a_member_is_unreachable() -> None:
     served = Versioned()
     served.downgrade(ENABLE, "3.6")
     served.member.membership.add(MemberInfo(7, ("http://l:1",), is_learner=True))
@@ -108,7 +108,7 @@ def test_versions_stand_still_while_a_member_cannot_be_asked() -> None:
     assert served.known() == ("3.7.0", "3.7.0")
 
 
-def test_stopped_versions_look_no_more() -> None:
+def test_stopped_version_monitor_does_not_change_the_cluster_version() -> None:
     served = Versioned()
     served.versions.stop()
     served.downgrade(ENABLE, "3.6")
@@ -117,7 +117,7 @@ def test_stopped_versions_look_no_more() -> None:
 
 
 @pytest.mark.parametrize(("target", "status"), [(MEMBER_ID, (0, "")), (0, BAD_TRANSFEREE), (7, BAD_TRANSFEREE)])
-def test_move_leader(target: int, status: tuple[int, str]) -> None:
+def test_move_leader_accepts_only_a_voting_member_as_target(target: int, status: tuple[int, str]) -> None:
     served = Served()
     served.member.membership.add(MemberInfo(7, ("http://l:1",), is_learner=True))
     service = LeadershipService(served.member)
@@ -126,7 +126,7 @@ def test_move_leader(target: int, status: tuple[int, str]) -> None:
     assert (answer if isinstance(answer, tuple) else (0, "")) == status
 
 
-def test_only_a_leader_moves_leadership() -> None:
+def test_move_leader_on_a_follower_fails_with_not_leader() -> None:
     served = Served()
     served.member.engine.role = Role.FOLLOWER  # type: ignore[misc]
     request = rpc.MoveLeaderRequest(targetID=MEMBER_ID)

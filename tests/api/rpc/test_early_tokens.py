@@ -1,4 +1,4 @@
-"""A token that another member has just given out is waited for by every call (docs/protocol/auth.md#simple-tokens)."""
+"""Every request waits for a token that another member has just issued (docs/protocol/auth.md#simple-tokens)."""
 
 from __future__ import annotations
 
@@ -62,7 +62,7 @@ def next_token(world: AuthWorld) -> tuple[tuple[bytes, bytes], ...]:
 
 
 @pytest.mark.parametrize(("method", "request_"), CALLS, ids=[name for name, _ in CALLS])
-def test_each_call_waits_for_its_token(method: str, request_: Any, behind: Behind) -> None:
+def test_request_waits_until_its_token_is_applied(method: str, request_: Any, behind: Behind) -> None:
     call = behind.start(method, request_, headers=next_token(behind))
     assert (call.sent, call.status) == ([], None)
     behind.settle()
@@ -72,8 +72,8 @@ def test_each_call_waits_for_its_token(method: str, request_: Any, behind: Behin
     assert not getattr(call.sent[0], "canceled", False)
 
 
-def test_a_stream_may_send_before_it_is_known(behind: Behind) -> None:
-    """In order, and no more of it is kept than a client may cost."""
+def test_stream_messages_are_buffered_until_the_token_is_applied(behind: Behind) -> None:
+    """The messages stay in order, and the buffer is limited for each client."""
     patient, greedy = (behind.start(*CALLS[2], headers=next_token(behind)) for _ in range(2))
     for key in (b"second", b"third"):
         create = rpc.WatchCreateRequest(key=key, watch_id=len(key))
@@ -87,8 +87,7 @@ def test_a_stream_may_send_before_it_is_known(behind: Behind) -> None:
 
 
 @pytest.mark.parametrize("call", CALLS[:3], ids=["unary", "server stream", "stream"])
-def test_nobody_waits_for_ever(call: tuple[str, Any], behind: Behind) -> None:
-    """Not a client that has gone, nor one whose cluster has no leader."""
+def test_wait_for_a_token_stops_on_client_cancel_or_leader_change(call: tuple[str, Any], behind: Behind) -> None:
     gone, left_alone = (behind.start(*call, headers=next_token(behind)) for _ in range(2))
     gone.reset()
     behind.ask_leader()

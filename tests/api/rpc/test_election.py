@@ -1,4 +1,4 @@
-"""The Election service on a stepped member; its bytes are judged by conformance/cases/election."""
+"""The Election service on a stepped member. conformance/cases/election checks its wire format."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ def seen(call: RecordedCall) -> list[tuple[int, bytes]]:
     return [(answer.header.revision, answer.kv.value) for answer in call.take()]
 
 
-def test_one_leads_the_next_waits() -> None:
+def test_second_candidate_waits_until_the_leader_resigns() -> None:
     standing = Standing()
     first, second = standing.campaign(1, b"one"), standing.campaign(2, b"two")
     assert (first.status, second.status) == (OK, None)
@@ -31,7 +31,7 @@ def test_one_leads_the_next_waits() -> None:
     assert (second.status, second.sent[0].header.revision) == (OK, 3)
 
 
-def test_campaigning_again_proclaims() -> None:
+def test_repeated_campaign_updates_the_leader_value() -> None:
     standing = Standing()
     observer = standing.observe()
     standing.campaign(1, b"one")
@@ -39,7 +39,7 @@ def test_campaigning_again_proclaims() -> None:
     assert seen(observer) == [(2, b"one"), (3, b"two")]
 
 
-def test_a_candidacy_that_cannot_be_renewed_is_given_up() -> None:
+def test_candidate_key_is_deleted_when_a_repeated_campaign_fails() -> None:
     standing = Standing()
     standing.campaign(1, b"one")
     leader = election.LeaderKey(key=b"e/1", rev=2, lease=404)
@@ -50,7 +50,7 @@ def test_a_candidacy_that_cannot_be_renewed_is_given_up() -> None:
     assert standing.keys() == [b"e/1"]
 
 
-def test_a_candidate_who_goes_away_leaves_the_line() -> None:
+def test_canceled_campaign_deletes_its_key() -> None:
     standing = Standing()
     standing.campaign(1)
     second = standing.campaign(2)
@@ -59,8 +59,8 @@ def test_a_candidate_who_goes_away_leaves_the_line() -> None:
     assert standing.hub.watcher_count == 0
 
 
-def test_a_lost_lease_does_not_keep_a_candidate_from_winning() -> None:
-    """etcd does not look again, either."""
+def test_candidate_wins_even_after_its_lease_is_revoked() -> None:
+    """etcd also does not check the lease again."""
     standing = Standing()
     first, second = standing.campaign(1), standing.campaign(2)
     standing.revoke(2)
@@ -68,7 +68,7 @@ def test_a_lost_lease_does_not_keep_a_candidate_from_winning() -> None:
     assert second.status == OK
 
 
-def test_leader_keys() -> None:
+def test_missing_or_stale_leader_key_cannot_proclaim_or_resign() -> None:
     standing = Standing()
     missing = refused('"leader" field must be provided')
     assert standing.proclaim(None, b"x").status == missing
@@ -80,7 +80,7 @@ def test_leader_keys() -> None:
     assert standing.keys() == [b"e/1"]
 
 
-def test_a_leader_key_without_a_lease_gets_one() -> None:
+def test_proclaim_grants_a_lease_if_the_leader_key_has_none() -> None:
     standing = Standing()
     leader = standing.campaign(1, b"one").sent[0].leader
     leader.lease = 0
@@ -90,7 +90,7 @@ def test_a_leader_key_without_a_lease_gets_one() -> None:
     assert standing.member.lessor.lease_of_key(b"e/1") not in (0, 1)
 
 
-def test_an_observer_follows_the_line() -> None:
+def test_observer_receives_each_new_leader_and_value() -> None:
     standing = Standing()
     observer = standing.observe()
     assert seen(observer) == []
@@ -106,7 +106,7 @@ def test_an_observer_follows_the_line() -> None:
     assert not standing.sessions.waiting
 
 
-def test_an_observer_who_does_not_read_costs_no_memory_and_misses_no_value() -> None:
+def test_slow_observer_uses_bounded_memory_and_misses_no_value() -> None:
     standing = Standing()
     leader = standing.campaign(1, b"0").sent[0].leader
     observer = standing.observe()
@@ -123,7 +123,7 @@ def test_an_observer_who_does_not_read_costs_no_memory_and_misses_no_value() -> 
     assert values == [b"%d" % number for number in range(11)]
 
 
-def test_an_observer_whose_history_is_gone_ends() -> None:
+def test_observe_stream_closes_when_its_revision_is_compacted() -> None:
     standing = Standing()
     leader = standing.campaign(1, b"0").sent[0].leader
     observer = standing.observe()
@@ -139,7 +139,7 @@ def test_an_observer_whose_history_is_gone_ends() -> None:
     assert observer.status == OK
 
 
-def test_an_election_that_cannot_be_read_ends_the_stream() -> None:
+def test_failed_read_closes_observe_and_fails_the_leader_request() -> None:
     standing = Standing()
     standing.member.linearizable = lambda action, call: action(NoLeader())  # type: ignore[method-assign,assignment]
     assert standing.observe().status == OK

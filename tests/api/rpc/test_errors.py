@@ -1,4 +1,4 @@
-"""The error table: complete, and etcd's texts to the letter."""
+"""The error table is complete, and its messages match etcd exactly."""
 
 from __future__ import annotations
 
@@ -20,12 +20,12 @@ def test_every_error_has_its_status() -> None:
     assert concrete == set(TABLE) | set(PLAIN) | WITH_OWN_TEXT
 
 
-def test_texts_carry_the_prefix_and_are_distinct() -> None:
+def test_error_messages_have_the_etcdserver_prefix_and_are_distinct() -> None:
     texts = [status(kind())[1] for kind in TABLE]
     assert all(text.startswith("etcdserver: ") for text in texts)
     assert len(set(texts)) == len(texts)
 
 
-def test_what_is_not_in_the_table_is_unknown_with_its_own_text() -> None:
+def test_unlisted_error_maps_to_unknown_with_its_own_message() -> None:
     assert status(errors.NotPrimaryLessor()) == (Code.UNKNOWN, "not a primary lessor")
     assert status(ValueError("plain")) == (Code.UNKNOWN, "plain")

@@ -1,4 +1,4 @@
-"""A read that is worked on in slices answers, byte for byte, what it would have answered at once."""
+"""A read that runs incrementally returns the same bytes as an immediate read."""
 
 from __future__ import annotations
 
@@ -82,7 +82,9 @@ def answer_meanwhile(world: AuthWorld, read: tuple[str, Any], *, compact: bool) 
 
 @pytest.mark.parametrize("compact", [False, True], ids=["writes", "compactions"])
 @pytest.mark.parametrize("name", READS)
-def test_answers_are_of_the_first_moment(world: AuthWorld, name: str, compact: bool) -> None:
+def test_incremental_read_is_unaffected_by_concurrent_writes_and_compactions(
+    world: AuthWorld, name: str, compact: bool
+) -> None:
     expected = world.start(*READS[name])
     world.settle()
     call, turns = answer_meanwhile(world, READS[name], compact=compact)
@@ -91,8 +93,8 @@ def test_answers_are_of_the_first_moment(world: AuthWorld, name: str, compact: b
 
 
 @pytest.mark.parametrize("name", STREAMS)
-def test_chunks_are_of_the_first_moment(world: AuthWorld, name: str) -> None:
-    """A stream reads its revision chunk by chunk: a compaction ends it, in etcd as well."""
+def test_streamed_read_is_unaffected_by_concurrent_writes(world: AuthWorld, name: str) -> None:
+    """A stream reads its revision chunk by chunk, so a compaction makes the stream fail, as in etcd."""
     expected = world.start(*STREAMS[name])
     world.settle()
     call, turns = answer_meanwhile(world, STREAMS[name], compact=False)
@@ -100,8 +102,7 @@ def test_chunks_are_of_the_first_moment(world: AuthWorld, name: str) -> None:
     assert call.raw == expected.raw
 
 
-def test_compactions_go_on_behind_readers(world: AuthWorld) -> None:
-    """They wait for who was there before them, also for who goes away in the middle, and then do their work."""
+def test_compaction_finishes_after_earlier_readers_finish_or_cancel(world: AuthWorld) -> None:
     store = world.member.store
     calls = [world.start("KV/Range", everything(revision=PAST, limit=500)) for _ in range(3)]
     world.world.compactor.add(store.compact(store.revision))

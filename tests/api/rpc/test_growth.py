@@ -1,8 +1,9 @@
-"""What a call costs must not grow faster than what it is about: every RPC at a size and at four times that size.
+"""The cost of every RPC must grow at most linearly, which is tested at one size and at four times that size.
 
-CPU of the whole member in one process, log and state in memory.  Four times as much may take five times as long; what
-is quadratic takes sixteen.  Both sizes are measured in turn, the least counts, and a verdict waits for more rounds as
-long as it is against us: whatever else the machine does can only add.
+The test measures the CPU time of a member in one process, with the WAL and database in memory. Four times the size may
+take five times as long, whereas quadratic growth would take sixteen times as long. The two sizes are measured
+alternately, and the minimum time is used. Other load can only add time, so a failing measurement is repeated for more
+rounds.
 """
 
 from __future__ import annotations
@@ -256,7 +257,7 @@ class Measured:
 
 @pytest.mark.all
 @pytest.mark.parametrize("row", TABLE, ids=lambda row: f"{row.method}-{row.grows.__name__}")
-def test_four_times_as_much_takes_at_most_five_times_as_long(row: Row) -> None:
+def test_request_four_times_as_large_takes_at_most_five_times_as_long(row: Row) -> None:
     small, large = Measured(row, row.size), Measured(row, TIMES * row.size)
     gc.collect()
     gc.disable()

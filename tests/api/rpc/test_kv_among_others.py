@@ -1,4 +1,4 @@
-"""Reads of a member among others: what it has is not yet what the cluster has."""
+"""Reads on a member of a multi-node cluster, whose local state can lag behind the cluster."""
 
 from __future__ import annotations
 
@@ -20,8 +20,8 @@ def among_others() -> tuple[World, KVService]:
     return world, KVService(member, Compactor(world.backend, world.loop, 0.01), 128)
 
 
-def test_one_key_is_read_when_the_leader_has_answered() -> None:
-    """The shortest of all requests, too, unless it is for this member's own state."""
+def test_linearizable_single_key_read_waits_for_the_leader() -> None:
+    """The single-key fast path skips the leader only for serializable reads."""
     world, kv = among_others()
     linearizable, serializable = (RecordedCall(rpc.RangeResponse) for _ in range(2))
     kv.range(linearizable, ONE_KEY)
@@ -31,8 +31,8 @@ def test_one_key_is_read_when_the_leader_has_answered() -> None:
     assert len(linearizable.sent) == 1
 
 
-def test_a_member_that_is_removed_keeps_no_reader_waiting() -> None:
-    """The leader would never answer it, and the process waits for calls under way: five seconds, as it was."""
+def test_removed_member_fails_pending_and_new_reads() -> None:
+    """The leader would never respond, and the shutdown would wait five seconds for the in-flight requests."""
     world, kv = among_others()
     waiting, late = (RecordedCall(rpc.RangeResponse) for _ in range(2))
     kv.range(waiting, ONE_KEY)

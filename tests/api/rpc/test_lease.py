@@ -34,7 +34,7 @@ def ttl_of(served: Served, id: int, keys: bool = False) -> Any:
     return served.unary(served.leases.time_to_live, request, rpc.LeaseTimeToLiveResponse)
 
 
-def test_grant() -> None:
+def test_grant_applies_the_minimum_ttl_and_rejects_duplicate_ids_and_huge_ttls() -> None:
     served = Served()
     answer = served.grant(5, 1)
     assert (answer.ID, answer.TTL, answer.header.revision, answer.error) == (5, 2, 1, "")
@@ -66,13 +66,13 @@ def test_revoke_deletes_the_keys_at_one_revision() -> None:
     assert served.revoke(5) == NOT_FOUND
 
 
-def test_revoke_without_keys_makes_no_revision() -> None:
+def test_revoke_without_keys_creates_no_revision() -> None:
     served = Served()
     served.grant(5, 60)
     assert served.revoke(5).header.revision == 1
 
 
-def test_time_to_live() -> None:
+def test_time_to_live_returns_ttls_and_keys_or_minus_one_for_a_missing_lease() -> None:
     served = Served()
     served.grant(5, 60)
     leased(served, b"k", 5)
@@ -84,7 +84,7 @@ def test_time_to_live() -> None:
     assert (missing.ID, missing.TTL, missing.grantedTTL, missing.header.revision) == (99, -1, 0, 2)
 
 
-def test_leases_are_listed_by_the_time_left() -> None:
+def test_leases_are_listed_in_order_of_remaining_ttl() -> None:
     served = Served()
     for id, ttl in ((1, 60), (2, 10), (-3, 30)):
         served.grant(id, ttl)
@@ -102,7 +102,7 @@ def test_keep_alive_answers_in_order_and_missing_leases_with_ttl_0() -> None:
     assert call.open
 
 
-def test_replies_are_protobufs_bytes() -> None:
+def test_keep_alive_response_encoding_matches_protobuf() -> None:
     served = Served()
     served.grant(-5, 60)
     session, call = served.keep_alive()
@@ -118,7 +118,7 @@ def test_half_close_ends_the_stream_with_ok() -> None:
     assert (call.status, len(call.take()), served.leases.sessions) == ((0, ""), 1, {})
 
 
-def test_an_expired_lease_answers_when_it_is_revoked_and_nobody_overtakes() -> None:
+def test_renewal_of_an_expired_lease_waits_for_the_revoke_and_responses_stay_in_order() -> None:
     served = Served()
     served.grant(5, 2)
     served.grant(6, 60)
@@ -138,7 +138,7 @@ def test_an_expired_lease_answers_when_it_is_revoked_and_nobody_overtakes() -> N
     assert call.status == (0, "")
 
 
-def test_a_lost_leadership_ends_a_waiting_renewal() -> None:
+def test_waiting_renewal_fails_when_leadership_is_lost() -> None:
     served = Served()
     served.grant(5, 2)
     session, call = served.keep_alive()
@@ -150,7 +150,7 @@ def test_a_lost_leadership_ends_a_waiting_renewal() -> None:
     assert served.leases.sessions == {}
 
 
-def test_a_client_that_goes_away_while_waiting() -> None:
+def test_client_disconnect_during_a_waiting_renewal_releases_its_session() -> None:
     served = Served()
     served.grant(5, 2)
     session, call = served.keep_alive()
@@ -175,7 +175,7 @@ def test_renewals_keep_a_lease_alive() -> None:
     assert 5 not in served.member.lessor
 
 
-def test_a_checkpoint_is_forgotten_through_the_log_first() -> None:
+def test_renewal_clears_a_checkpoint_through_raft_before_responding() -> None:
     served = Served()
     served.member.lessor.checkpoint_interval = 300.0
     served.grant(5, 1000)
@@ -188,7 +188,7 @@ def test_a_checkpoint_is_forgotten_through_the_log_first() -> None:
     assert ttl_of(served, 5).TTL == 999
 
 
-def test_undecodable_bytes_end_the_stream() -> None:
+def test_malformed_keep_alive_request_fails_the_stream() -> None:
     served = Served()
     session, call = served.keep_alive()
     session.message(b"\x08")
@@ -196,7 +196,7 @@ def test_undecodable_bytes_end_the_stream() -> None:
 
 
 @pytest.mark.parametrize("only", [False, True])
-def test_ending_streams(only: bool) -> None:
+def test_end_all_closes_every_stream_or_only_those_that_require_a_leader(only: bool) -> None:
     served = Served()
     _, insists = served.keep_alive(has_leader=True)
     _, other = served.keep_alive()
@@ -205,8 +205,8 @@ def test_ending_streams(only: bool) -> None:
 
 
 @pytest.mark.parametrize("waiting", [1, 3])
-def test_a_checkpoint_that_cannot_be_forgotten_ends_the_stream(waiting: int) -> None:
-    """The log refuses at once; the renewals behind it hear it all the same."""
+def test_keep_alive_stream_fails_once_if_a_checkpoint_cannot_be_cleared(waiting: int) -> None:
+    """The proposal is rejected immediately, and the renewals that are queued after it must also fail."""
     served = Served()
     served.grant(5, 1000)
     served.member.lessor.checkpoint_interval = 300.0

@@ -1,4 +1,4 @@
-"""The Lock service on a stepped member; its bytes are judged by conformance/cases/lock."""
+"""The Lock service on a stepped member. conformance/cases/lock checks its wire format."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ def refused(text: str) -> tuple[int, str]:
     return (int(Code.UNKNOWN), text)
 
 
-def test_the_next_in_line_is_let_in() -> None:
+def test_waiters_acquire_the_lock_in_order() -> None:
     standing = Standing()
     first, second, third = (standing.lock(lease) for lease in (1, 2, 3))
     assert (first.status, second.status, third.status) == (OK, None, None)
@@ -35,14 +35,14 @@ def test_the_next_in_line_is_let_in() -> None:
     assert standing.hub.watcher_count == standing.hub.stream_count == 0
 
 
-def test_a_session_is_granted_when_there_is_no_lease() -> None:
+def test_lock_without_a_lease_grants_a_60_second_lease() -> None:
     standing = Standing()
     key = standing.lock(0).sent[0].key
     lease = int(key.removeprefix(b"l/"), 16)
     assert standing.member.lessor.time_to_live(lease, standing.member.now()) == (60, 59, [key])
 
 
-def test_a_caller_who_goes_away_leaves_the_line() -> None:
+def test_canceled_waiter_is_removed_from_the_queue() -> None:
     standing = Standing()
     _, second, third = (standing.lock(lease) for lease in (1, 2, 3))
     standing.hang_up(second)
@@ -51,8 +51,8 @@ def test_a_caller_who_goes_away_leaves_the_line() -> None:
     assert third.status == OK
 
 
-def test_a_caller_who_goes_away_while_getting_in_line_leaves_it() -> None:
-    """Before its transaction is on disk nobody can tell whether it will have to wait."""
+def test_waiter_canceled_before_its_key_is_written_is_removed_from_the_queue() -> None:
+    """Whether the caller has to wait is unknown until its transaction is on disk."""
     standing = Standing()
     standing.lock(1)
     standing.world.log.complete, complete = lambda *_: None, standing.world.log.complete  # type: ignore[method-assign]
@@ -65,8 +65,8 @@ def test_a_caller_who_goes_away_while_getting_in_line_leaves_it() -> None:
     assert standing.keys() == [b"l/1"]
 
 
-def test_a_holder_who_goes_away_before_the_answer_keeps_its_key() -> None:
-    """It may have locked before with the same lease; only its lease says when it is gone."""
+def test_holder_canceled_before_the_response_keeps_its_key() -> None:
+    """The holder may already have acquired the lock with the same lease, so only the lease can release the lock."""
     standing = Standing()
     call: Any = RecordedCall(lock.LockResponse)
     standing.locks.lock(call, lock.LockRequest(name=b"l", lease=2).SerializeToString())
@@ -75,7 +75,7 @@ def test_a_holder_who_goes_away_before_the_answer_keeps_its_key() -> None:
     assert standing.keys() == [b"l/2"]
 
 
-def test_a_lost_lease_is_told_when_the_turn_comes() -> None:
+def test_waiter_with_a_revoked_lease_fails_when_it_reaches_the_front() -> None:
     standing = Standing()
     standing.lock(1)
     second = standing.lock(2)
@@ -85,7 +85,7 @@ def test_a_lost_lease_is_told_when_the_turn_comes() -> None:
     assert second.status == refused("mutex: session is expired")
 
 
-def test_errors_are_bare_texts() -> None:
+def test_lock_errors_have_code_unknown_and_the_etcd_message() -> None:
     standing = Standing(max_txn_ops=2)
     assert standing.lock(404).status == refused("etcdserver: requested lease not found")
     assert standing.unlock(b"").status == refused("etcdserver: key is not provided")
@@ -94,7 +94,7 @@ def test_errors_are_bare_texts() -> None:
     assert small.lock(1).status == refused("etcdserver: too many operations in txn request")
 
 
-def test_a_wait_that_fails_leaves_the_line() -> None:
+def test_failed_waiter_is_removed_from_the_queue() -> None:
     standing = Standing()
     standing.lock(1)
     second = standing.lock(2)
@@ -104,7 +104,7 @@ def test_a_wait_that_fails_leaves_the_line() -> None:
     assert standing.keys() == []
 
 
-def test_a_stop_ends_who_waits_and_leaves_the_line_as_it_is() -> None:
+def test_server_stop_fails_waiters_but_keeps_their_keys() -> None:
     standing = Standing()
     standing.lock(1)
     second = standing.lock(2)
@@ -115,7 +115,7 @@ def test_a_stop_ends_who_waits_and_leaves_the_line_as_it_is() -> None:
     assert not standing.sessions.waiting
 
 
-def test_names_that_begin_alike_are_different_locks() -> None:
+def test_names_with_a_common_prefix_are_different_locks() -> None:
     standing = Standing()
     assert [standing.lock(1, name).status for name in (b"a", b"a/b", b"", b"a0")] == [OK] * 4
     assert standing.lock(2, b"a").status is None  # a/b/1 lies under a/, as in etcd
@@ -128,8 +128,8 @@ acts = st.lists(st.tuples(st.sampled_from(["lock", "unlock", "hang up", "revoke"
 
 @given(acts)
 @settings(deadline=None, max_examples=examples(60))
-def test_one_queue_says_who_has_the_lock(story: list[tuple[str, int]]) -> None:
-    """The twin is a list: who locks goes to its end, who unlocks, hangs up or loses the lease leaves it."""
+def test_lock_ownership_matches_a_fifo_queue_model(story: list[tuple[str, int]]) -> None:
+    """The model is a list. Locking appends the caller, and an unlock, cancel or lease revocation removes the caller."""
     standing = Standing()
     line: list[int] = []
     calls: dict[int, Any] = {}

@@ -1,7 +1,7 @@
-"""Whatever fails in a service, wherever and however late, every call gets exactly one end, and the others go on.
+"""After an exception anywhere in a service, every request finishes exactly once and other requests continue.
 
-Each call is made again and again; the first time the first function of the services that is entered raises, then the
-second, and so on, until the call gets through.
+Each request is repeated until it succeeds. In the first run, the first service function that is entered raises. In the
+second run, the second function raises, and so on.
 """
 
 from __future__ import annotations
@@ -157,15 +157,15 @@ def judge(world: FailingWorld, fault: Fault) -> None:
 
 
 @pytest.mark.parametrize("method", ALONE)
-def test_a_call(method: str) -> None:
+def test_request_finishes_exactly_once_whichever_function_raises(method: str) -> None:
     for world, fault in faults():
         with fault.injected():
             world.begin(method, ALONE[method])
         judge(world, fault)
 
 
-def test_calls_that_wait_for_each_other() -> None:
-    """The second lock is given when the first is given back."""
+def test_dependent_lock_requests_finish_exactly_once_whichever_function_raises() -> None:
+    """The second lock is acquired when the first is released."""
     for world, fault in faults():
         first = world.call("Lock/Lock", lock_pb2.LockRequest(name=b"l"))
         with fault.injected():
@@ -176,8 +176,8 @@ def test_calls_that_wait_for_each_other() -> None:
 
 
 @pytest.mark.parametrize("revision", [0, 1], ids=["live", "history"])
-def test_a_stream_that_fails_is_ended(revision: int) -> None:
-    """It has no end of its own, so it gets one only by the mistake; and then it has none of its watchers left."""
+def test_watch_stream_either_delivers_its_event_or_fails_and_removes_its_watchers(revision: int) -> None:
+    """A watch stream never finishes on its own, so only the injected exception can close it."""
     create = rpc.WatchCreateRequest(key=b"k", range_end=b"l", start_revision=revision)
     for world, fault in faults():
         with fault.injected():
@@ -195,8 +195,10 @@ def test_a_stream_that_fails_is_ended(revision: int) -> None:
 
 
 @pytest.mark.parametrize("place", [(HistoryPass, "_gather"), (HistoryPass, "step"), (AuthCall, "send_many")])
-def test_events_that_cannot_be_made_end_their_stream(monkeypatch: pytest.MonkeyPatch, place: tuple[Any, str]) -> None:
-    """And no other: the client begins anew instead of missing something."""
+def test_error_while_producing_events_fails_only_the_affected_stream(
+    monkeypatch: pytest.MonkeyPatch, place: tuple[Any, str]
+) -> None:
+    """The client then opens a new watch instead of missing events."""
     world = FailingWorld()
     live = rpc.WatchCreateRequest(key=b"other")
     world.begin("Watch/Watch", rpc.WatchRequest(create_request=live))

@@ -1,4 +1,4 @@
-"""A refused promotion is counted by its reason, the same whether a client or another member has asked for it."""
+"""A rejected promotion is counted by its reason, whether a client or a peer requested it."""
 
 from __future__ import annotations
 
@@ -30,7 +30,9 @@ def ask_both(world: AuthWorld, id: int) -> None:
 
 
 @pytest.mark.parametrize("error", REFUSED_CALLERS)
-def test_a_caller_who_may_not(error: type[errors.EtcdError], monkeypatch: pytest.MonkeyPatch) -> None:
+def test_unauthorized_promotion_is_counted_by_reason(
+    error: type[errors.EtcdError], monkeypatch: pytest.MonkeyPatch
+) -> None:
     def refuse(*_: object) -> None:
         raise error
 
@@ -41,7 +43,7 @@ def test_a_caller_who_may_not(error: type[errors.EtcdError], monkeypatch: pytest
     assert world.member.refused.promotions == {REFUSED_CALLERS[error]: 2}
 
 
-def test_a_member_that_does_not_exist() -> None:
+def test_promotion_of_an_unknown_member_is_counted_as_id_not_found() -> None:
     world = AuthWorld()
     world.enable()
     ask_both(world, 7)

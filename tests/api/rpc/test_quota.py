@@ -1,4 +1,4 @@
-"""The quota check, on a stepped member: weighed first, and the alarm is raised (docs/protocol/kv.md#quota)."""
+"""The quota check on a stepped member runs first and raises the NOSPACE alarm (docs/protocol/kv.md#quota)."""
 
 from __future__ import annotations
 
@@ -43,13 +43,13 @@ class Tight(Served):
         return [(row.memberID, row.alarm) for row in rows]
 
 
-def test_a_put_that_fits_leaves_no_alarm() -> None:
+def test_put_within_the_quota_raises_no_alarm() -> None:
     served = Tight(COST + 1)
     assert served.put().header.revision == 2
     assert served.alarms == []
 
 
-def test_a_put_that_does_not_fit_raises_the_alarm() -> None:
+def test_put_over_the_quota_raises_the_nospace_alarm() -> None:
     served = Tight(COST)
     assert served.put() == FULL
     assert served.alarms == [(MEMBER_ID, 1)]
@@ -63,20 +63,20 @@ def test_a_put_that_does_not_fit_raises_the_alarm() -> None:
         ("txn", rpc.TxnRequest(success=[rpc.RequestOp(request_put=rpc.PutRequest())]), rpc.TxnResponse),
     ],
 )
-def test_the_quota_comes_before_the_arguments(method: str, request_: Any, kind: Any) -> None:
+def test_quota_is_checked_before_request_validation(method: str, request_: Any, kind: Any) -> None:
     served = Tight(10)
     assert served.unary(getattr(served.kv, method), request_, kind) == FULL
 
 
-def test_a_lease_costs_sixty_four() -> None:
+def test_lease_grant_counts_64_bytes_against_quota() -> None:
     assert Tight(65).grant(7, 60).ID == 7
     served = Tight(64)
     assert served.grant(7, 9_000_000_001) == FULL
     assert 7 not in served.member.lessor and served.alarms == [(MEMBER_ID, 1)]
 
 
-def test_the_way_out_stays_open() -> None:
-    """Reads, deletes, compactions and transactions without a put cost nothing."""
+def test_reads_deletes_and_compaction_succeed_when_quota_is_exceeded() -> None:
+    """Transactions without a put also do not count against the quota."""
     served = Tight(COST + 1)
     served.put()
     served.room = 0
@@ -88,7 +88,7 @@ def test_the_way_out_stays_open() -> None:
     assert served.unary(served.kv.compact, rpc.CompactionRequest(revision=3), rpc.CompactionResponse).header.revision
 
 
-def test_the_alarm_is_raised_when_the_client_hears() -> None:
+def test_nospace_alarm_is_raised_before_the_client_gets_the_error() -> None:
     served = Tight(0)
     call: Any = RecordedCall(rpc.PutResponse)
     served.kv.put(call, PUT.SerializeToString())
@@ -97,8 +97,8 @@ def test_the_alarm_is_raised_when_the_client_hears() -> None:
     assert call.status == FULL and served.alarms
 
 
-def test_admitted_and_then_refused() -> None:
-    """Puts that were let in while there was room are stored, told NOSPACE, and watchers hear of them."""
+def test_put_that_exceeds_the_quota_after_admission_is_stored_but_returns_nospace() -> None:
+    """Watchers also receive the events of these puts."""
     served = Tight(2 * COST)
     session, watch = served.watch()
     served.create(session, b"\0", range_end=b"\0")

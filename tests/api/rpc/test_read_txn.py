@@ -1,4 +1,4 @@
-"""Read-only transactions take turns with everybody else, and tell of one revision nevertheless."""
+"""Read-only transactions yield to other requests, but still read a single revision."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from pyetcd.state.apply.result import ApplyResult
 from tests.api.rpc.auth_world import AuthWorld
 
 
-def test_a_large_one_is_done_in_slices_at_one_revision() -> None:
+def test_large_read_only_txn_runs_incrementally_at_one_revision() -> None:
     world = AuthWorld()
     for number in range(3000):
         world.must("KV/Put", rpc.PutRequest(key=b"k%04d" % number, value=b"old"))

@@ -1,4 +1,4 @@
-"""Interceptors see each call in the order of their places, whenever they came."""
+"""Interceptors run in the order of their positions, regardless of when they were registered."""
 
 from __future__ import annotations
 
@@ -41,7 +41,7 @@ class World:
 
 
 @pytest.mark.parametrize("order", list(itertools.permutations((1, 2, 3))))
-def test_the_lowest_place_sees_a_call_first_whichever_came_first(order: tuple[int, ...]) -> None:
+def test_interceptors_run_in_position_order_regardless_of_registration_order(order: tuple[int, ...]) -> None:
     world = World()
     for place in order:
         world.router.intercept(place, [UNARY], world.noting(str(place)))
@@ -50,8 +50,11 @@ def test_the_lowest_place_sees_a_call_first_whichever_came_first(order: tuple[in
 
 @pytest.mark.parametrize("more", [(), ((b"hasleader", b"true"),), ((b"client-api-version", b"3.7"),)])
 @pytest.mark.parametrize("path", [UNARY, ECHO], ids=["unary", "stream"])
-def test_a_later_interceptor_sees_calls_with_headers_that_are_known(path: bytes, more: Any) -> None:
-    """Their verdict is kept by each connection; those of an API version are counted apart."""
+def test_interceptor_added_later_also_applies_to_cached_headers(path: bytes, more: Any) -> None:
+    """Each connection caches the routing result for its headers.
+
+    Requests with an API version are counted separately.
+    """
     world = World()
     assert [world.call(*more, path=path) for _ in range(3)] == [[], [], []]
     world.router.intercept(2, world.router.methods, world.noting("inner"))
@@ -60,7 +63,7 @@ def test_a_later_interceptor_sees_calls_with_headers_that_are_known(path: bytes,
     assert world.call(*more, path=path) == ["outer", "inner"]
 
 
-def test_a_place_has_one_interceptor_and_other_methods_none() -> None:
+def test_interceptor_replaces_one_at_the_same_position_and_affects_only_its_methods() -> None:
     world = World()
     for name in ("before", "after"):
         world.router.intercept(1, [UNARY, b"/not.served/Here"], world.noting(name))

@@ -1,4 +1,4 @@
-"""Maintenance.Snapshot's stream: one moment, in blobs, no faster than the client reads, let go when it ends."""
+"""Maintenance.Snapshot streams a consistent snapshot in blobs, with backpressure, and releases it afterward."""
 
 from __future__ import annotations
 
@@ -58,7 +58,7 @@ def image_of(call: Any) -> bytes:
     return b"".join(message.blob for message in call.sent[:-1])
 
 
-def test_blobs_count_down_and_the_digest_comes_last(backend: RocksBackend) -> None:
+def test_remaining_bytes_counts_down_and_the_digest_comes_last(backend: RocksBackend) -> None:
     stream, call, turns = begin(backend.snapshot().rows)
     stream.step()
     turns.run()
@@ -75,7 +75,7 @@ def test_blobs_count_down_and_the_digest_comes_last(backend: RocksBackend) -> No
     assert not any(message.HasField("header") for message in call.sent)
 
 
-def test_what_is_written_meanwhile_does_not_show(backend: RocksBackend) -> None:
+def test_concurrent_writes_do_not_appear_in_the_snapshot(backend: RocksBackend) -> None:
     before, disturbed = backend.snapshot().rows, backend.snapshot().rows
     stream, call, turns = begin(disturbed)
     stream.step()
@@ -95,7 +95,7 @@ def test_what_is_written_meanwhile_does_not_show(backend: RocksBackend) -> None:
     assert list(before(Bucket.META)) == [(b"term", bytes(8))]
 
 
-def test_the_work_is_cut_into_turns(backend: RocksBackend) -> None:
+def test_snapshot_sends_a_bounded_amount_per_iteration(backend: RocksBackend) -> None:
     stream, call, turns = begin(backend.snapshot().rows)
     stream.step()
     assert call.sent == []  # the first slice only counts
@@ -107,7 +107,7 @@ def test_the_work_is_cut_into_turns(backend: RocksBackend) -> None:
     assert largest <= SLICE_BYTES + BLOB_BYTES
 
 
-def test_a_client_that_does_not_read_stops_the_stream(backend: RocksBackend) -> None:
+def test_snapshot_stream_pauses_while_the_client_does_not_read(backend: RocksBackend) -> None:
     stream, call, turns = begin(backend.snapshot().rows)
     call.reading = False
     stream.step()
@@ -121,7 +121,7 @@ def test_a_client_that_does_not_read_stops_the_stream(backend: RocksBackend) -> 
 
 
 @pytest.mark.parametrize("stalled", [False, True])
-def test_a_client_that_goes_away_frees_the_moment(backend: RocksBackend, stalled: bool) -> None:
+def test_client_disconnect_releases_the_database_snapshot(backend: RocksBackend, stalled: bool) -> None:
     snapshot = backend.snapshot()
     alive = weakref.ref(snapshot)
     stream, call, turns = begin(snapshot.rows)
@@ -139,7 +139,7 @@ def test_a_client_that_goes_away_frees_the_moment(backend: RocksBackend, stalled
     assert len(call.sent) == sent
 
 
-def test_a_disk_that_fails_ends_the_stream_with_its_error() -> None:
+def test_disk_failure_fails_the_snapshot_stream_with_unavailable() -> None:
     def rows(bucket: str) -> Iterator[tuple[bytes, bytes]]:
         yield b"key", b"value"
         if bucket == Bucket.KEY:
@@ -151,7 +151,7 @@ def test_a_disk_that_fails_ends_the_stream_with_its_error() -> None:
     assert call.status is not None and call.status[0] == Code.UNAVAILABLE
 
 
-def test_a_corrupt_table_is_no_shorter_snapshot(backend: RocksBackend) -> None:
+def test_corrupt_table_fails_with_data_loss_instead_of_truncating_the_snapshot(backend: RocksBackend) -> None:
     backend.flush()
     (table,) = Path(backend.path).glob("*.sst")
     data = bytearray(table.read_bytes())

@@ -1,4 +1,4 @@
-"""Snapshots between us and official etcd, in both directions: saved, checked and restored by either side's tools."""
+"""Snapshots are saved, checked and restored in both directions between pyetcd and etcd, with the tools of each."""
 
 from __future__ import annotations
 
@@ -95,7 +95,7 @@ def official(tmp_path: Path) -> Iterator[Server]:
     server.stop()
 
 
-def test_official_etcd_serves_what_we_saved(ours: Server, tmp_path: Path) -> None:
+def test_etcd_restores_and_serves_a_pyetcd_snapshot(ours: Server, tmp_path: Path) -> None:
     fill(ours)
     saved = tmp_path / "snapshot.db"
     assert "Server version 3.7.0" in ctl(ours, "snapshot", "save", str(saved))
@@ -118,8 +118,8 @@ def test_official_etcd_serves_what_we_saved(ours: Server, tmp_path: Path) -> Non
     assert json.loads(etcdutl("snapshot", "status", official.data_dir / "member/snap/db", "-w", "json"))["revision"]
 
 
-def test_a_snapshot_taken_while_writes_go_on_is_one_moment(ours: Server, tmp_path: Path) -> None:
-    """Each transaction writes the same number to two keys far apart; any moment shows them equal."""
+def test_snapshot_taken_during_writes_is_consistent(ours: Server, tmp_path: Path) -> None:
+    """Each transaction writes the same number to two distant keys, so the keys are equal in any consistent snapshot."""
     fill(ours)
     stop = threading.Event()
 
@@ -158,8 +158,8 @@ QUESTIONS = (
 )
 
 
-def test_we_serve_what_official_etcd_saved(ours: Server, official: Server, tmp_path: Path) -> None:
-    """Official's snapshot, restored by both tools: the same answers and hashes, also after more writes."""
+def test_pyetcd_restores_and_serves_an_etcd_snapshot(ours: Server, official: Server, tmp_path: Path) -> None:
+    """Both tools restore the snapshot. Responses and hashes must match, also after further writes."""
     ours.stop()
     fill(official)
     for command in (
@@ -195,7 +195,7 @@ def test_we_serve_what_official_etcd_saved(ours: Server, official: Server, tmp_p
             server.stop()
 
 
-def test_a_restore_to_a_higher_revision(ours: Server, tmp_path: Path) -> None:
+def test_restore_with_bump_revision_matches_etcd(ours: Server, tmp_path: Path) -> None:
     fill(ours)
     saved = tmp_path / "saved.db"
     ctl(ours, "snapshot", "save", str(saved))

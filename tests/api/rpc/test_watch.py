@@ -1,4 +1,4 @@
-"""The Watch service on a stepped member: requests as bytes in, responses as messages out."""
+"""The Watch service on a stepped member, with encoded requests as input and response messages as output."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ def message(session: Any, **union: Any) -> None:
 PROGRESS = {"progress_request": rpc.WatchProgressRequest()}
 
 
-def test_created_then_events_with_the_members_header() -> None:
+def test_watch_sends_created_and_then_events_with_the_member_header() -> None:
     served = Served()
     session, call = served.watch()
     served.create(session, b"k")
@@ -30,7 +30,7 @@ def test_created_then_events_with_the_members_header() -> None:
     assert event.events[0].kv.key == b"k"
 
 
-def test_history_is_replayed_in_the_next_turn() -> None:
+def test_history_is_replayed_in_the_next_loop_iteration() -> None:
     served = Served()
     for _ in range(3):
         served.put(b"k")
@@ -43,7 +43,7 @@ def test_history_is_replayed_in_the_next_turn() -> None:
     assert served.world.loop.turns.__len__() == 0
 
 
-def test_passes_begin_a_tenth_of_a_second_apart() -> None:
+def test_catch_up_passes_start_100_ms_apart() -> None:
     served = Served()
     served.put(b"k")
     session, call = served.watch()
@@ -56,7 +56,7 @@ def test_passes_begin_a_tenth_of_a_second_apart() -> None:
     assert [(r.watch_id, bool(r.events)) for r in call.take()] == [(1, True)]
 
 
-def test_a_stream_that_drains_goes_on_within_ten_milliseconds() -> None:
+def test_drained_stream_resumes_within_ten_milliseconds() -> None:
     served = Served()
     session, call = served.watch()
     served.create(session, b"k")
@@ -80,7 +80,7 @@ def test_half_close_keeps_the_stream() -> None:
     assert call.open and len(call.take()) == 2
 
 
-def test_an_empty_union_is_ignored() -> None:
+def test_watch_request_without_a_known_field_is_ignored() -> None:
     served = Served()
     session, call = served.watch()
     session.message(b"")
@@ -96,7 +96,7 @@ def test_an_empty_create_request_watches_the_smallest_key() -> None:
     assert [bool(r.events) for r in call.take()] == [False, True]
 
 
-def test_undecodable_bytes_end_the_stream() -> None:
+def test_malformed_watch_request_fails_the_stream() -> None:
     served = Served()
     session, call = served.watch()
     session.message(b"\x0a\x05k")
@@ -105,7 +105,7 @@ def test_undecodable_bytes_end_the_stream() -> None:
     assert served.watches.sessions == {} and served.hub.stream_count == 0
 
 
-def test_a_client_that_goes_away_leaves_nothing_behind() -> None:
+def test_client_disconnect_removes_its_watchers_and_stream() -> None:
     served = Served()
     session, call = served.watch()
     served.create(session, b"k", progress_notify=True)
@@ -117,7 +117,7 @@ def test_a_client_that_goes_away_leaves_nothing_behind() -> None:
     assert [r.created for r in call.take()] == [True, True]
 
 
-def test_refused_by_permission_with_the_reason_and_the_raw_range() -> None:
+def test_denied_watch_is_canceled_with_the_permission_error() -> None:
     asked: list[tuple[bytes, bytes]] = []
 
     def permit(call: Any, key: bytes, end: bytes) -> str | None:
@@ -135,7 +135,7 @@ def test_refused_by_permission_with_the_reason_and_the_raw_range() -> None:
     assert (created.watch_id, created.canceled) == (0, False)
 
 
-def test_manual_progress_and_cancel() -> None:
+def test_progress_and_cancel_requests_are_answered_only_for_existing_watchers() -> None:
     served = Served()
     session, call = served.watch()
     message(session, **PROGRESS)
@@ -156,7 +156,7 @@ def ticks(served: Served, call: Any, seconds: float) -> list[int]:
     return [r.watch_id for r in call.take()]
 
 
-def test_periodic_progress_keeps_the_rhythm_of_the_stream() -> None:
+def test_periodic_progress_follows_the_timer_of_the_stream() -> None:
     served = Served(progress_interval=10.0)
     session, call = served.watch()
     served.world.loop.advance(7.0)
@@ -190,12 +190,12 @@ def test_jitter_stretches_the_interval_by_a_tenth_at_most() -> None:
     assert ticks(served, call, 0.2) == [0]
 
 
-def test_the_interval_has_a_minimum() -> None:
+def test_progress_interval_is_at_least_100_ms() -> None:
     assert Served(progress_interval=0.001).watches.progress_interval == 0.1
 
 
 @pytest.mark.parametrize("only", [False, True])
-def test_ending_streams(only: bool) -> None:
+def test_end_all_closes_every_stream_or_only_those_that_require_a_leader(only: bool) -> None:
     served = Served()
     _, insists = served.watch(has_leader=True)
     _, other = served.watch()
@@ -205,7 +205,7 @@ def test_ending_streams(only: bool) -> None:
     assert len(served.watches.sessions) == int(only)
 
 
-def test_a_client_that_asks_and_never_reads_is_cut_off(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_stream_with_too_many_unread_responses_fails_with_resource_exhausted(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(watch_service, "UNREAD_REPLIES", 50)
     served = Served()
     session, call = served.watch()

@@ -1,4 +1,4 @@
-"""The same watch and lease calls to official etcd and to ours: every answer, byte for byte, in the same order."""
+"""etcd and pyetcd return byte-identical responses, in the same order, to the same watch and lease requests."""
 
 from __future__ import annotations
 
@@ -311,7 +311,9 @@ SCRIPTS: list[Callable[[Transcript], None]] = [
 
 
 @pytest.mark.parametrize("script", SCRIPTS, ids=lambda script: script.__name__)
-def test_same_bytes(script: Callable[[Transcript], None], pair: tuple[servers.Server, servers.Server]) -> None:
+def test_watch_and_lease_responses_match_etcd_byte_for_byte(
+    script: Callable[[Transcript], None], pair: tuple[servers.Server, servers.Server]
+) -> None:
     transcripts = [Transcript(server.endpoint) for server in pair]
     try:
         with ThreadPoolExecutor() as both:
