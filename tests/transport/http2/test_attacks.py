@@ -1,7 +1,8 @@
-"""What a hostile client may cost: each attack ends in the right error, within a bound, and hurts nobody else.
+"""Each attack by a malicious client gets the correct error, uses bounded resources, and affects no other client.
 
-Every attack is fed until the connection ends or a limit of frames is reached; the connection must end first, and the
-server must not have gathered more than a bounded amount of answers meanwhile."""
+Each attack runs until the connection closes or a frame limit is reached. The connection must close first, and the
+server must buffer only a bounded amount of output in the meantime.
+"""
 
 from __future__ import annotations
 
@@ -39,8 +40,8 @@ def ended_with(raw: Raw, code: f.ErrorCode) -> bool:
 
 
 @pytest.mark.parametrize("path", [WAIT, ECHO])
-def test_rapid_reset(path: bytes) -> None:
-    """CVE-2023-44487: calls opened and cancelled at once."""
+def test_rapid_reset_attack_closes_the_connection(path: bytes) -> None:
+    """CVE-2023-44487: streams are opened and immediately canceled."""
     raw = Raw()
     stream = 1
     while not raw.connection.state.closing and stream < 2 * LIMIT:
@@ -52,7 +53,7 @@ def test_rapid_reset(path: bytes) -> None:
     assert not raw.connection.state.streams
 
 
-def test_a_client_that_cancels_now_and_then_is_left_alone() -> None:
+def test_occasional_cancellations_do_not_close_the_connection() -> None:
     raw = Raw()
     for number in range(3000):
         raw.now = number / 100
@@ -61,8 +62,8 @@ def test_a_client_that_cancels_now_and_then_is_left_alone() -> None:
     assert raw.goaway() is None
 
 
-def test_resets_made_by_the_server_count_too() -> None:
-    """Malformed requests, each answered with RST_STREAM ("MadeYouReset")."""
+def test_server_initiated_resets_count_toward_the_reset_limit() -> None:
+    """In the MadeYouReset attack, the server responds to each malformed request with RST_STREAM."""
     raw = Raw()
     stream = 1
     while not raw.connection.state.closing and stream < 2 * LIMIT:
@@ -71,15 +72,15 @@ def test_resets_made_by_the_server_count_too() -> None:
     assert ended_with(raw, CALM)
 
 
-def test_reset_flood_on_dead_streams() -> None:
+def test_reset_flood_on_closed_streams_closes_the_connection() -> None:
     raw = Raw()
     raw.feed(raw.call(1))
     assert flood(raw, f.reset_frame(1, 8)) <= CONTROL[0] + 200
     assert ended_with(raw, CALM)
 
 
-def test_continuation_flood() -> None:
-    """An endless header block (CVE-2024-27316): in bytes, and in empty frames."""
+def test_continuation_flood_closes_the_connection() -> None:
+    """CVE-2024-27316: an endless header block is sent as data or as empty frames."""
     for fragment in (b"", bytes(1), b"\x82" * 1000):
         raw = Raw()
         raw.feed(f.frame(f.HEADERS, 0, 1, b"\x82"))
@@ -87,8 +88,8 @@ def test_continuation_flood() -> None:
         assert ended_with(raw, CALM)
 
 
-def test_hpack_bomb() -> None:
-    """One large table entry, referenced thousands of times: the list is refused, the connection lives."""
+def test_hpack_bomb_resets_the_stream_but_keeps_the_connection() -> None:
+    """One large table entry is referenced thousands of times."""
     raw = Raw()
     fields = headers()
     block = raw.encoder.encode([*fields, (b"x-bomb", b"b" * 3500)])
@@ -126,15 +127,15 @@ def test_header_list_size_is_advertised_and_enforced() -> None:
     ids=["SETTINGS", "window SETTINGS", "SETTINGS ack", "PRIORITY", "tiny WINDOW_UPDATE", "tiny stream WINDOW_UPDATE"]
     + ["PING ack", "GOAWAY", "unknown", "empty DATA", "padded empty DATA"],
 )
-def test_floods_of_frames_that_bring_nothing(frame: bytes) -> None:
+def test_flood_of_no_op_frames_closes_the_connection(frame: bytes) -> None:
     raw = Raw()
     raw.feed(raw.open(1, headers(ECHO)))
     assert flood(raw, frame) <= CONTROL[0] + 200
     assert ended_with(raw, CALM)
 
 
-def test_tiny_window_updates_of_an_honest_client_are_paid_by_its_calls() -> None:
-    """Some clients give back every DATA frame at once, on both windows."""
+def test_small_window_updates_with_real_requests_are_not_treated_as_a_flood() -> None:
+    """Some clients update both windows immediately after every DATA frame."""
     raw = Raw()
     for stream in range(1, 2 * CONTROL[0], 2):
         raw.feed(raw.call(stream, b"small"), f.window_frame(0, 10), f.window_frame(stream, 10))
@@ -142,7 +143,7 @@ def test_tiny_window_updates_of_an_honest_client_are_paid_by_its_calls() -> None
     assert not raw.connection.state.closing
 
 
-def test_ping_flood() -> None:
+def test_ping_flood_gets_goaway_too_many_pings() -> None:
     raw = Raw()
     assert flood(raw, f.ping_frame(bytes(8)), batch=1) <= 4
     goaway = raw.goaway()
@@ -150,7 +151,7 @@ def test_ping_flood() -> None:
 
 
 def test_zero_window_stall_is_bounded() -> None:
-    """Calls whose answers can never leave: memory stays under the limit, further calls are refused."""
+    """While responses cannot be sent, memory stays below the limit and new requests are rejected."""
     raw = Raw(ConnectionSettings(max_held=1_000_000))
     raw.feed(f.settings_frame({f.INITIAL_WINDOW_SIZE: 0}))
     refused = 0
@@ -165,8 +166,8 @@ def test_zero_window_stall_is_bounded() -> None:
     assert raw.answers(401)[1] == ("data", message(b"back to normal"))
 
 
-def test_hundreds_of_large_answers_wait_for_an_honest_client() -> None:
-    """As many as official etcd was seen to give: 1500 values of 450 kB, asked for at once on one connection."""
+def test_hundreds_of_large_pending_responses_do_not_close_the_connection() -> None:
+    """etcd has been observed to serve 1500 concurrent requests for values of 450 kB on one connection."""
     body = bytes(450_000)
     router = EchoRouter()
     router.methods[UNARY] = Method(UNARY, Kind.UNARY, lambda call, _: call.reply(body))
@@ -186,8 +187,8 @@ def test_a_stream_that_is_never_read_ends_its_connection() -> None:
     assert ended_with(raw, CALM)
 
 
-def test_half_messages_are_bounded() -> None:
-    """Many streams that each send all but the end of a large message."""
+def test_memory_for_incomplete_messages_is_bounded() -> None:
+    """Many streams each send only part of a large message."""
     raw = Raw(ConnectionSettings(max_held=1_000_000))
     part = message(bytes(2_000_000))[:16_000]
     refused = False
@@ -219,13 +220,13 @@ def test_oversized_message_is_refused_by_its_prefix() -> None:
     assert raw.connection.output.held == 0
 
 
-def test_oversized_frame() -> None:
+def test_oversized_frame_is_a_frame_size_error() -> None:
     raw = Raw()
     raw.feed(f.FRAME.pack(16_385 << 8 | f.DATA, 0, 1))
     assert ended_with(raw, f.ErrorCode.FRAME_SIZE_ERROR), "judged by its head, before the payload arrives"
 
 
-def test_slowloris_preface() -> None:
+def test_slowly_sent_preface_does_not_extend_the_timeout() -> None:
     raw = Raw(greet=False)
     raw.take()
     for number, byte in enumerate(f.PREFACE):
@@ -240,13 +241,13 @@ def test_slowloris_preface() -> None:
 @pytest.mark.parametrize(
     "greeting", [b"GET / HTTP/1.1\r\n\r\n", f.PREFACE + f.ping_frame(bytes(8)), f.PREFACE + f.SETTINGS_ACK]
 )
-def test_bogus_greetings(greeting: bytes) -> None:
+def test_invalid_preface_is_a_protocol_error(greeting: bytes) -> None:
     raw = Raw(greet=False)
     raw.feed(greeting)
     assert ended_with(raw, f.ErrorCode.PROTOCOL_ERROR)
 
 
-def test_other_connections_are_unaffected() -> None:
+def test_flood_on_one_connection_does_not_affect_another() -> None:
     router = EchoRouter()
     victim, attacker = Raw(router=router), Raw(router=router)
     victim.feed(victim.call(1, fields=headers(WAIT)))
@@ -256,7 +257,7 @@ def test_other_connections_are_unaffected() -> None:
     assert victim.answers(1)[1] == ("data", message(b"still here"))
 
 
-def test_streams_above_the_limit_are_refused_and_come_back() -> None:
+def test_streams_above_the_limit_are_refused_until_a_stream_finishes() -> None:
     raw = Raw(ConnectionSettings(max_concurrent_streams=2))
     for stream in (1, 3, 5):
         raw.feed(raw.call(stream, fields=headers(WAIT)))
@@ -266,7 +267,7 @@ def test_streams_above_the_limit_are_refused_and_come_back() -> None:
     assert raw.answers(7) == [] and raw.answers(9) == [("reset", f.ErrorCode.REFUSED_STREAM)]
 
 
-def test_content_lengths_of_dead_streams_are_forgotten() -> None:
+def test_content_lengths_of_closed_streams_are_discarded() -> None:
     raw = Raw()
     for stream in range(1, 2000, 2):
         request = raw.open(stream, headers(UNARY, (b"content-length", b"9")))
@@ -275,7 +276,7 @@ def test_content_lengths_of_dead_streams_are_forgotten() -> None:
     assert len(raw.connection.state.lengths) < 100
 
 
-def test_content_length_must_be_kept() -> None:
+def test_content_length_mismatch_resets_the_stream() -> None:
     raw = Raw()
     exact = headers(UNARY, (b"content-length", b"7"))
     raw.feed(raw.open(1, exact), f.frame(f.DATA, f.END_STREAM, 1, message(b"ab")))
@@ -285,8 +286,8 @@ def test_content_length_must_be_kept() -> None:
     assert raw.answers(3) == raw.answers(5) == [("reset", f.ErrorCode.PROTOCOL_ERROR)]
 
 
-def test_window_settings_cost_the_same_however_many_streams_are_open() -> None:
-    """CVE-2026-78669: the streams are not looked at one by one."""
+def test_initial_window_setting_does_not_iterate_over_open_streams() -> None:
+    """CVE-2026-78669: the cost of the setting must not depend on the number of streams."""
     raw = Raw()
     for stream in range(1, 200, 2):
         raw.feed(raw.open(stream, headers(WAIT)))
@@ -303,15 +304,15 @@ class Unseen(dict[int, Any]):
         raise AssertionError("every stream was looked at")
 
 
-def test_a_window_too_large_for_one_stream_is_still_noticed() -> None:
+def test_setting_that_overflows_one_stream_window_is_a_flow_control_error() -> None:
     raw = Raw()
     raw.feed(raw.open(1, headers(WAIT)), raw.open(3, headers(WAIT)), f.window_frame(1, 1 << 30))
     raw.feed(f.settings_frame({f.INITIAL_WINDOW_SIZE: 1 << 30}))
     assert ended_with(raw, f.ErrorCode.FLOW_CONTROL_ERROR)
 
 
-def test_waking_stalled_calls_again_and_again_ends() -> None:
-    """Many answers that wait for their window, which opens by a byte and closes."""
+def test_repeatedly_toggling_the_window_of_stalled_streams_closes_the_connection() -> None:
+    """Many responses wait for a window that repeatedly opens by one byte and closes again."""
     raw = Raw()
     raw.feed(f.settings_frame({f.INITIAL_WINDOW_SIZE: 0}))
     for stream in range(1, 2000, 2):
@@ -351,8 +352,8 @@ class CountingZlib:
             return found
 
 
-def test_many_small_members_of_a_compressed_message_cost_what_their_bytes_do(monkeypatch: pytest.MonkeyPatch) -> None:
-    """What lies behind a member was copied for each of them: a message of 2 MB took seconds."""
+def test_gzip_message_with_many_members_is_decompressed_in_linear_time(monkeypatch: pytest.MonkeyPatch) -> None:
+    """If the remaining input were copied for each gzip member, a message of 2 MB would take seconds."""
     members = gzip(b"") * 5000 + gzip(b"the end")
     counter = CountingZlib()
     monkeypatch.setattr(messages, "zlib", counter)
@@ -360,8 +361,8 @@ def test_many_small_members_of_a_compressed_message_cost_what_their_bytes_do(mon
     assert counter.given < 5 * len(members)
 
 
-def test_pings_behind_tls_cost_the_same_however_many_wait() -> None:
-    """There no limit is set to them, as in Go's HTTP server; so their answers must not pile up in one string."""
+def test_ping_acks_do_not_accumulate_in_one_buffer_when_pings_are_unlimited() -> None:
+    """As in Go's HTTP server, pings are not limited on TLS connections."""
     raw = Raw(ConnectionSettings(ping_min_time=0.0, ping_without_stream=True))
     raw.connection.receive(f.ping_frame(b"12345678") * 5000, 0.0)
     assert len(raw.connection.output.acks) < 5000
@@ -370,8 +371,8 @@ def test_pings_behind_tls_cost_the_same_however_many_wait() -> None:
     assert answers == [b"12345678"] * 5000
 
 
-def test_a_message_in_frames_of_one_byte_takes_no_more_memory_than_its_size() -> None:
-    """CVE-2026-84304: millions of tiny frames within the windows, each kept as an object of its own."""
+def test_message_in_one_byte_frames_uses_memory_proportional_to_its_size() -> None:
+    """CVE-2026-84304: millions of tiny frames fit in the windows, and must not be stored as separate objects."""
     raw = Raw()
     body = bytes(50_000)
     raw.feed(raw.open(1), f.frame(f.DATA, 0, 1, f.PREFIX.pack(0, len(body) + 1)))
@@ -388,15 +389,15 @@ def test_a_message_in_frames_of_one_byte_takes_no_more_memory_than_its_size() ->
 
 
 @pytest.mark.parametrize("path", [UNARY[1:], b"//" + UNARY[1:], UNARY + b"/", UNARY.upper(), b"*"])
-def test_a_path_that_is_nearly_a_method_is_none(path: bytes) -> None:
-    """CVE-2026-33186: what is routed and what is judged must be the same path."""
+def test_path_that_almost_matches_a_method_is_unimplemented(path: bytes) -> None:
+    """CVE-2026-33186: routing and authorization must use the same path."""
     raw = Raw()
     raw.feed(raw.call(1, b"hello", fields=headers(path)))
     ((_, fields), *_) = raw.answers(1)
     assert (b"grpc-status", b"12") in fields
 
 
-def test_a_call_without_authority() -> None:
+def test_request_without_an_authority_header_is_served() -> None:
     """CVE-2026-84445"""
     raw = Raw()
     raw.feed(raw.call(1, b"hello", fields=[field for field in headers() if field[0] != b":authority"]))

@@ -1,4 +1,4 @@
-"""Frames whose payload or stream is wrong, and the error each one costs (RFC 9113 §6); h2spec judges the same."""
+"""Frames with an invalid payload or stream cause the errors of RFC 9113 §6, which h2spec also checks."""
 
 from __future__ import annotations
 
@@ -53,7 +53,7 @@ def with_an_open_call() -> Raw:
 
 
 @pytest.mark.parametrize("name", OF_THE_CONNECTION)
-def test_the_connection_ends(name: str) -> None:
+def test_invalid_frame_causes_the_expected_connection_error(name: str) -> None:
     frame, code = OF_THE_CONNECTION[name]
     raw = with_an_open_call()
     raw.feed(frame)
@@ -61,7 +61,7 @@ def test_the_connection_ends(name: str) -> None:
 
 
 @pytest.mark.parametrize("name", OF_THE_STREAM)
-def test_the_stream_is_reset_and_the_connection_lives(name: str) -> None:
+def test_invalid_frame_resets_the_stream_and_keeps_the_connection(name: str) -> None:
     frame, code = OF_THE_STREAM[name]
     raw = with_an_open_call()
     raw.feed(frame)

@@ -1,4 +1,4 @@
-"""Calls of every kind, as their handlers and as an honest client see them."""
+"""Every kind of gRPC call, as seen by its handler and by a well-behaved client."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ from tests.transport.http2.peer import (
 OK = {b"grpc-status": b"0", b"grpc-message": b""}
 
 
-def test_unary_reply_is_one_piece_of_constant_frames() -> None:
+def test_unary_call_returns_headers_data_and_trailers_and_is_counted() -> None:
     raw = Raw()
     for stream in (1, 3, 5):
         raw.feed(raw.call(stream, b"hello"))
@@ -46,7 +46,7 @@ def test_unary_reply_is_one_piece_of_constant_frames() -> None:
     assert raw.connection.output.traffic.received == raw.connection.output.traffic.sent == 15
 
 
-def test_equal_blocks_are_judged_once() -> None:
+def test_identical_header_blocks_are_admitted_only_once() -> None:
     asked = []
 
     class Counting(EchoRouter):
@@ -61,7 +61,7 @@ def test_equal_blocks_are_judged_once() -> None:
     assert raw.router.methods[UNARY].handled[0] == 10
 
 
-def test_metadata() -> None:
+def test_request_metadata_is_available_to_the_handler() -> None:
     raw = Raw()
     more = [(b"hasleader", b"true"), (b"x-one", b"1"), (b"x-one", b"2"), (b"key-bin", b"AAE=")]
     raw.feed(raw.call(1, fields=headers(WAIT, *more)))
@@ -75,7 +75,7 @@ def test_metadata() -> None:
 
 
 @pytest.mark.parametrize("size", [0, 1, 16379, 16380, 70_000, 1_000_000])
-def test_echo_of_any_size(size: int) -> None:
+def test_message_of_any_size_is_echoed(size: int) -> None:
     peer = Honest()
     peer.client.send_headers(1, headers())
     body = message(bytes(size))
@@ -92,7 +92,7 @@ def test_echo_of_any_size(size: int) -> None:
     assert peer.connection.output.held == 0
 
 
-def test_server_stream_and_bidi() -> None:
+def test_server_streaming_and_bidi_calls_deliver_all_messages() -> None:
     peer = Honest()
     peer.client.send_headers(1, headers(DOWN))
     peer.client.send_data(1, message(b"ab"), end_stream=True)
@@ -107,8 +107,8 @@ def test_server_stream_and_bidi() -> None:
     assert OK.items() <= peer.trailers(1).items() and OK.items() <= peer.trailers(3).items()
 
 
-def test_bidi_messages_in_frames_of_their_own_and_in_others() -> None:
-    """A whole message per frame takes a shortcut; cut and joined ones go the long way, in any order."""
+def test_bidi_messages_are_parsed_whether_split_joined_or_one_per_frame() -> None:
+    """One message per frame uses a fast path, and split or joined messages use the general path."""
     raw = Raw()
     raw.feed(raw.open(1, headers(ECHO)))
     split = message(b"split")
@@ -121,7 +121,7 @@ def test_bidi_messages_in_frames_of_their_own_and_in_others() -> None:
     assert not raw.connection.state.streams
 
 
-def test_many_bidi_messages_are_given_back_to_the_windows() -> None:
+def test_consumed_bidi_messages_replenish_the_stream_window() -> None:
     raw = Raw(ConnectionSettings(stream_window=1000))
     raw.feed(raw.open(1, headers(ECHO)))
     for _ in range(100):
@@ -131,8 +131,8 @@ def test_many_bidi_messages_are_given_back_to_the_windows() -> None:
     assert len(raw.answers(1)) == 101
 
 
-def test_data_behind_the_trailers_of_a_bidi_call_is_an_error() -> None:
-    """Its handler has not finished, so the stream is half-closed and still known."""
+def test_data_after_the_trailers_of_a_bidi_call_resets_the_stream() -> None:
+    """The handler has not finished, so the stream still exists and is half-closed."""
     raw = Raw()
     raw.feed(raw.open(1, headers(ECHO)))
     call = raw.connection.state.streams[1]
@@ -142,7 +142,7 @@ def test_data_behind_the_trailers_of_a_bidi_call_is_an_error() -> None:
     assert raw.answers(1) == [("reset", f.ErrorCode.STREAM_CLOSED)]
 
 
-def test_an_ended_call_is_not_kept_by_a_cycle() -> None:
+def test_finished_call_is_freed_without_the_garbage_collector() -> None:
     raw = Raw()
     raw.feed(raw.open(1, headers(ECHO)))
     handler = weakref.ref(raw.connection.state.streams[1].inbound)
@@ -154,7 +154,7 @@ def test_an_ended_call_is_not_kept_by_a_cycle() -> None:
         gc.enable()
 
 
-def test_gzip_in_and_out() -> None:
+def test_gzip_request_gets_a_gzip_response() -> None:
     raw = Raw()
     fields = headers(UNARY, (b"grpc-encoding", b"gzip"))
     raw.feed(raw.open(1, fields), f.frame(f.DATA, 1, 1, message(gzip(b"squeezed" * 50), flag=1)))
@@ -179,7 +179,7 @@ def test_gzip_bomb_is_not_inflated() -> None:
     assert (b"grpc-message", text) in raw.answers(1)[0][1]
 
 
-def test_an_unended_unary_call_is_answered_and_reset() -> None:
+def test_unary_call_without_end_stream_is_answered_and_then_reset() -> None:
     raw = Raw()
     raw.feed(raw.open(1), f.frame(f.DATA, 0, 1, message(b"x")))
     assert [kind for kind, _ in raw.answers(1)] == ["headers", "data", "headers end", "reset"]
@@ -187,7 +187,7 @@ def test_an_unended_unary_call_is_answered_and_reset() -> None:
     assert [kind for kind, _ in raw.answers(3)] == ["headers", "data", "headers end"]
 
 
-def test_reset_cancels_once_and_silences_the_call() -> None:
+def test_reset_cancels_the_call_once_and_drops_later_responses() -> None:
     raw = Raw()
     raw.feed(raw.call(1, fields=headers(WAIT)), f.reset_frame(1, f.ErrorCode.CANCEL))
     (call,) = raw.router.waiting
@@ -208,7 +208,7 @@ def test_a_lost_connection_cancels_every_call() -> None:
     assert not has_output(raw.connection)
 
 
-def test_deadline() -> None:
+def test_call_fails_with_deadline_exceeded_when_its_timeout_passes() -> None:
     raw = Raw()
     raw.now = 100.0
     raw.feed(raw.call(1, fields=headers(WAIT, (b"grpc-timeout", b"1500m"))))
@@ -241,7 +241,7 @@ def test_on_output_is_called_once_per_batch_and_only_outside_receive() -> None:
     assert raw.announced == 2
 
 
-def test_a_failing_handler_ends_its_call_alone() -> None:
+def test_handler_exception_fails_only_its_own_call() -> None:
     problems: list[Exception] = []
 
     def broken(call: Call, body: bytes) -> None:
@@ -256,7 +256,7 @@ def test_a_failing_handler_ends_its_call_alone() -> None:
     assert raw.answers(3)[1] == ("data", message(b"ok"))
 
 
-def test_send_many_is_few_frames() -> None:
+def test_send_many_packs_messages_into_few_frames() -> None:
     raw = Raw()
     raw.feed(f.window_frame(0, 1 << 30), f.settings_frame({f.INITIAL_WINDOW_SIZE: 1 << 30}))
     raw.feed(raw.open(1, headers(ECHO)))
@@ -285,7 +285,7 @@ def test_a_rope_is_pulled_as_the_client_reads() -> None:
     assert OK.items() <= peer.trailers(1).items()
 
 
-def test_a_rope_that_lies_resets_its_stream() -> None:
+def test_rope_shorter_than_its_declared_size_resets_the_stream() -> None:
     problems: list[Exception] = []
     router = EchoRouter()
     start = lambda call, body: call.reply_rope(10, iter([b"123"]))  # noqa: E731
@@ -296,8 +296,8 @@ def test_a_rope_that_lies_resets_its_stream() -> None:
     assert len(problems) == 1 and raw.connection.output.held == 0
 
 
-def test_an_answer_of_two_gigabytes_is_refused() -> None:
-    """In the words official etcd had for a transaction whose ranges come to that."""
+def test_response_over_two_gigabytes_fails_with_resource_exhausted() -> None:
+    """etcd returns the same message for a transaction whose ranges add up to this size."""
     peer = Honest()
     peer.router.rope_size = 2_176_004_509
     peer.client.send_headers(1, headers(ROPE))
@@ -317,8 +317,7 @@ def test_end_stream_on_headers_waits_for_the_deadline() -> None:
     assert [kind for kind, _ in raw.answers(1)] == ["headers end"]
 
 
-def test_router_shapes() -> None:
-    """A router without methods is a router."""
+def test_router_without_methods_reports_an_unknown_service() -> None:
 
     class Empty:
         methods: dict[bytes, Method] = {}  # noqa: RUF012

@@ -1,4 +1,4 @@
-"""Compressed answers: the bytes of one stroke, made in many turns, while others have theirs."""
+"""Incremental compression produces the same bytes as one-shot compression, and does not block other requests."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ def data(raw: Raw, stream: int) -> bytes:
     return b"".join(payload for kind, _, to, payload in raw.sent if kind == f.DATA and to == stream)
 
 
-def test_a_large_answer_is_compressed_in_many_turns_while_others_are_answered() -> None:
+def test_compressing_a_large_response_does_not_delay_a_small_response() -> None:
     router = EchoRouter()
     router.methods[UNARY] = Method(UNARY, Kind.UNARY, lambda call, body: call.reply(LARGE if body == b"!" else body))
     raw = opened(router)
@@ -38,7 +38,7 @@ def test_a_large_answer_is_compressed_in_many_turns_while_others_are_answered() 
     assert turns > len(LARGE) // (64 * 1024)
 
 
-def test_the_bytes_are_those_of_one_stroke() -> None:
+def test_incremental_compression_matches_one_shot_compression() -> None:
     router = EchoRouter()
     router.methods[UNARY] = Method(UNARY, Kind.UNARY, lambda call, _: call.reply(LARGE))
     router.rope_size = 1_000_000
@@ -50,8 +50,8 @@ def test_the_bytes_are_those_of_one_stroke() -> None:
     assert raw.connection.output.held == 0 and not raw.connection.state.streams
 
 
-def test_messages_of_a_stream_keep_their_order_and_drain() -> None:
-    """Also small and empty ones behind a large one; whoever waits for the client to read hears of it."""
+def test_compressed_stream_messages_stay_in_order_and_trigger_on_drain() -> None:
+    """Small and empty messages must not overtake a large message."""
     bodies = [b"first", LARGE, b"", b"small", LARGE[:100_000]]
     router = EchoRouter()
     raw = opened(router)
@@ -67,7 +67,7 @@ def test_messages_of_a_stream_keep_their_order_and_drain() -> None:
     assert drained and call.pending == raw.connection.output.held == 0
 
 
-def test_a_client_that_hangs_up_is_not_compressed_for() -> None:
+def test_compression_stops_when_the_client_cancels() -> None:
     router = EchoRouter()
     router.rope_size = 10_000_000
     raw = opened(router)

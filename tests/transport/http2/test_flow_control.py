@@ -28,7 +28,7 @@ def test_a_reply_waits_for_the_stream_window() -> None:
     assert raw.answers(1)[-1][0] == "headers end"
 
 
-def test_a_window_made_negative_by_settings() -> None:
+def test_sending_waits_while_a_setting_makes_the_window_negative() -> None:
     raw = Raw()
     raw.feed(raw.open(1, headers(ECHO)))
     call = raw.connection.state.streams[1]
@@ -46,7 +46,7 @@ def test_a_window_made_negative_by_settings() -> None:
     assert sent_data(raw, 1) == message(b"x" * 1000) + message(b"y" * 10)
 
 
-def test_the_connection_window_is_shared_in_turn() -> None:
+def test_connection_window_is_shared_fairly_between_streams() -> None:
     raw = Raw()
     raw.feed(f.settings_frame({f.INITIAL_WINDOW_SIZE: 1 << 20}))
     for stream in (1, 3, 5):
@@ -64,7 +64,7 @@ def test_the_connection_window_is_shared_in_turn() -> None:
 
 
 def test_a_small_reply_does_not_wait_for_the_end_of_a_large_one() -> None:
-    """The window of the connection opens less than a slice at a time; each opening goes to the next in line."""
+    """The connection window opens by less than one slice at a time, and each increment goes to the next stream."""
     raw = Raw()
     raw.router.rope_size = 10_000_000
     raw.feed(f.settings_frame({f.INITIAL_WINDOW_SIZE: 1 << 30}), raw.call(1, fields=headers(ROPE)))
@@ -88,7 +88,7 @@ def test_peer_max_frame_size_is_respected_and_used() -> None:
     assert max(len(payload) for kind, payload in raw.answers(3) if kind == "data") == 40_000
 
 
-def test_drain_is_told_once_pending_is_low() -> None:
+def test_on_drain_is_called_when_pending_data_falls_below_the_low_water_mark() -> None:
     raw = Raw()
     raw.feed(raw.open(1, headers(ECHO)))
     call = raw.connection.state.streams[1]
@@ -103,7 +103,7 @@ def test_drain_is_told_once_pending_is_low() -> None:
     assert drained == [0]
 
 
-def test_a_handler_that_fails_when_drained_ends_its_call() -> None:
+def test_exception_in_on_drain_fails_the_call() -> None:
     errors: list[Exception] = []
     raw = Raw(on_error=errors.append)
     raw.feed(raw.open(1, headers(ECHO)))
@@ -118,7 +118,7 @@ def test_a_handler_that_fails_when_drained_ends_its_call() -> None:
     assert [type(error) for error in errors] == [IndexError]
 
 
-def test_nothing_is_pulled_while_the_transport_is_full() -> None:
+def test_rope_is_not_pulled_while_the_transport_is_full() -> None:
     raw = Raw()
     raw.router.rope_size = 2_000_000
     raw.feed(f.settings_frame({f.INITIAL_WINDOW_SIZE: 1 << 30}), f.window_frame(0, 1 << 30))
@@ -133,7 +133,7 @@ def test_nothing_is_pulled_while_the_transport_is_full() -> None:
     assert has_output(raw.connection)
 
 
-def test_ropes_nobody_reads_are_held_like_ready_answers() -> None:
+def test_unread_ropes_count_toward_the_memory_limit() -> None:
     raw = Raw(ConnectionSettings(max_held=1_000_000))
     raw.router.rope_size = 300_000
     for stream in range(1, 13, 2):
@@ -155,7 +155,7 @@ def test_window_updates_are_batched_at_half_a_window() -> None:
     assert updates == [(1, 60_000)]
 
 
-def test_more_than_the_stream_window_is_an_error_of_the_stream() -> None:
+def test_exceeding_the_stream_window_is_a_stream_error() -> None:
     raw = Raw(ConnectionSettings(stream_window=70_000))
     raw.feed(raw.open(1, headers(ECHO)), raw.open(3, headers(ECHO)))
     raw.connection.state.streams[1].received = 69_990
@@ -164,7 +164,7 @@ def test_more_than_the_stream_window_is_an_error_of_the_stream() -> None:
     assert 3 in raw.connection.state.streams and raw.goaway() is None
 
 
-def test_more_than_the_connection_window_is_an_error_of_the_connection() -> None:
+def test_exceeding_the_connection_window_is_a_connection_error() -> None:
     raw = Raw()
     raw.connection.state.window = 10
     raw.feed(raw.open(1, headers(ECHO)), f.frame(f.DATA, 0, 1, bytes(11)))
@@ -179,9 +179,8 @@ steps = st.lists(
 
 
 @given(steps)
-def test_never_more_than_the_windows_allow(script: list[tuple[str, int]]) -> None:
-    """A plain bookkeeper beside the connection: what was sent never exceeds what was granted, and once everything is
-    granted, everything arrives, in order."""
+def test_sent_data_never_exceeds_the_granted_windows(script: list[tuple[str, int]]) -> None:
+    """A reference model tracks the windows. After the windows are fully opened, all data must arrive in order."""
     raw = Raw()
     raw.feed(raw.open(1, headers(ECHO)))
     call = raw.connection.state.streams[1]

@@ -1,4 +1,4 @@
-"""Anything a client may send, cut anywhere, reordered, broken: never an exception, a hang or a wrong byte."""
+"""Split, reordered or corrupt client input never causes an exception, a hang or incorrect output."""
 
 from __future__ import annotations
 
@@ -51,7 +51,7 @@ def answers_to(pieces: list[bytes]) -> dict[int, list[tuple[int, bytes]]]:
     return said
 
 
-def test_cut_at_every_place() -> None:
+def test_responses_are_identical_when_the_input_is_split_at_any_offset() -> None:
     whole = conversation()
     expected = answers_to([whole])
     assert len(expected) == 7
@@ -109,7 +109,9 @@ def check(raw: Raw) -> None:
 
 @settings(max_examples=examples(200))
 @given(st.lists(any_frame(), max_size=25), st.lists(st.integers(0, 2000), max_size=5), st.booleans())
-def test_any_frames_in_any_order(frames: list[bytes], cuts: list[int], start_calls: bool) -> None:
+def test_random_frames_preserve_the_connection_invariants(
+    frames: list[bytes], cuts: list[int], start_calls: bool
+) -> None:
     raw = Raw()
     if start_calls:
         raw.feed(
@@ -139,8 +141,8 @@ actions = st.lists(
 
 @settings(max_examples=examples(200))
 @given(actions, st.integers(1, 40))
-def test_an_honest_client_is_never_surprised(script: list[tuple[str, bytes]], cut: int) -> None:
-    """The h2 package checks every frame we send; bytes travel in small pieces both ways."""
+def test_h2_client_accepts_every_response_to_random_requests(script: list[tuple[str, bytes]], cut: int) -> None:
+    """The h2 package validates every frame from the server. Data is delivered in small pieces in both directions."""
     peer = Honest()
     kinds = {"unary": UNARY, "echo": ECHO, "down": DOWN, "wait": WAIT, "rope": ROPE}
     sent: dict[int, bytes] = {}
@@ -174,7 +176,7 @@ def test_an_honest_client_is_never_surprised(script: list[tuple[str, bytes]], cu
     assert not peer.connection.state.closing
 
 
-def test_frames_we_send_parse() -> None:
+def test_server_starts_with_settings_and_window_update() -> None:
     raw = Raw(greet=False)
     data = raw.connection.take()
     assert [kind for kind, *_ in parse_frames(data if isinstance(data, bytes) else b"".join(data))] == [

@@ -1,4 +1,4 @@
-"""h2spec, all its cases: in full against an application with bodies, and against a gRPC router."""
+"""Runs all h2spec cases against a plain HTTP application and against a gRPC router."""
 
 from __future__ import annotations
 
@@ -55,7 +55,7 @@ def h2spec(port: str) -> tuple[str, set[str]]:
 
 
 @pytest.mark.parametrize("loop", ["uvloop", "asyncio"])
-def test_every_case_passes_and_none_is_skipped(loop: str) -> None:
+def test_every_h2spec_case_passes_and_none_is_skipped(loop: str) -> None:
     with serving("plain", loop) as port:
         summary, failed = h2spec(port)
     assert failed == set()
@@ -63,7 +63,7 @@ def test_every_case_passes_and_none_is_skipped(loop: str) -> None:
 
 
 @pytest.mark.all  # the same cases, with other answers above the connection
-def test_a_grpc_router_differs_only_where_it_answers_early() -> None:
+def test_grpc_router_fails_only_h2spec_cases_that_it_answers_early() -> None:
     with serving("grpc", "uvloop") as port:
         summary, failed = h2spec(port)
     assert failed <= ANSWERED_EARLY, summary

@@ -1,4 +1,4 @@
-"""HPACK against the library's own encoder and decoder."""
+"""The HPACK decoder is compared with the encoder and decoder of the hpack library."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ blocks = st.lists(st.lists(fields, max_size=8), max_size=12)
 
 
 @given(blocks, st.booleans(), st.lists(st.integers(0, 4096), max_size=12))
-def test_decodes_what_the_library_encodes(
+def test_headers_encoded_by_the_hpack_library_are_decoded(
     lists: list[list[tuple[bytes, bytes]]], huffman: bool, sizes: list[int]
 ) -> None:
     """Indexing, eviction, table size updates and Huffman coding, over many blocks of one connection."""
@@ -32,8 +32,8 @@ def test_decodes_what_the_library_encodes(
 
 
 @given(st.lists(st.binary(max_size=60), max_size=6))
-def test_agrees_with_the_library_about_any_bytes(data: list[bytes]) -> None:
-    """Both decode to the same fields, or both refuse."""
+def test_decoder_agrees_with_the_hpack_library_on_random_bytes(data: list[bytes]) -> None:
+    """Either both decoders return the same fields, or both reject the block."""
     ours, theirs = HeaderDecoder(), hpack.Decoder(max_header_list_size=1 << 30)
     for block in data:
         try:
@@ -70,7 +70,7 @@ def test_a_literal_timeout_is_kept_out_of_the_fields() -> None:
     assert decoder.timeout is None
 
 
-def test_list_size_counts_as_the_setting_does() -> None:
+def test_header_list_size_adds_32_bytes_per_field() -> None:
     assert list_size(((b"a", b"bc"), (b"d", b""))) == 3 + 32 + 1 + 32
 
 
@@ -88,7 +88,7 @@ def test_list_size_counts_as_the_setting_does() -> None:
         "cut value",
     ],
 )
-def test_broken_blocks(block: bytes) -> None:
+def test_malformed_header_block_is_a_compression_error(block: bytes) -> None:
     with pytest.raises(ConnectionFault) as caught:
         HeaderDecoder().decode(block)
     assert caught.value.code is ErrorCode.COMPRESSION_ERROR

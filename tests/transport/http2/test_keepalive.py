@@ -1,4 +1,4 @@
-"""PINGs by gRPC-Go's rules, and the graceful stop."""
+"""PING handling follows gRPC-Go's rules, and so does graceful shutdown."""
 
 from __future__ import annotations
 
@@ -22,22 +22,22 @@ def strikes(raw: Raw, times: list[float]) -> list[bool]:
     return alive
 
 
-def test_without_calls_the_fourth_ping_is_too_many() -> None:
-    """The first is free, the next three are strikes."""
+def test_fourth_ping_without_calls_gets_goaway() -> None:
+    """The first PING is free, and the next three count as strikes."""
     raw = Raw()
     assert strikes(raw, [10.0, 20.0, 30.0, 40.0]) == [True, True, True, False]
     assert raw.goaway() == CALM
     assert raw.sent.count(PONG) == 4
 
 
-def test_with_a_call_pings_may_come_every_min_time() -> None:
+def test_pings_at_min_time_are_allowed_while_a_call_is_open() -> None:
     raw = Raw()
     raw.feed(raw.call(1, fields=headers(WAIT)))
     assert all(strikes(raw, [5.0 * number for number in range(1, 30)]))
     assert strikes(raw, [146.0, 147.0, 148.0]) == [True, True, False]
 
 
-def test_whatever_the_server_sends_forgives() -> None:
+def test_data_from_the_server_resets_the_ping_strikes() -> None:
     raw = Raw()
     raw.feed(raw.open(1, headers(ECHO)))
     for number in range(50):
@@ -53,14 +53,14 @@ def waiting_with_a_ping() -> Raw:
     return raw
 
 
-def test_the_answer_to_a_ping_shares_the_way_of_a_reply() -> None:
+def test_ping_ack_is_sent_together_with_the_pending_response() -> None:
     raw = waiting_with_a_ping()
     raw.router.waiting[0].reply(b"done")
     assert [kind for kind, *_ in raw.take()] == [f.PING, f.HEADERS, f.DATA, f.HEADERS]
     assert raw.sent[0] == PONG
 
 
-def test_the_answer_to_a_ping_does_not_wait_long() -> None:
+def test_delayed_ping_ack_is_sent_after_a_short_timeout() -> None:
     raw = waiting_with_a_ping()
     assert raw.connection.state.wake_at == ACK_PATIENCE
     raw.connection.tick(ACK_PATIENCE / 2)
@@ -72,12 +72,12 @@ def test_the_answer_to_a_ping_does_not_wait_long() -> None:
     assert raw.connection.state.wake_at == 7200.0
 
 
-def test_the_end_of_the_call_ends_the_wait() -> None:
+def test_delayed_ping_ack_is_sent_when_the_call_is_canceled() -> None:
     raw = waiting_with_a_ping()
     assert raw.feed(f.reset_frame(1, f.ErrorCode.CANCEL)) == [PONG]
 
 
-def test_a_ping_beside_a_stream_is_answered_at_once() -> None:
+def test_ping_is_acknowledged_immediately_while_a_streaming_call_is_open() -> None:
     raw = Raw()
     raw.feed(raw.call(1, fields=headers(WAIT)))
     assert raw.feed(raw.open(3, headers(ECHO)), PING) == [PONG]
@@ -88,7 +88,7 @@ def test_the_policy_may_permit_pings_without_calls() -> None:
     assert all(strikes(raw, [1.0 * number for number in range(1, 30)]))
 
 
-def test_a_silent_peer_is_pinged_and_given_up() -> None:
+def test_silent_peer_is_pinged_and_then_disconnected() -> None:
     raw = Raw()
     assert raw.connection.state.wake_at == 7200.0
     raw.connection.tick(7200.0)
@@ -117,7 +117,7 @@ def goaways(raw: Raw) -> list[tuple[int, int, bytes]]:
     return [(unpack(p)[0], unpack(p, 4)[0], p[8:]) for kind, _, _, p in raw.sent if kind == f.GOAWAY]
 
 
-def test_graceful_stop_in_two_steps() -> None:
+def test_graceful_stop_sends_two_goaways_and_finishes_open_calls() -> None:
     raw = Raw()
     raw.feed(raw.call(1, fields=headers(WAIT)))
     raw.connection.shut_down(1.0)
@@ -139,7 +139,7 @@ def test_graceful_stop_in_two_steps() -> None:
     assert [kind for kind, _ in raw.answers(3)] == ["headers", "data", "headers end"]
 
 
-def test_a_client_that_does_not_answer_is_given_five_seconds() -> None:
+def test_graceful_stop_waits_five_seconds_for_the_ping_ack() -> None:
     raw = Raw()
     raw.connection.shut_down(1.0)
     assert raw.connection.state.wake_at == 6.0
@@ -150,8 +150,8 @@ def test_a_client_that_does_not_answer_is_given_five_seconds() -> None:
 
 @pytest.mark.parametrize("increment", [0, 33, 1 << 20, f.MAX_WINDOW])
 @pytest.mark.parametrize("answered", [False, True])
-def test_a_probe_of_the_bandwidth_is_a_window_update_and_a_ping(increment: int, answered: bool) -> None:
-    """Go's client sends the two in one piece behind each answer, which takes a shorter way than frame by frame."""
+def test_bandwidth_probe_fast_path_matches_frame_by_frame_parsing(increment: int, answered: bool) -> None:
+    """After each response, Go's client sends a WINDOW_UPDATE and a PING in one write, which uses a fast path."""
     probe = f.window_frame(0, increment) + PING
 
     def heard(*pieces: bytes) -> tuple[object, ...]:

@@ -1,4 +1,4 @@
-"""A limit costs the call that breaks it; the connection ends for what no honest client does (test_attacks.py)."""
+"""Exceeding a limit fails only the request. Only abusive behavior closes the connection (test_attacks.py)."""
 
 from __future__ import annotations
 
@@ -29,8 +29,8 @@ def opener(raw: Raw, path: bytes) -> Callable[[int], bytes]:
 
 
 @pytest.mark.parametrize("path", [WAIT, ECHO])
-def test_any_number_of_streams_that_were_open_may_end_at_once(path: bytes) -> None:
-    """Watches of an application that closes, or calls given up because the disk stalls."""
+def test_resetting_many_long_lived_streams_together_keeps_the_connection(path: bytes) -> None:
+    """This happens when an application closes its watches, or cancels requests because the disk has stalled."""
     raw = Raw()
     raw.feed(f.window_frame(0, 1 << 24))
     opened = opener(raw, path)
@@ -44,7 +44,7 @@ def test_any_number_of_streams_that_were_open_may_end_at_once(path: bytes) -> No
     assert raw.answers(streams[-1] + 2)[1] == ("data", message(b"still here"))
 
 
-def test_streams_reset_in_the_read_behind_their_opening_are_rapid_too() -> None:
+def test_resets_in_the_read_after_the_stream_opened_count_as_rapid_resets() -> None:
     raw = Raw()
     opened = opener(raw, WAIT)
     stream = 1
@@ -64,8 +64,8 @@ def literal(name: bytes, value: bytes, size: int, huffman: bool) -> bytes:
 
 
 @pytest.mark.parametrize("size", [80_000, 1_600_000])
-def test_large_headers_are_taken(size: int) -> None:
-    """Plain, and Huffman-coded: eight times "0" are forty bits, none of them set."""
+def test_large_plain_and_huffman_coded_headers_are_accepted(size: int) -> None:
+    """The Huffman code of eight "0" characters is forty zero bits."""
     raw = Raw()
     plain, coded = b"0" * size, bytes(size * 5 // 8)
     for stream, value in ((1, plain), (3, coded)):
@@ -75,8 +75,8 @@ def test_large_headers_are_taken(size: int) -> None:
     assert [call.metadata.get(b"authorization") for call in raw.router.waiting] == [plain, plain]
 
 
-def test_headers_of_16_mib_are_the_limit_and_cost_their_call() -> None:
-    """As in gRPC-Go, which does not say so in its SETTINGS either."""
+def test_headers_over_16_mib_reset_only_their_stream() -> None:
+    """gRPC-Go has the same limit, and also does not advertise the limit in its SETTINGS."""
     raw = Raw(greet=False)
     raw.feed(f.PREFACE + f.settings_frame({}))
     assert f.MAX_HEADER_LIST_SIZE not in dict(f.SETTING.iter_unpack(raw.sent[0][3]))
@@ -89,7 +89,7 @@ def test_headers_of_16_mib_are_the_limit_and_cost_their_call() -> None:
     assert raw.answers(5)[1] == ("data", message(b"still here"))
 
 
-def test_calls_with_large_headers_are_refused_when_they_hold_too_much() -> None:
+def test_calls_with_large_headers_are_refused_at_the_memory_limit() -> None:
     raw = Raw(ConnectionSettings(max_held=1_000_000))
     large = headers(WAIT, (b"x-large", b"v" * 300_000))
     for stream in (1, 3, 5, 7):
@@ -103,8 +103,8 @@ def test_calls_with_large_headers_are_refused_when_they_hold_too_much() -> None:
     assert raw.answers(9) == []
 
 
-def test_many_streams_above_the_limit_are_refused_one_by_one() -> None:
-    """A client that has not read the SETTINGS yet, or whose answers nobody fetches."""
+def test_many_streams_above_the_limit_do_not_close_the_connection() -> None:
+    """The client may not have read the SETTINGS or its responses yet."""
     raw = Raw(ConnectionSettings(max_concurrent_streams=1))
     raw.feed(raw.call(1, fields=headers(WAIT)))
     opened = opener(raw, WAIT)
@@ -121,7 +121,7 @@ values = st.binary(max_size=9) | st.sampled_from([b"v" * 20, b"\xff" * 200, b"w"
     st.booleans(),
     st.lists(st.integers(0, 300), min_size=1, max_size=40),
 )
-def test_a_block_means_the_same_however_it_is_cut(
+def test_header_block_decodes_identically_when_split_at_any_offsets(
     fields: list[tuple[bytes, bytes]], huffman: bool, cuts: list[int]
 ) -> None:
     block = hpack.Encoder().encode(fields, huffman=huffman)

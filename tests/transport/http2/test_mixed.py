@@ -97,7 +97,7 @@ class Pair:
 GRPC = ("content-type", "application/grpc")
 
 
-def test_both_on_one_connection() -> None:
+def test_http_and_grpc_requests_share_one_connection() -> None:
     pair = Pair()
     assert pair.answer(pair.ask("/x")) == (200, b"", True)
     called = pair.ask(UNARY.decode(), GRPC, ("te", "trailers"), method="POST", body=message(b"hello")[-10:])
@@ -109,7 +109,7 @@ def test_both_on_one_connection() -> None:
 
 
 @pytest.mark.parametrize("path", ["/empty", "/trailers", "/reset", "/large"])
-def test_ends_of_answers(path: str) -> None:
+def test_http_response_can_be_empty_large_reset_or_have_trailers(path: str) -> None:
     pair = Pair()
     stream = pair.ask(path, method="POST", body=b"0123456789")
     if path == "/empty":
@@ -124,7 +124,7 @@ def test_ends_of_answers(path: str) -> None:
     assert not pair.server.state.streams
 
 
-def test_large_bodies_are_let_in_and_counted() -> None:
+def test_large_request_body_is_accepted_and_counted_as_held_memory() -> None:
     pair = Pair()
     body = bytes(3_000_000)
     stream = pair.client.get_next_available_stream_id()
@@ -143,8 +143,8 @@ def test_large_bodies_are_let_in_and_counted() -> None:
     assert pair.sites[0].heard == body and pair.server.output.held == 0
 
 
-def test_many_bodies_together_are_bounded() -> None:
-    """Each may be large, and a client may have any number of streams."""
+def test_total_memory_of_many_request_bodies_is_bounded() -> None:
+    """Each body may be large, and a client may open any number of streams."""
     pair = Pair(ConnectionSettings(max_held=1_000_000))
     refused = 0
     for _ in range(200):
@@ -157,7 +157,7 @@ def test_many_bodies_together_are_bounded() -> None:
     assert refused > 100 and pair.server.output.held < 1_100_000
 
 
-def test_a_client_that_resets_is_gone() -> None:
+def test_client_reset_notifies_the_http_handler_and_late_writes_are_ignored() -> None:
     pair = Pair()
     stream = pair.ask("/never", ("grpc-timeout", "1n"))
     assert not pair.sites[0].lost
@@ -169,7 +169,7 @@ def test_a_client_that_resets_is_gone() -> None:
     assert not pair.server.state.closing
 
 
-def test_a_wrong_length_is_an_error_here_too() -> None:
+def test_content_length_mismatch_resets_a_plain_http_stream() -> None:
     pair = Pair()
     pair.ask("/x", ("content-length", "3"), method="POST", body=b"12")
     assert any(isinstance(event, h2.events.StreamReset) for event in pair.events)

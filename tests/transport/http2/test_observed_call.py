@@ -1,4 +1,4 @@
-"""Whose calls are watched, and that each way out of a call is heard, once: of calls over HTTP/2 and of JSON ones."""
+"""The observer is notified exactly once of each outcome of an observed HTTP/2 or JSON gateway call."""
 
 from __future__ import annotations
 
@@ -44,14 +44,14 @@ class Watched:
     "path, end",
     [(UNARY, (0, 5, b"hello")), (ROPE, (0, 1000, None)), (DOWN, (0, -1, None)), (ECHO, (0, -1, None))],
 )
-def test_an_answer_is_heard_with_its_size(path: bytes, end: tuple[int, int, bytes | None]) -> None:
+def test_successful_response_is_observed_with_its_size(path: bytes, end: tuple[int, int, bytes | None]) -> None:
     watched = Watched(path)
     watched.raw.feed(watched.raw.call(1, b"hello", headers(path)))
     assert watched.ends == [(0.0, *end)]
 
 
 @pytest.mark.parametrize("code", [5, 1])
-def test_so_is_a_refusal_and_a_client_that_goes_away(code: int) -> None:
+def test_failure_and_client_cancel_are_observed_once(code: int) -> None:
     watched = Watched(WAIT)
     call = watched.waiting()
     watched.clock.now = 12.5
@@ -75,7 +75,7 @@ def test_so_is_a_refusal_and_a_client_that_goes_away(code: int) -> None:
         (lambda call: call.expire(), (4, -1, None)),
     ],
 )
-def test_every_way_out_of_a_json_call(leave: Any, end: tuple[int, int, bytes | None]) -> None:
+def test_every_outcome_of_a_json_call_is_observed_once(leave: Any, end: tuple[int, int, bytes | None]) -> None:
     watched = Watched()
     answerer: Any = SimpleNamespace(
         message=lambda size, pieces: None, end=lambda: None, fail=lambda code, text, by_service: None
@@ -87,7 +87,7 @@ def test_every_way_out_of_a_json_call(leave: Any, end: tuple[int, int, bytes | N
     assert watched.ends == [(2.0, *end)]
 
 
-def test_only_slow_reads_are_watched() -> None:
+def test_only_slow_reads_are_observed() -> None:
     watched = Watched()
     call = watched.waiting()
     watched.observer.counted(call, "r", 3, 0.2)

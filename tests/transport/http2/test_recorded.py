@@ -1,8 +1,9 @@
-"""What official etcd 3.7.1 says to odd requests, recorded, against what a Connection says.
+"""A Connection's responses to unusual requests are compared with responses recorded from etcd 3.7.1.
 
-``pytest --rewrite tests/transport/http2/test_recorded.py`` records anew from the official binary (``make peers``).
-Handlers stand in for etcd's.  Deadlines are not among the requests: official etcd answers them with a status or with
-RST_STREAM, whichever of two timers is first.  An empty Range is refused, a Snapshot sends something, a Watch is silent.
+``pytest --rewrite tests/transport/http2/test_recorded.py`` records them again from the etcd binary (``make peers``).
+Stub handlers replace etcd's handlers: an empty Range is rejected, a Snapshot sends data, and a Watch is silent.
+Deadlines are not tested, because etcd responds with either a status or RST_STREAM, depending on which of two timers
+fires first.
 """
 
 from __future__ import annotations
@@ -178,8 +179,8 @@ def official(directory: Path) -> Iterator[int]:
             process.kill()
 
 
-def test_record(rewrite: bool, tmp_path: Path) -> None:
-    """Records when asked to; otherwise the record must name exactly the requests of this file."""
+def test_recording_covers_exactly_the_requests_in_this_file(rewrite: bool, tmp_path: Path) -> None:
+    """With --rewrite, this test first records the responses again."""
     if rewrite:
         RECORDED.parent.mkdir(exist_ok=True)
         with official(tmp_path / "etcd") as port:
@@ -189,7 +190,7 @@ def test_record(rewrite: bool, tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("request_", REQUESTS, ids=lambda request: request.name)
-def test_answers_as_official_etcd(request_: Request) -> None:
+def test_response_matches_the_recorded_etcd_response(request_: Request) -> None:
     router = StandIn()
     said = in_memory(lambda: Connection(router, now=0.0, peer="x"), request_)
     assert said == recorded()[request_.name]

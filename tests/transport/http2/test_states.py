@@ -1,4 +1,4 @@
-"""The stream table, whole: every state × every frame, on a live connection."""
+"""Every combination of stream state and frame is tested on a live connection."""
 
 from __future__ import annotations
 
@@ -48,7 +48,7 @@ def received(raw: Raw, stream: int, given: StreamInput) -> bytes:
 
 @pytest.mark.parametrize("given", StreamInput)
 @pytest.mark.parametrize("state", StreamState)
-def test_a_live_stream_follows_the_table(state: StreamState, given: StreamInput) -> None:
+def test_stream_follows_the_state_transition_table(state: StreamState, given: StreamInput) -> None:
     raw, stream = in_state(state)
     outcome = TABLE[state, given]
     raw.feed(received(raw, stream, given))
@@ -81,7 +81,7 @@ def test_trailers_end_a_server_streaming_request() -> None:
     assert [kind for kind, _ in raw.answers(1)] == ["headers", "data", "headers end"]
 
 
-def test_frames_after_a_reset_of_ours_are_forgiven_and_their_bytes_given_back() -> None:
+def test_data_after_a_server_reset_is_ignored_but_replenishes_the_window() -> None:
     raw = Raw()
     raw.feed(raw.open(1, headers(b"/no/Such")))
     size = f.MIN_MAX_FRAME

@@ -1,4 +1,4 @@
-"""Client URLs as Go understands them."""
+"""Client URLs are parsed and bound as in Go."""
 
 from __future__ import annotations
 
@@ -20,20 +20,20 @@ from pyetcd.transport.net.protocol_detection import detect_protocol
         ("http://:2379", Address("http", "", 2379)),
     ],
 )
-def test_good_urls(url: str, address: Address) -> None:
+def test_valid_url_is_parsed(url: str, address: Address) -> None:
     assert parse_url(url) == address
 
 
 @pytest.mark.parametrize(
     "url", ["localhost:2379", "ftp://h:1", "http://h", "http://h:1/path", "http://h:x", "http://u@h:1"]
 )
-def test_bad_urls(url: str) -> None:
+def test_invalid_url_is_rejected(url: str) -> None:
     with pytest.raises(ValueError):
         parse_url(url)
 
 
 @pytest.mark.parametrize("host", ["", "0.0.0.0", "::"])
-def test_an_unspecified_address_is_both_families(host: str) -> None:
+def test_unspecified_address_listens_on_ipv4_and_ipv6(host: str) -> None:
     listening = bind(Address("http", host, 0))
     with listening:
         port = listening.getsockname()[1]
@@ -47,12 +47,12 @@ def test_localhost_prefers_ipv4() -> None:
         assert listening.family == socket.AF_INET
 
 
-def test_a_taken_port_is_an_error() -> None:
+def test_binding_a_port_in_use_fails() -> None:
     with bind(Address("http", "127.0.0.1", 0)) as first, pytest.raises(OSError):
         bind(Address("http", "127.0.0.1", first.getsockname()[1]))
 
 
-def test_a_port_may_be_shared_when_both_say_so() -> None:
+def test_port_can_be_shared_only_if_both_sockets_enable_reuse() -> None:
     with bind(Address("http", "127.0.0.1", 0), True) as first:
         taken = Address("http", "127.0.0.1", first.getsockname()[1])
         bind(taken, True).close()
@@ -60,14 +60,14 @@ def test_a_port_may_be_shared_when_both_say_so() -> None:
             bind(taken)
 
 
-def test_peers_as_grpc_prints_them() -> None:
+def test_peer_addresses_are_formatted_as_in_grpc() -> None:
     assert printed(("127.0.0.1", 4711)) == "127.0.0.1:4711"
     assert printed(("::1", 4711, 0, 0)) == "[::1]:4711"
     assert printed(("::ffff:10.0.0.1", 4711, 0, 0)) == "10.0.0.1:4711"
     assert printed("") == "@"
 
 
-def test_what_first_bytes_say() -> None:
+def test_protocol_is_detected_from_the_first_bytes() -> None:
     for cut in range(len(PREFACE)):
         assert detect_protocol(PREFACE[:cut]) is None
     assert detect_protocol(PREFACE) == detect_protocol(PREFACE + b"more") == "grpc"
@@ -81,8 +81,8 @@ def test_what_first_bytes_say() -> None:
     assert detect_protocol(b"GET /" + b"x" * 4100 + b" HTTP/1.1\r\n") == "neither"
 
 
-def test_an_address_may_be_taken_before_clients_are() -> None:
-    """And another socket that has done the same is told when it comes to listen."""
+def test_address_can_be_bound_before_listening() -> None:
+    """A second socket that is bound in the same way fails when it starts to listen."""
     with bind(Address("http", "127.0.0.1", 0), listen=False) as first:
         where = first.getsockname()
         with pytest.raises(ConnectionRefusedError):

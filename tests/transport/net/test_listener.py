@@ -77,11 +77,11 @@ def read_until_closed(connection: socket.socket) -> bytes:
     return received
 
 
-def test_localhost_is_its_first_ipv4_address(server: Server) -> None:
+def test_localhost_binds_to_its_first_ipv4_address(server: Server) -> None:
     assert server.name.startswith("127.0.0.1:")
 
 
-def test_grpc_and_http_on_one_port(server: Server, channel: grpc.Channel) -> None:
+def test_grpc_and_http_are_served_on_one_port(server: Server, channel: grpc.Channel) -> None:
     assert channel.unary_unary(UNARY.decode())(b"hello", timeout=60) == b"hello"
     assert list(channel.unary_stream(DOWN.decode())(b"down", timeout=60)) == [b"down"] * 3
     bodies = [b"a", b"b" * 200_000, b""]
@@ -94,7 +94,7 @@ def test_grpc_and_http_on_one_port(server: Server, channel: grpc.Channel) -> Non
     assert server.open() == (1, 1, 2)
 
 
-def test_a_preface_in_pieces(server: Server) -> None:
+def test_preface_sent_byte_by_byte_is_accepted(server: Server) -> None:
     raw = Raw(greet=False)
     request = f.PREFACE + f.settings_frame({}) + raw.call(1, b"slow")
     with server.connect() as connection:
@@ -110,7 +110,7 @@ def test_a_preface_in_pieces(server: Server) -> None:
 @pytest.mark.parametrize(
     "greeting", [b"INVALID CONNECTION PREFACE\r\n\r\n", b"\x16\x03\x01" + bytes(4096), b"x" * 5000]
 )
-def test_anything_else_is_closed_without_a_word(server: Server, greeting: bytes) -> None:
+def test_unknown_protocol_is_closed_without_a_response(server: Server, greeting: bytes) -> None:
     with server.connect() as connection:
         connection.sendall(greeting)
         with suppress(ConnectionResetError):
@@ -118,7 +118,7 @@ def test_anything_else_is_closed_without_a_word(server: Server, greeting: bytes)
 
 
 def test_a_large_body_is_streamed_and_does_not_block_others(server: Server, channel: grpc.Channel) -> None:
-    """Small calls are answered while it is under way: its client takes a million bytes for each of them."""
+    """The client allows one million bytes of the large response for each small request that it makes."""
     assert len(channel.unary_unary(ROPE.decode())(b"", timeout=60)) == 50_000_000
     raw, million = Raw(greet=False), 1_000_000
     with server.connect() as connection, connection.makefile("rb") as frames:
@@ -138,7 +138,7 @@ def next_ended(frames: BinaryIO) -> int:
             return int(stream)
 
 
-def test_http_push_producers_are_held_back(server: Server) -> None:
+def test_large_http_response_arrives_intact_for_a_slow_reader(server: Server) -> None:
     page = http.client.HTTPConnection("127.0.0.1", server.port, timeout=60)
     page.request("GET", "/large")
     time.sleep(0.2)
@@ -170,8 +170,8 @@ def test_a_connection_error_reaches_the_client(server: Server) -> None:
     assert kind == f.GOAWAY and f.U32.unpack_from(payload, 4)[0] == f.ErrorCode.PROTOCOL_ERROR
 
 
-def test_deadlines_fire(server: Server) -> None:
-    """The server's own clock: this client has none."""
+def test_server_enforces_the_grpc_timeout(server: Server) -> None:
+    """This client has no timer, so the deadline must come from the server."""
     raw = Raw(greet=False)
     with server.connect() as connection:
         request = raw.call(1, fields=headers(WAIT, (b"grpc-timeout", b"200m")))
@@ -183,8 +183,10 @@ def test_deadlines_fire(server: Server) -> None:
         assert time.monotonic() - begin > 0.15
 
 
-def test_graceful_stop(server: Server, channel: grpc.Channel) -> None:
-    """A running call ends well, then the server is gone; new connections are refused at once."""
+def test_graceful_stop_finishes_running_calls_and_closes_idle_connections(
+    server: Server, channel: grpc.Channel
+) -> None:
+    """The server exits after the running call has finished."""
     stream = channel.stream_stream(ECHO.decode())
     with server.connect() as idle:
         requests: queue.Queue[bytes | None] = queue.Queue()
@@ -202,8 +204,8 @@ def test_graceful_stop(server: Server, channel: grpc.Channel) -> None:
     assert server.process.wait(20) == 0
 
 
-def test_a_stop_does_not_wait_for_connections_that_are_kept(server: Server) -> None:
-    """As clients and other members keep them between two requests."""
+def test_stop_does_not_wait_for_idle_keep_alive_connections(server: Server) -> None:
+    """Clients and peers keep such connections open between requests."""
     with server.connect() as connection:
         connection.sendall(b"GET / HTTP/1.1\r\nHost: x\r\n\r\n")
         assert connection.recv(1000)
@@ -211,7 +213,7 @@ def test_a_stop_does_not_wait_for_connections_that_are_kept(server: Server) -> N
         assert server.line() == "stopped"
 
 
-def test_a_stop_has_a_limit(server: Server, channel: grpc.Channel) -> None:
+def test_stop_fails_running_calls_after_the_grace_period(server: Server, channel: grpc.Channel) -> None:
     waiting = channel.unary_unary(WAIT.decode()).future(b"", timeout=30)
     assert channel.unary_unary(UNARY.decode())(b"x", timeout=60) == b"x"
     server.tell("stop 0.3")
@@ -226,8 +228,7 @@ def test_http_connections_close_when_asked(server: Server) -> None:
             assert read_until_closed(connection).endswith(b"over HTTP/1.1\n")
 
 
-def test_ten_megabytes_and_close(server: Server) -> None:
-    """What is buffered when the connection is told to close still arrives."""
+def test_buffered_response_is_fully_sent_before_the_connection_closes(server: Server) -> None:
     with server.connect() as connection:
         connection.sendall(b"GET /large HTTP/1.0\r\n\r\n")
         time.sleep(0.3)

@@ -1,4 +1,4 @@
-"""Lookups of names: those that a silent server is asked for hold up nobody else."""
+"""DNS lookups that get no response do not delay other lookups."""
 
 from __future__ import annotations
 
@@ -42,8 +42,8 @@ def names(monkeypatch: pytest.MonkeyPatch) -> SilentServer:
 
 
 @KINDS
-def test_silent_names_hold_up_no_other(kind: Kind, names: SilentServer) -> None:
-    """Each is asked for once, however many connections wait; of several addresses the first that answers is taken."""
+def test_unanswered_lookups_do_not_delay_other_connections(kind: Kind, names: SilentServer) -> None:
+    """Each name is looked up once, however many connections wait. The first address that responds is used."""
 
     async def scene(reactor: LoopReactor) -> None:
         port = reactor.listenTCP(0, Factory.forProtocol(Protocol), interface="127.0.0.1")

@@ -1,4 +1,4 @@
-"""How long a connection may take to show what it speaks."""
+"""The timeout for detecting the protocol of a connection."""
 
 from __future__ import annotations
 
@@ -18,8 +18,8 @@ class Wire(StringTransport):
         return socket.socket(socket.AF_UNIX)
 
 
-def test_whoever_does_not_show_what_he_speaks_has_limited_time() -> None:
-    """CVE-2026-56853: also somebody who goes on sending, a byte now and then."""
+def test_connection_is_closed_when_protocol_detection_times_out() -> None:
+    """CVE-2026-56853: the timeout also applies to a client that keeps sending single bytes."""
     clock, transport = Clock(), Wire()
     detector = ProtocolDetector(Port(Turns(clock), None, None, ""))
     detector.makeConnection(transport)

@@ -1,4 +1,4 @@
-"""Our reactor is one of Twisted's kind: its timers, ports and connections, on both loops."""
+"""The timers, ports and connections of LoopReactor behave as in a Twisted reactor, on both event loops."""
 
 from __future__ import annotations
 
@@ -50,7 +50,7 @@ class Hearing(Protocol):
 
 
 @KINDS
-def test_it_is_what_twisted_asks_of_a_reactor(kind: Kind) -> None:
+def test_reactor_implements_the_twisted_interfaces(kind: Kind) -> None:
     async def scene(reactor: LoopReactor) -> None:
         for interface in (IReactorTime, IReactorTCP, IReactorSocket):
             verifyObject(interface, reactor)
@@ -60,7 +60,7 @@ def test_it_is_what_twisted_asks_of_a_reactor(kind: Kind) -> None:
 
 
 @KINDS
-def test_timers_run_in_order_are_moved_and_complain_as_twisteds(kind: Kind) -> None:
+def test_timers_run_in_order_and_support_reset_and_cancel_as_in_twisted(kind: Kind) -> None:
     async def scene(reactor: LoopReactor) -> None:
         said: list[str] = []
         late = reactor.callLater(0.02, said.append, "late")
@@ -82,7 +82,7 @@ def test_timers_run_in_order_are_moved_and_complain_as_twisteds(kind: Kind) -> N
 
 @KINDS
 @pytest.mark.parametrize("family", ["tcp", "unix"])
-def test_bytes_go_there_and_back_by_endpoints(kind: Kind, family: str, tmp_path: Path) -> None:
+def test_data_is_echoed_through_twisted_endpoints(kind: Kind, family: str, tmp_path: Path) -> None:
     sent = bytes(range(256)) * 4000
 
     async def scene(reactor: LoopReactor) -> None:
@@ -105,7 +105,7 @@ def test_bytes_go_there_and_back_by_endpoints(kind: Kind, family: str, tmp_path:
 
 
 @KINDS
-def test_a_connection_that_cannot_be_is_twisteds_error_with_the_systems_behind_it(kind: Kind) -> None:
+def test_failed_listen_and_connect_raise_twisted_errors(kind: Kind) -> None:
     async def scene(reactor: LoopReactor) -> None:
         with socket.create_server(("127.0.0.1", 0)) as taken:
             port = taken.getsockname()[1]
@@ -124,7 +124,7 @@ def test_a_connection_that_cannot_be_is_twisteds_error_with_the_systems_behind_i
 
 
 @KINDS
-def test_twisteds_web_server_runs_on_it(kind: Kind) -> None:
+def test_twisted_web_server_runs_on_the_reactor(kind: Kind) -> None:
     async def scene(reactor: LoopReactor) -> bytearray:
         port = reactor.listenTCP(0, page_site(reactor), interface="127.0.0.1")
         client = await TCP4ClientEndpoint(reactor, "127.0.0.1", port.getHost().port).connect(
@@ -139,8 +139,8 @@ def test_twisteds_web_server_runs_on_it(kind: Kind) -> None:
     assert run(scene, kind) == bytes(160 * 65536)
 
 
-def test_the_reactor_of_the_process_stays_free() -> None:
-    """A program may have one of its own, and any number of ours beside it."""
+def test_global_twisted_reactor_is_not_installed() -> None:
+    """An application can run its own reactor alongside any number of LoopReactor instances."""
     script = """
 import sys
 from twisted.python import threadable

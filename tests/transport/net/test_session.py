@@ -1,4 +1,4 @@
-"""A gRPC connection on any of Twisted's transports."""
+"""A gRPC connection works on any Twisted transport."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ class Wire(StringTransport):
         self.ended += 1
 
 
-def test_a_connection_that_is_lost_in_the_turn_of_its_end_is_not_ended_again() -> None:
+def test_connection_lost_while_closing_is_not_closed_again() -> None:
     for lost, ended in ((False, 1), (True, 0)):
         clock, wire = Clock(), Wire()
         session = Session(Connections(Turns(clock)), "me:1", partial(Connection, EchoRouter()))

@@ -1,4 +1,4 @@
-"""Connections of clients that read slowly, or not at all for a while."""
+"""Connections of clients that read slowly or stop reading for a while."""
 
 from __future__ import annotations
 
@@ -13,8 +13,8 @@ from pyetcd.transport.net.address import tune
 
 @pytest.mark.skipif(sys.platform != "linux", reason="other systems have no TCP_USER_TIMEOUT")
 @pytest.mark.parametrize(("given", "kept"), [((), 0), ((5.0,), 5000)])
-def test_only_who_asks_for_it_gets_a_limit(given: Any, kept: int) -> None:
-    """Linux counts a closed window as unacknowledged: a client that reads nothing for so long would be reset."""
+def test_tcp_user_timeout_is_set_only_when_requested(given: Any, kept: int) -> None:
+    """Linux counts a closed window as unacknowledged data, so the timeout would reset a client that stops reading."""
     with socket.create_server(("127.0.0.1", 0)) as port, socket.create_connection(port.getsockname()) as connected:
         tune(connected, *given)
         assert connected.getsockopt(socket.IPPROTO_TCP, socket.TCP_USER_TIMEOUT) == kept

@@ -1,4 +1,4 @@
-"""How the reactor's transport reads: in pieces, with turns in between, and not while its protocol wants nothing."""
+"""The reactor's transport delivers data in chunks, yields between chunks, and stops while the protocol is paused."""
 
 from __future__ import annotations
 
@@ -71,7 +71,7 @@ def connection(monkeypatch: pytest.MonkeyPatch) -> Iterator[Connection]:
     return Connection(Reader())  # type: ignore[return-value]
 
 
-def test_others_have_their_turn_between_the_pieces_of_a_large_read(connection: Connection) -> None:
+def test_large_read_is_delivered_in_chunks_over_several_iterations(connection: Connection) -> None:
     connection.transport.data_received(SENT)
     read = [len(connection.reader.got)]
     while connection.turns:
@@ -82,7 +82,7 @@ def test_others_have_their_turn_between_the_pieces_of_a_large_read(connection: C
     assert connection.below.said == ["pause_reading", "resume_reading"]
 
 
-def test_pieces_that_are_quickly_read_grow() -> None:
+def test_chunk_size_stays_within_the_maximum_for_a_fast_reader() -> None:
     connection = Connection(Reader())
     connection.transport.data_received(SENT)
     while connection.turns:
@@ -91,7 +91,7 @@ def test_pieces_that_are_quickly_read_grow() -> None:
     assert max(map(len, connection.reader.got)) <= LARGEST_PIECE
 
 
-def test_nothing_is_read_while_the_protocol_holds_it_back(connection: Connection) -> None:
+def test_no_data_is_delivered_while_reading_is_paused(connection: Connection) -> None:
     connection.transport.pauseProducing()
     connection.transport.data_received(b"one")  # uvloop begins to read behind connection_made in any case
     connection.transport.data_received(b"two")
@@ -102,7 +102,7 @@ def test_nothing_is_read_while_the_protocol_holds_it_back(connection: Connection
     assert connection.reader.got == [b"onetwo"] and connection.below.said[-1] == "resume_reading"
 
 
-def test_the_end_is_told_behind_the_last_byte(connection: Connection) -> None:
+def test_eof_is_delivered_after_the_last_byte(connection: Connection) -> None:
     connection.transport.data_received(SENT)
     assert connection.transport.eof_received(), "the connection stays: there may be something to answer"
     assert not connection.reader.ended
@@ -112,13 +112,13 @@ def test_the_end_is_told_behind_the_last_byte(connection: Connection) -> None:
     assert "close" not in connection.below.said
 
 
-def test_a_protocol_that_knows_no_half_closed_connection_is_closed() -> None:
+def test_eof_closes_the_connection_if_the_protocol_does_not_support_half_close() -> None:
     connection = Connection(Protocol())
     connection.transport.eof_received()
     assert connection.below.said == ["close"]
 
 
-def test_a_producer_may_finish_before_the_connection_closes() -> None:
+def test_close_waits_until_the_producer_is_unregistered() -> None:
     connection = Connection(Reader())
     connection.transport.registerProducer(object(), True)
     connection.transport.loseConnection()
@@ -127,7 +127,7 @@ def test_a_producer_may_finish_before_the_connection_closes() -> None:
     assert connection.below.said[-1] == "close"
 
 
-def test_another_protocol_takes_over_between_two_pieces(connection: Connection) -> None:
+def test_protocol_can_be_replaced_between_chunks_without_data_loss(connection: Connection) -> None:
     successor = Reader()
 
     def hand_over(data: bytes) -> None:

@@ -57,7 +57,7 @@ def test_sleepers_are_woken_in_time_with_one_timer() -> None:
         assert len(sleeper.ticks) == 1 and asked <= sleeper.ticks[0] <= asked + 2 * GRANULARITY
 
 
-def test_the_last_wish_counts() -> None:
+def test_last_requested_wake_time_replaces_earlier_requests() -> None:
     clock = Clock()
     wheel = TimerWheel(clock)
     sleeper = Sleeper()
@@ -69,7 +69,7 @@ def test_the_last_wish_counts() -> None:
     assert len(sleeper.ticks) == 1
 
 
-def test_the_forgotten_are_not_kept() -> None:
+def test_forgotten_sleeper_is_removed_and_never_woken() -> None:
     clock = Clock()
     wheel = TimerWheel(clock)
     sleeper = Sleeper()

@@ -1,4 +1,4 @@
-"""The same certificates, clients and mistakes on official etcd and on ours, side by side."""
+"""etcd and pyetcd are tested side by side with the same certificates, clients and TLS errors."""
 
 from __future__ import annotations
 
@@ -67,15 +67,17 @@ def sides(world: World, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Si
 
 @pytest.mark.parametrize("name", ["good", "nameless"])
 @pytest.mark.parametrize("url", [CLIENT_URL, "https://127.0.0.1:{http}"])
-def test_who_is_let_in(sides: Sides, world: World, name: str, url: str) -> None:
+def test_client_with_a_valid_certificate_is_accepted(sides: Sides, world: World, name: str, url: str) -> None:
     for server in sides.values():
         done = server.etcdctl(url, *world.shown(name, "etcdctl"), "put", "a", "b")
         assert (done.returncode, done.stdout) == (0, "OK\n"), done.stderr
 
 
 @pytest.mark.parametrize("name", [None, "revoked", "expired", "wrong usage", "stranger"])
-def test_who_is_not(sides: Sides, world: World, name: str | None) -> None:
-    """etcdctl says the same; the log says the same, but for the moments in the sentence about expiry."""
+def test_client_with_an_invalid_certificate_is_rejected_and_logged_as_in_etcd(
+    sides: Sides, world: World, name: str | None
+) -> None:
+    """The etcdctl output and the log lines match, except for the timestamps in the expiry message."""
 
     def refused(server: Secure) -> dict[str, object]:
         before = len(server.lines(REJECTED, 0))
@@ -92,7 +94,7 @@ def test_who_is_not(sides: Sides, world: World, name: str | None) -> None:
     assert logged["ours"] == logged["official"]
 
 
-def test_plain_clients_on_the_secure_port(sides: Sides) -> None:
+def test_plaintext_client_on_the_tls_port_is_rejected_as_in_etcd(sides: Sides) -> None:
     logged = {}
     for side, server in sides.items():
         before = len(server.lines(REJECTED, 0))
@@ -104,7 +106,7 @@ def test_plain_clients_on_the_secure_port(sides: Sides) -> None:
     assert logged["ours"] == logged["official"] != set()
 
 
-def test_versions_nobody_speaks(sides: Sides, world: World) -> None:
+def test_unsupported_tls_version_is_rejected_as_in_etcd(sides: Sides, world: World) -> None:
     answers = {}
     for side, server in sides.items():
         heard, line = server.rejected(CLIENT_URL + "/version", *world.shown("good", "curl"), "--tls-max", "1.1")
@@ -122,8 +124,8 @@ ASKED = [
 
 
 @pytest.mark.parametrize("asked", ASKED, ids=" ".join)
-def test_http_on_the_secure_port(sides: Sides, world: World, asked: tuple[str, ...]) -> None:
-    """Over HTTP/2 where curl likes it, with the headers in Go's order."""
+def test_https_responses_match_etcd(sides: Sides, world: World, asked: tuple[str, ...]) -> None:
+    """curl uses HTTP/2 where it can, and the headers must be in Go's order."""
     path, *arguments = asked
     ours, official = (
         sides[side].curl(CLIENT_URL + path, *world.shown("good", "curl"), *arguments) for side in ("ours", "official")
@@ -132,8 +134,8 @@ def test_http_on_the_secure_port(sides: Sides, world: World, asked: tuple[str, .
     assert ours.startswith("HTTP/")
 
 
-def test_the_gateway_over_http2(sides: Sides, world: World, tmp_path: Path) -> None:
-    """A put, and a watch that answers piece by piece while its request is still open."""
+def test_json_gateway_serves_puts_and_watches_over_http2(sides: Sides, world: World, tmp_path: Path) -> None:
+    """The watch streams its responses while its request is still open."""
     server, shown = sides["ours"], world.shown("good", "curl")
     put = server.curl(CLIENT_URL + "/v3/kv/put", *shown, "-d", '{"key":"Zm9v","value":"YmFy"}')
     assert put.startswith("HTTP/2 200 \n") and '"revision":' in put
@@ -148,14 +150,16 @@ def test_the_gateway_over_http2(sides: Sides, world: World, tmp_path: Path) -> N
 
 @pytest.mark.parametrize("path", ["/health", "/version", "//health", "/nothing"])
 @pytest.mark.parametrize("arguments", [(), ("--http1.1",), ("-X", "OPTIONS"), ("-H", "Host: evil")])
-def test_metrics_over_tls(sides: Sides, world: World, path: str, arguments: tuple[str, ...]) -> None:
+def test_metrics_port_responses_over_tls_match_etcd(
+    sides: Sides, world: World, path: str, arguments: tuple[str, ...]
+) -> None:
     url = "https://127.0.0.1:{metrics}" + path
     answers = [sides[side].curl(url, *world.shown("good", "curl"), *arguments) for side in ("ours", "official")]
     assert answers[0] == answers[1]
     assert answers[0].startswith("HTTP/")
 
 
-def test_scrapers_speak_for_their_own_address(sides: Sides, world: World) -> None:
+def test_metrics_port_rejects_a_certificate_that_does_not_match_the_client_address(sides: Sides, world: World) -> None:
     for server in sides.values():
         _, line = server.rejected("https://127.0.0.1:{metrics}/health", *world.shown("revoked", "curl"))
         assert str(line["error"]).startswith('tls: "127.0.0.1" does not match any of DNSNames ["bob.example"]')
@@ -176,7 +180,7 @@ PEER_PATHS = [
 
 
 @pytest.mark.parametrize("asked", PEER_PATHS, ids=" ".join)
-def test_what_the_peer_port_tells_a_stranger(sides: Sides, world: World, asked: tuple[str, ...]) -> None:
+def test_peer_port_responses_to_a_non_member_match_etcd(sides: Sides, world: World, asked: tuple[str, ...]) -> None:
     path, *arguments = asked
     heard = []
     for side in ("ours", "official"):
@@ -186,7 +190,7 @@ def test_what_the_peer_port_tells_a_stranger(sides: Sides, world: World, asked: 
     assert heard[0].startswith("HTTP/1.1 ")
 
 
-def test_probing_and_hashes_of_the_peer_port(sides: Sides, world: World) -> None:
+def test_peer_port_serves_probing_and_hashkv_over_tls(sides: Sides, world: World) -> None:
     for server in sides.values():
         probed = server.curl(PEER_URL + "/raft/probing", *world.shown("good", "curl"), "--http1.1")
         assert re.search(r'\n\{"OK":true,"Now":"[-0-9T:.]+Z"\}\n$', probed), probed
@@ -195,12 +199,12 @@ def test_probing_and_hashes_of_the_peer_port(sides: Sides, world: World) -> None
         assert re.search(r'\{"header":\{"revision":\d+\},"hash":\d+,"compact_revision":-1,"hash_revision":1\}', hashed)
 
 
-def test_http2_is_agreed_on_but_not_spoken_on_the_peer_port(sides: Sides, world: World) -> None:
+def test_peer_port_negotiates_http2_but_does_not_serve_it(sides: Sides, world: World) -> None:
     for server in sides.values():
         assert server.curl(PEER_URL + "/version", *world.shown("good", "curl")).startswith("curl: (5")
 
 
-def test_lines_at_the_start(sides: Sides) -> None:
+def test_tls_startup_log_lines_match_etcd(sides: Sides) -> None:
     plain = "scheme is http or unix while "
     for message, count in (
         ("starting with client TLS", 1),

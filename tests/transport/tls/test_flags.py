@@ -1,4 +1,4 @@
-"""TLS flags, variables and the sections of the configuration file, as a TLSInfo of each side."""
+"""TLS flags, environment variables and configuration file sections produce the client and peer TLSInfo."""
 
 from __future__ import annotations
 
@@ -15,14 +15,14 @@ def configured(*arguments: str, **environ: str) -> Config:
     return config
 
 
-def test_nothing_is_secure_by_default() -> None:
+def test_tls_is_disabled_by_default() -> None:
     config = configured()
     assert config.client_tls == config.peer_tls == TLSInfo(min_version="TLS1.2")
     assert config.client_tls.empty and not config.client_tls.demands_certificate
     assert (config.auto_tls, config.peer_auto_tls, config.self_signed_cert_validity) == (False, False, 1)
 
 
-def test_flags_and_variables() -> None:
+def test_flags_and_environment_variables_set_the_tls_configuration() -> None:
     config = configured(
         "--cert-file=a", "--client-cert-file=c", "--client-key-file=d", "--trusted-ca-file=e", "--client-crl-file=f",
         "--client-cert-allowed-hostname=g,h", "--peer-cert-file=i", "--peer-crl-file=j", "--peer-cert-allowed-cn=k",
@@ -43,7 +43,7 @@ def test_flags_and_variables() -> None:
     )
 
 
-def test_sections_of_the_file(tmp_path: Path) -> None:
+def test_config_file_sections_set_the_tls_configuration(tmp_path: Path) -> None:
     path = tmp_path / "config.yaml"
     path.write_text("""
 client-transport-security: {cert-file: a, key-file: b, client-cert-auth: true, trusted-ca-file: c, auto-tls: true,

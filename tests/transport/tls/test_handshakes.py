@@ -1,4 +1,4 @@
-"""Handshakes on a loop: silence, crowds, pieces, mixed ports.  Limits are lowered, nothing waits for real ones."""
+"""TLS handshakes with silent clients, many clients, fragmented input and mixed ports, using lowered timeouts."""
 
 from __future__ import annotations
 
@@ -112,8 +112,10 @@ def play(folder: Path, scene: Callable[[Listening], Awaitable[None]]) -> None:
     asyncio.run(run())
 
 
-def test_silent_clients_cost_a_socket_each(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """No TLS state is made for them; they are logged and cut when their time is up, and others are served meanwhile."""
+def test_silent_clients_allocate_no_tls_state_and_do_not_block_others(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """Silent clients are logged and disconnected when the handshake times out."""
     made = []
     monkeypatch.setattr(ssl, "MemoryBIO", functools.partial(_counting, made, ssl.MemoryBIO))
 
@@ -140,7 +142,7 @@ def _counting(made: list[int], make: Callable[[], Any]) -> Any:
     return make()
 
 
-def test_time_runs_out_by_itself(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_silent_client_is_rejected_after_the_handshake_timeout(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(tls_handshake, "HANDSHAKE_TIMEOUT", 0.01)
 
     async def scene(at: Listening) -> None:
@@ -155,7 +157,7 @@ def test_time_runs_out_by_itself(tmp_path: Path, monkeypatch: pytest.MonkeyPatch
     play(tmp_path, scene)
 
 
-def test_a_handshake_in_single_bytes(tmp_path: Path) -> None:
+def test_handshake_sent_byte_by_byte_succeeds(tmp_path: Path) -> None:
     async def scene(at: Listening) -> None:
         await at.open()
         context = ssl.create_default_context(cafile=at.authority.file)
@@ -189,8 +191,7 @@ def test_a_handshake_in_single_bytes(tmp_path: Path) -> None:
     play(tmp_path, scene)
 
 
-def test_a_crowd_takes_turns(tmp_path: Path) -> None:
-    """A few steps of handshakes per turn of the loop, whoever else wants it."""
+def test_only_a_few_handshake_steps_run_per_loop_iteration(tmp_path: Path) -> None:
 
     async def scene(at: Listening) -> None:
         await at.open()
@@ -223,8 +224,8 @@ def test_a_crowd_takes_turns(tmp_path: Path) -> None:
     play(tmp_path, scene)
 
 
-def test_whoever_waits_for_a_turn_is_not_listened_to_for_long(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """In a crowd the next step of a handshake takes a while: what is sent meanwhile must not pile up."""
+def test_input_is_bounded_while_a_handshake_is_queued(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    """With many concurrent handshakes, the next step is delayed, and data must not accumulate during the delay."""
     monkeypatch.setattr(ServerHandshake, "_step", lambda link: None)
 
     async def scene(at: Listening) -> None:
@@ -245,7 +246,7 @@ def test_whoever_waits_for_a_turn_is_not_listened_to_for_long(tmp_path: Path, mo
     play(tmp_path, scene)
 
 
-def test_plain_and_secure_on_one_port(tmp_path: Path) -> None:
+def test_plaintext_and_tls_are_served_on_one_port(tmp_path: Path) -> None:
     async def scene(at: Listening) -> None:
         await at.open(only=False, demanding=True)
         await at.echo(*await asyncio.open_connection(*at.address))
@@ -260,7 +261,7 @@ def test_plain_and_secure_on_one_port(tmp_path: Path) -> None:
     play(tmp_path, scene)
 
 
-def test_who_leaves_in_the_middle_is_only_whispered_about(tmp_path: Path) -> None:
+def test_disconnect_during_the_handshake_is_reported_as_a_quiet_eof(tmp_path: Path) -> None:
     async def scene(at: Listening) -> None:
         await at.open()
         socket.create_connection(at.address).close()
@@ -272,8 +273,8 @@ def test_who_leaves_in_the_middle_is_only_whispered_about(tmp_path: Path) -> Non
 
 
 @pytest.mark.parametrize("only", [True, False])
-def test_what_has_ended_is_gone_without_the_collector(tmp_path: Path, only: bool) -> None:
-    """It hardly ever looks at old objects (process.serve): nothing of a connection may wait for it."""
+def test_closed_connection_is_freed_without_the_garbage_collector(tmp_path: Path, only: bool) -> None:
+    """The garbage collector rarely scans old objects (process.serve), so a connection must not depend on it."""
     kept: list[weakref.ref[Any]] = []
 
     async def scene(at: Listening) -> None:
@@ -297,7 +298,7 @@ def test_what_has_ended_is_gone_without_the_collector(tmp_path: Path, only: bool
     assert len(kept) >= 2
 
 
-def test_stopping_with_handshakes_under_way(tmp_path: Path) -> None:
+def test_stop_closes_connections_with_unfinished_handshakes(tmp_path: Path) -> None:
     async def scene(at: Listening) -> None:
         await at.open()
         with socket.create_connection(at.address):

@@ -1,4 +1,4 @@
-"""The parts of a handshake's judgement, without sockets."""
+"""The individual checks of a TLS handshake, without sockets."""
 
 from __future__ import annotations
 
@@ -50,7 +50,7 @@ def client() -> ssl.SSLContext:
     return context
 
 
-def test_a_hello_is_read(client: ssl.SSLContext) -> None:
+def test_client_hello_is_parsed(client: ssl.SSLContext) -> None:
     client.set_alpn_protocols(["h2", "x"])
     client.minimum_version = ssl.TLSVersion.TLSv1_2
     record = hello_of(client, "etcd.example")
@@ -61,12 +61,12 @@ def test_a_hello_is_read(client: ssl.SSLContext) -> None:
 
 
 @given(st.binary(max_size=600))
-def test_no_hello_is_an_error(record: bytes) -> None:
+def test_client_hello_parser_does_not_raise_on_random_bytes(record: bytes) -> None:
     assert isinstance(read_hello(b"\x16\x03\x01\x00\x10\x01" + record), ClientHello)
     assert hello_size(record) is None or len(record) >= 5
 
 
-def test_what_is_no_hello_is_seen_at_once() -> None:
+def test_non_tls_data_is_detected_from_its_first_bytes() -> None:
     assert not looks_like_tls(b"G") and not looks_like_tls(b"\x16\x20") and not looks_like_tls(b"\x17")
     assert looks_like_tls(b"") and looks_like_tls(b"\x16") and looks_like_tls(b"\x15\x03")
 
@@ -75,16 +75,16 @@ CERTIFICATE = Certificate("alice", ("a.example", "*.b.example"), (ipaddress.ip_a
 
 
 @pytest.mark.parametrize("host", ["a.example", "A.Example", "a.example.", "x.b.example", "10.0.0.1", "[10.0.0.1]"])
-def test_names_a_certificate_covers(host: str) -> None:
+def test_certificate_covers_matching_hosts(host: str) -> None:
     assert CERTIFICATE.covers(host)
 
 
 @pytest.mark.parametrize("host", ["", "b.example", "x.y.b.example", ".b.example", "alice", "10.0.0.2", "*.b.example2"])
-def test_names_it_does_not(host: str) -> None:
+def test_certificate_does_not_cover_other_hosts(host: str) -> None:
     assert not CERTIFICATE.covers(host)
 
 
-def test_allowed_names() -> None:
+def test_certificate_must_match_an_allowed_cn_or_hostname() -> None:
     check_allowed(CERTIFICATE, (), ())
     check_allowed(CERTIFICATE, ("bob", "alice"), ())
     check_allowed(CERTIFICATE, (), ("nowhere", "y.b.example"))
@@ -93,7 +93,7 @@ def test_allowed_names() -> None:
             check_allowed(CERTIFICATE, cns, hostnames)
 
 
-def test_addresses() -> None:
+def test_client_address_must_match_the_certificate_sans() -> None:
     assert check_address(Certificate("x", (), ()), "1.2.3.4") == ()
     assert check_address(CERTIFICATE, "10.0.0.1") == ()
     assert check_address(CERTIFICATE, "10.0.0.2") == ("a.example", "*.b.example")
@@ -104,7 +104,7 @@ def test_addresses() -> None:
         check_names("127.0.0.1", ("no.invalid",))
 
 
-def test_revocation_lists_are_read_anew(tmp_path: Path) -> None:
+def test_revocation_list_is_reread_on_every_check(tmp_path: Path) -> None:
     authority = Authority(tmp_path)
     pair = authority.issue("client", "client")
     chain = [x509.load_pem_x509_certificate(Path(pair.cert).read_bytes())]
@@ -121,13 +121,13 @@ def test_revocation_lists_are_read_anew(tmp_path: Path) -> None:
         check_revoked(path, chain)
 
 
-def test_certificates_are_read(tmp_path: Path) -> None:
+def test_common_name_and_sans_are_read_from_a_certificate(tmp_path: Path) -> None:
     pair = Authority(tmp_path).issue("c", "alice", dns=["a.example"], ips=["::1"])
     certificate = read_certificate(x509.load_pem_x509_certificate(Path(pair.cert).read_bytes()))
     assert certificate == Certificate("alice", ("a.example",), (ipaddress.ip_address("::1"),))
 
 
-def test_a_context_lives_as_long_as_its_files(tmp_path: Path) -> None:
+def test_tls_context_is_cached_until_its_files_change(tmp_path: Path) -> None:
     authority, log = Authority(tmp_path), Silent()
     pair = authority.server()
     contexts = ServerContexts(TLSInfo(cert_file=pair.cert, key_file=pair.key), log)
@@ -147,7 +147,7 @@ def test_a_context_lives_as_long_as_its_files(tmp_path: Path) -> None:
     assert contexts.current() is not second
 
 
-def test_every_suite_openssl_has_can_be_chosen() -> None:
+def test_every_mapped_cipher_suite_can_be_enabled_in_openssl() -> None:
     names = openssl_names(OPENSSL_NAMES)
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     context.set_ciphers(":".join(names) + ":@SECLEVEL=1")
@@ -158,7 +158,7 @@ def test_every_suite_openssl_has_can_be_chosen() -> None:
     assert not forbidden_for_http2("TLSv1.3", "TLS_AES_128_GCM_SHA256")
 
 
-def test_a_peer_is_its_address() -> None:
+def test_secure_peer_equals_its_address_and_carries_the_common_name() -> None:
     peer = SecurePeer("127.0.0.1:1", "alice")
     assert peer == "127.0.0.1:1" and common_name_of(peer) == "alice"
     assert common_name_of(str(peer)) is None and common_name_of("127.0.0.1:1") is None

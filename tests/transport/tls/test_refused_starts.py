@@ -1,4 +1,4 @@
-"""Settings with which a server does not start: the last words of official etcd and ours."""
+"""Invalid TLS settings make etcd and pyetcd fail at startup with the same last log line."""
 
 from __future__ import annotations
 
@@ -126,7 +126,9 @@ def ours(flags: list[str], capfd: pytest.CaptureFixture[str]) -> tuple[str, str,
 
 
 @pytest.mark.parametrize("case", CASES)
-def test_last_words(case: str, files: Path, taken: int, tmp_path: Path, capfd: pytest.CaptureFixture[str]) -> None:
+def test_invalid_tls_settings_fail_with_the_same_last_log_line_as_etcd(
+    case: str, files: Path, taken: int, tmp_path: Path, capfd: pytest.CaptureFixture[str]
+) -> None:
     flags = arguments(case, files, taken, tmp_path / "data")
     heard = ours(flags, capfd)
     assert heard == official(flags)

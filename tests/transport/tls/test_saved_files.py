@@ -1,4 +1,4 @@
-"""Certificates and keys whose lines were changed on the way: what Go reads in them, this server reads, too."""
+"""pyetcd reads the same reformatted PEM certificates and keys that Go can read."""
 
 from __future__ import annotations
 
@@ -60,7 +60,7 @@ def shake_hands(server: ssl.SSLContext, client: ssl.SSLContext) -> tuple[bytes |
 
 
 @pytest.mark.parametrize("in_memory", [True, False])
-def test_a_handshake_with_files_that_go_can_read(
+def test_handshake_succeeds_with_reformatted_pem_files(
     pair: SignedPair, in_memory: bool, monkeypatch: pytest.MonkeyPatch, tmp_path: Path
 ) -> None:
     if not in_memory:
@@ -72,7 +72,7 @@ def test_a_handshake_with_files_that_go_can_read(
     assert seen[0] == seen[1] is not None
 
 
-def test_keys_of_signed_tokens_are_read_alike(pair: SignedPair) -> None:
+def test_jwt_keys_are_read_from_reformatted_pem_files(pair: SignedPair) -> None:
     certificate, key = (Path(path).read_bytes() for path in pair)
     known = signer("ES256", certificate, key)
     assert known.verify(b"claims", known.sign(b"claims"))

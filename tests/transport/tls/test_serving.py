@@ -1,4 +1,4 @@
-"""What TLS flags do to a running server: reload, revocation, names, ciphers, versions, sockets, identity."""
+"""TLS flags on a running server: reloading, revocation, allowed names, ciphers, versions, sockets and identity."""
 
 from __future__ import annotations
 
@@ -90,8 +90,8 @@ def test_certificate_and_revocations_are_read_at_every_handshake(tmp_path: Path)
         assert let_in(server, authority.file, alice)
 
 
-def test_revoked_where_grpc_has_a_port_of_its_own(tmp_path: Path) -> None:
-    """CVE-2026-59818: there official etcd did not look into the list."""
+def test_revoked_certificate_is_rejected_on_a_grpc_only_port(tmp_path: Path) -> None:
+    """CVE-2026-59818: etcd did not check the revocation list on such a port."""
     authority = Authority(tmp_path / "ca")
     pair, alice, bob = authority.server(), authority.issue("alice", "alice"), authority.issue("bob", "bob")
     flags = [f"--trusted-ca-file={authority.file}", f"--client-crl-file={authority.revoke(alice.serial)}"]
@@ -100,7 +100,7 @@ def test_revoked_where_grpc_has_a_port_of_its_own(tmp_path: Path) -> None:
         assert not let_in(server, authority.file, alice)
 
 
-def test_allowed_host_names(tmp_path: Path) -> None:
+def test_allowed_hostname_is_enforced_and_logged_as_in_etcd(tmp_path: Path) -> None:
     authority = Authority(tmp_path / "ca")
     good = authority.issue("good", "a", dns=["x.example", "*.good.example"])
     bad = authority.issue("bad", "one.good.example", dns=["x.example"])
@@ -120,7 +120,7 @@ def test_allowed_host_names(tmp_path: Path) -> None:
     assert logged["ours"] == logged["official"]
 
 
-def test_ciphers_and_versions(tmp_path: Path) -> None:
+def test_cipher_suites_and_max_tls_version_are_enforced(tmp_path: Path) -> None:
     authority = Authority(tmp_path / "ca")
     chosen = "TLS_ECDHE_ECDSA_WITH_AES_256_GCM_SHA384,TLS_ECDHE_ECDSA_WITH_AES_128_GCM_SHA256"
     flags = secure(authority.server(), f"--cipher-suites={chosen}", "--tls-max-version=TLS1.2")
@@ -139,7 +139,7 @@ def _agrees(server: Secure, *arguments: str) -> bool:
     return b"Cipher is (NONE)" not in done.stdout and b"Cipher is " in done.stdout
 
 
-def test_protocols_nobody_speaks(tmp_path: Path) -> None:
+def test_unsupported_alpn_protocols_are_rejected_as_in_etcd(tmp_path: Path) -> None:
     authority = Authority(tmp_path / "ca")
     errors = {}
     with both(tmp_path, *secure(authority.server())) as sides:
@@ -155,8 +155,8 @@ def test_protocols_nobody_speaks(tmp_path: Path) -> None:
     assert errors["ours"] == errors["official"] != []
 
 
-def test_certificates_of_its_own(tmp_path: Path) -> None:
-    """--auto-tls, --peer-auto-tls: the same certificate as official etcd's but for keys and numbers; kept for later."""
+def test_auto_tls_certificate_matches_etcd_and_is_reused_after_a_restart(tmp_path: Path) -> None:
+    """--auto-tls and --peer-auto-tls generate the same certificates as in etcd, except for keys and numbers."""
     shapes = {}
     flags = [f"--listen-client-urls={URL}", "--auto-tls", "--peer-auto-tls", "--self-signed-cert-validity=3",
              "--listen-peer-urls=https://127.0.0.1:{peer}"]  # fmt: skip
@@ -192,7 +192,7 @@ def _shape(path: Path) -> object:
     )
 
 
-def test_unix_sockets(tmp_path: Path) -> None:
+def test_plaintext_and_tls_are_served_on_unix_sockets(tmp_path: Path) -> None:
     authority = Authority(tmp_path / "ca")
     pair = authority.server()
     flags = ["--listen-client-urls=unix://{folder}/plain:1,unixs://{folder}/secure:1", "--cert-file=" + pair.cert,
@@ -228,8 +228,8 @@ def _raw(port: int, first: bytes) -> bytes:
         return received
 
 
-def test_http_on_a_port_of_its_own(tmp_path: Path) -> None:
-    """--listen-client-http-urls: the other ports speak gRPC and nothing else."""
+def test_separate_http_port_behaves_as_in_etcd(tmp_path: Path) -> None:
+    """With --listen-client-http-urls, the other client ports serve only gRPC."""
     authority = Authority(tmp_path / "ca")
     pair = authority.server()
     flags = [f"--listen-client-urls={URL}", "--listen-client-http-urls=http://127.0.0.1:{http}",
@@ -256,7 +256,7 @@ def test_http_on_a_port_of_its_own(tmp_path: Path) -> None:
     assert heard["ours"] == heard["official"]
 
 
-def test_plain_grpc_ports_speak_nothing_else(tmp_path: Path) -> None:
+def test_plaintext_grpc_only_port_does_not_serve_http1(tmp_path: Path) -> None:
     flags = ["--listen-client-http-urls=http://127.0.0.1:{http}"]
     heard = {}
     with both(tmp_path, *flags) as sides:
@@ -267,8 +267,8 @@ def test_plain_grpc_ports_speak_nothing_else(tmp_path: Path) -> None:
     assert heard["ours"] == heard["official"] == (b"\x04", False)
 
 
-def test_names_in_certificates_are_users(tmp_path: Path) -> None:
-    """Only with --client-cert-auth, and never by way of the gateway; a token stands above the certificate."""
+def test_certificate_common_name_authenticates_a_user_as_in_etcd(tmp_path: Path) -> None:
+    """This requires --client-cert-auth and never applies to the gateway. A token overrides the certificate."""
     authority = Authority(tmp_path / "ca")
     people = {name: authority.issue(name, name) for name in ("root", "alice", "nobody")}
     people["nameless"] = authority.issue("nameless", None)
@@ -307,8 +307,7 @@ def test_names_in_certificates_are_users(tmp_path: Path) -> None:
     assert told["ours"] == told["official"]
 
 
-def test_grpc_over_tls_in_earnest(tmp_path: Path) -> None:
-    """Large messages both ways, many calls at once, a watch that is not read: as over plain connections."""
+def test_grpc_over_tls_handles_large_messages_concurrent_calls_and_a_slow_watch(tmp_path: Path) -> None:
     authority = Authority(tmp_path / "ca")
     with serving(tmp_path, *secure(authority.server())) as server:
         credentials = grpc.ssl_channel_credentials(Path(authority.file).read_bytes())
