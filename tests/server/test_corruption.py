@@ -1,4 +1,4 @@
-"""Corruption checks of a member alone: the lines of official etcd, and the alarm when the state is not what it was."""
+"""Corruption checks on a single node log the same lines as etcd, and raise an alarm on a hash mismatch."""
 
 from __future__ import annotations
 
@@ -66,7 +66,7 @@ def lived(command: tuple[str, ...], folder: Path) -> Server:
     return server
 
 
-def test_the_lines_are_those_of_official_etcd(tmp_path: Path) -> None:
+def test_corruption_check_log_lines_match_etcd(tmp_path: Path) -> None:
     official = checks_of(lived((str(need("etcd")),), tmp_path / "official"))
     ours = checks_of(lived(our_command(), tmp_path / "ours"))
     assert ours == official
@@ -145,7 +145,7 @@ def checked(*told: HashResult | DiskFailure | None, is_leader: bool = True) -> t
     return member, log.lines.getvalue()
 
 
-def test_two_hashes_of_one_revision_raise_the_alarm() -> None:
+def test_different_hashes_for_one_revision_raise_the_corrupt_alarm() -> None:
     member, log = checked(HashResult(1, -1, 5), None, HashResult(2, -1, 5))
     ((name, request),) = member.proposed
     assert (name, request.memberID, request.alarm, request.action) == ("alarm", 0xABC, CORRUPT, 1)
@@ -155,13 +155,15 @@ def test_two_hashes_of_one_revision_raise_the_alarm() -> None:
 @pytest.mark.parametrize(
     ("second", "leads"), [((2, -1, 6), True), ((2, 3, 5), True), ((1, -1, 5), True), ((2, -1, 5), False)]
 )
-def test_what_changed_meanwhile_is_no_corruption(second: tuple[int, int, int], leads: bool) -> None:
-    """Another revision, a compaction, the same hash; and a member that does not lead does not look."""
+def test_no_alarm_unless_the_leader_sees_a_mismatch_at_the_same_revision(
+    second: tuple[int, int, int], leads: bool
+) -> None:
+    """The cases are a new revision, a compaction, an equal hash, and a member that is not the leader."""
     member, log = checked(HashResult(1, -1, 5), HashResult(*second), is_leader=leads)
     assert not member.proposed and ("finished peer corruption check" in log) is leads
 
 
-def test_a_state_that_cannot_be_read_ends_the_check_and_the_start() -> None:
+def test_unreadable_database_aborts_the_periodic_check_and_fails_startup() -> None:
     member, log = checked(None, DamagedState("block 7"))
     assert not member.proposed and "failed to check hash KV" in log
     member = FakeMember(FakeStore([DamagedState("block 7")]))

@@ -1,4 +1,4 @@
-"""Which directories a member starts on where the raft engine was not built."""
+"""The data directories on which a member can start without the Raft extension."""
 
 from __future__ import annotations
 
@@ -51,7 +51,7 @@ def started(state: list[MemberInfo], log: list[ConfChange], commit: int) -> Engi
         ([], [addition(OTHER), addition(OWN), removal(OTHER.id)], 3),
     ],
 )
-def test_the_only_voter_starts_again(state: list, log: list, commit: int) -> None:
+def test_sole_voter_restarts_without_the_raft_extension(state: list, log: list, commit: int) -> None:
     assert started(state, log, commit).is_alone
 
 
@@ -67,12 +67,12 @@ def test_the_only_voter_starts_again(state: list, log: list, commit: int) -> Non
         ([], [], 0),
     ],
 )
-def test_no_member_stands_alone_where_another_may_vote(state: list, log: list, commit: int) -> None:
+def test_startup_requires_the_raft_extension_if_another_member_may_vote(state: list, log: list, commit: int) -> None:
     with pytest.raises(ConfigError, match="needs pyetcd's raft engine"):
         started(state, log, commit)
 
 
-def test_a_server_takes_no_second_voter_and_starts_again_after_every_attempt(tmp_path: Path) -> None:
+def test_server_without_the_raft_extension_rejects_a_second_voter_and_can_restart(tmp_path: Path) -> None:
     def add(url: str, *, learner: bool = False) -> tuple[str, str]:
         return call(server.endpoint, "Cluster/MemberAdd", rpc.MemberAddRequest(peerURLs=[url], isLearner=learner))
 

@@ -1,4 +1,4 @@
-"""``--initial-cluster-state=existing`` on directories without a member: no cluster begins, as with official etcd."""
+"""As in etcd, ``--initial-cluster-state=existing`` never bootstraps a cluster in a directory without a member."""
 
 from __future__ import annotations
 
@@ -35,8 +35,10 @@ EMPTIED: dict[str, Callable[[Path], object]] = {
 
 @pytest.mark.parametrize("program", [OFFICIAL, our_command()], ids=["official", "ours"])
 @pytest.mark.parametrize("case", EMPTIED)
-def test_no_cluster_begins(case: str, program: Sequence[str], tmp_path: Path) -> None:
-    """Twice: what the first attempt leaves behind is no member."""
+def test_existing_cluster_state_does_not_bootstrap_an_empty_directory(
+    case: str, program: Sequence[str], tmp_path: Path
+) -> None:
+    """The second attempt checks that the files left by the first attempt do not count as a member."""
     need("etcd")
     server = Server(program, tmp_path, ["--initial-cluster-state=existing"])
     EMPTIED[case](server.data_dir)
@@ -45,7 +47,7 @@ def test_no_cluster_begins(case: str, program: Sequence[str], tmp_path: Path) ->
             server.start()
 
 
-def test_a_blank_log_is_no_member_either(tmp_path: Path) -> None:
+def test_existing_cluster_state_does_not_bootstrap_from_a_blank_wal(tmp_path: Path) -> None:
     server = Server(our_command(), tmp_path, ["--initial-cluster-state=existing"])
     blank_log(server.data_dir)
     with pytest.raises(NotReady, match="cannot fetch cluster info from peer urls"):
@@ -58,8 +60,8 @@ def test_a_blank_log_is_no_member_either(tmp_path: Path) -> None:
     server.stop()
 
 
-def test_a_joining_member_does_not_ask_itself(monkeypatch: pytest.MonkeyPatch) -> None:
-    """It listens already and answers nothing yet: every start once took ten seconds more."""
+def test_joining_member_does_not_query_itself(monkeypatch: pytest.MonkeyPatch) -> None:
+    """The member is already listening but not yet responding, so a request to itself would take ten seconds."""
     rows = [{"id": 1, "peerURLs": ["http://127.0.0.1:1"], "name": "a", "clientURLs": ["http://127.0.0.1:3"]},
             {"id": 2, "peerURLs": ["http://127.0.0.1:2"]}]  # fmt: skip
     asked = []

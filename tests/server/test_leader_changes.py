@@ -31,7 +31,7 @@ def test_writes_at_an_isolated_follower_fail_according_to_when_they_were_propose
     assert [type(error) for error in late] == [DeadlineExceeded]
 
 
-def test_streams_that_require_a_leader_end_between_two_and_three_election_timeouts_without_one() -> None:
+def test_streams_that_require_a_leader_close_after_two_to_three_leaderless_election_timeouts() -> None:
     cluster = SteppedCluster(elect=False)
     cluster.isolated = {1}
     leases = cluster.first.leases
@@ -68,7 +68,7 @@ def test_move_leader_to_an_unreachable_member_waits_until_that_member_leads() ->
         (2, {1: 9.0, 3: 9.0}, "skipped leadership transfer; local server is not leader", 1),
     ],
 )
-def test_only_a_leader_hands_over_at_shutdown_and_picks_the_voter_connected_longest(
+def test_only_a_leader_transfers_leadership_at_shutdown_to_the_longest_connected_voter(
     member: int, connected: dict[int, float], line: str, leader: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     cluster, log = SteppedCluster(), Lines()

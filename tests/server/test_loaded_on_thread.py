@@ -1,4 +1,4 @@
-"""What a server imports while it serves is not imported on the loop, where heartbeats would wait for it."""
+"""Lazy imports run on a thread, because an import on the event loop would delay heartbeats."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ class Watch(MetaPathFinder):
             self.on_loop.append(asyncio._get_running_loop() is not None)
 
 
-def test_the_library_behind_metrics(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_metrics_library_is_imported_off_the_event_loop(monkeypatch: pytest.MonkeyPatch) -> None:
     watch = Watch(METRICS)
     monkeypatch.delitem(sys.modules, METRICS, raising=False)
     monkeypatch.setattr(sys, "meta_path", [watch, *sys.meta_path])

@@ -1,12 +1,12 @@
-"""The log in memory: what members that are behind will need stays."""
+"""The in-memory Raft log retains the entries that lagging members need."""
 
 from __future__ import annotations
 
 from pyetcd.server.peers.log_tail import LogTail
 
 
-def test_a_member_that_loads_a_state_finds_the_entries_after_it() -> None:
-    """However long it takes; a fixed time once made the leader send one state after the other."""
+def test_log_is_retained_while_a_member_loads_a_snapshot() -> None:
+    """With a short fixed retention time, the leader would send one snapshot after another."""
     tail, matched = LogTail(10), {1: 1000, 2: 3}
     assert tail.next_cut(500, 0.0, lambda: matched) == 490
     assert tail.next_cut(510, 0.0, lambda: matched) is None  # too little to be worth it
@@ -20,7 +20,7 @@ def test_a_member_that_loads_a_state_finds_the_entries_after_it() -> None:
     assert tail.next_cut(1000, 102.0, lambda: matched) == 990
 
 
-def test_nothing_is_kept_for_ever() -> None:
+def test_log_is_released_after_a_failed_transfer_a_timeout_or_member_removal() -> None:
     tail = LogTail(10)
     tail.state_begins(2, 1.0)
     tail.state_sent(2, False, 2.0)
@@ -33,7 +33,7 @@ def test_nothing_is_kept_for_ever() -> None:
     assert tail.next_cut(3000, 1002.0, dict) == 2990  # it was removed, or this member leads no more
 
 
-def test_a_disk_that_was_slow_to_take_a_state_is_slow_to_load_it() -> None:
+def test_log_retention_grows_with_the_snapshot_transfer_time() -> None:
     tail = LogTail(10)
     tail.state_begins(2, 0.0)
     tail.state_sent(2, True, 1000.0)

@@ -1,4 +1,4 @@
-"""A server is an object: a hundred of them come and go in one process, and nothing is left of any."""
+"""One process can start and stop a hundred servers without leaking resources."""
 
 from __future__ import annotations
 
@@ -69,8 +69,8 @@ def rounds(folder: str, count: int) -> Iterator[dict[str, Any]]:
 
 @pytest.mark.all
 @pytest.mark.parametrize(("where", "count"), [("memory", 20), ("disk", 4)])
-def test_nothing_is_left_of_a_server(tmp_path: Path, where: str, count: int) -> None:
-    """The first two rounds fill caches; what the others leave would grow with them."""
+def test_stopped_servers_leak_no_resources(tmp_path: Path, where: str, count: int) -> None:
+    """The first two rounds fill caches. A leak would grow with each later round."""
     _, before, *_, after = rounds(where if where == "memory" else str(tmp_path), count)
     objects = [Counter(each.pop("objects")) for each in (before, after)]
     assert after == before

@@ -1,4 +1,4 @@
-"""Questions to peers: they use connections that stay open."""
+"""Requests to peers use persistent connections."""
 
 from __future__ import annotations
 
@@ -64,13 +64,13 @@ def ask(peer: Answering, questions: int, pause: float = 0) -> None:
     run(scene)
 
 
-def test_one_connection_is_enough_for_question_after_question(peer: Answering) -> None:
+def test_sequential_peer_requests_reuse_one_connection(peer: Answering) -> None:
     ask(peer, 50)
     assert peer.connections == 1
 
 
 @pytest.mark.parametrize("pause", [0, 0.05], ids=["as it asks", "before"])
-def test_a_connection_that_the_peer_has_closed_is_no_failure(pause: float, peer: Answering) -> None:
+def test_peer_request_reconnects_after_the_peer_closes_the_connection(pause: float, peer: Answering) -> None:
     peer.patience = 1
     ask(peer, 10, pause)
     assert peer.connections == 10

@@ -61,7 +61,7 @@ def test_a_request_without_a_response_fails_after_the_request_timeout(leader: in
 
 
 @pytest.mark.parametrize("old", [0, 1], ids=["no-leader", "paused-leader"])
-def test_a_waiting_renewal_goes_to_a_new_leader_at_once(old: int) -> None:
+def test_pending_renewal_is_forwarded_to_a_new_leader_immediately(old: int) -> None:
     forwarder = Forwarder(old)
     forwarder.elect(2)
     forwarder.respond(200)

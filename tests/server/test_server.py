@@ -1,4 +1,4 @@
-"""A server may be stopped at every moment of its life, and what cannot be built leaves nothing open."""
+"""A server can be stopped at any stage, and a failed construction leaks no resources."""
 
 from __future__ import annotations
 
@@ -44,7 +44,7 @@ async def serving(server: Server) -> None:
 
 
 @pytest.mark.parametrize("moment", [built, started, serving])
-def test_stop_at_every_moment(moment: Callable[[Server], Awaitable[None]]) -> None:
+def test_stop_releases_the_address_at_every_lifecycle_stage(moment: Callable[[Server], Awaitable[None]]) -> None:
     async def live(reactor: LoopReactor) -> None:
         server = new_server(reactor, "memory", "m")
         await moment(server)
@@ -56,7 +56,7 @@ def test_stop_at_every_moment(moment: Callable[[Server], Awaitable[None]]) -> No
     run(live)
 
 
-def test_stop_while_it_starts() -> None:
+def test_stop_during_startup_makes_start_raise_stopped() -> None:
     async def live(reactor: LoopReactor) -> None:
         server = new_server(reactor, "memory", "m")
         starting = server.start()
@@ -67,8 +67,8 @@ def test_stop_while_it_starts() -> None:
     run(live)
 
 
-def test_what_cannot_be_built_leaves_nothing_open(tmp_path: Path) -> None:
-    """The directory is in use: its second server lets go of the address, and the first goes on."""
+def test_failed_construction_leaves_no_open_files(tmp_path: Path) -> None:
+    """The data directory is in use. The second server releases its address, and the first keeps running."""
 
     async def live(reactor: LoopReactor) -> None:
         first = new_server(reactor, str(tmp_path), "m")
@@ -82,8 +82,8 @@ def test_what_cannot_be_built_leaves_nothing_open(tmp_path: Path) -> None:
     run(live)
 
 
-def test_a_member_that_has_got_others_waits_for_their_tokens(tmp_path: Path) -> None:
-    """At once, and for clients of every version: the token is not known here yet, and may be another member's."""
+def test_member_waits_for_unknown_tokens_after_its_cluster_grows(tmp_path: Path) -> None:
+    """An unknown token may come from another member. This applies immediately, and to clients of every API version."""
     need_engine()
 
     async def live(reactor: LoopReactor) -> None:
@@ -107,8 +107,8 @@ def test_a_member_that_has_got_others_waits_for_their_tokens(tmp_path: Path) -> 
     run(live)
 
 
-def test_members_that_take_one_peer_address_together() -> None:
-    """Neither listens while it loads; the one that comes second says which address is in use."""
+def test_second_member_on_the_same_peer_address_fails_with_address_in_use() -> None:
+    """Neither member listens while it loads, so the conflict is detected when the second starts to serve."""
 
     async def live(reactor: LoopReactor) -> None:
         port = free_port()

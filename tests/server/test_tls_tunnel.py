@@ -1,4 +1,4 @@
-"""Plain bytes in, encrypted bytes out, whatever certificate the server shows."""
+"""The TLS tunnel encrypts plaintext, whatever certificate the server presents."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ def connect(tunnel: TLSTunnel) -> socket.socket:
     return near
 
 
-def test_a_stranger_is_talked_to_in_secret(tmp_path: Path) -> None:
+def test_tunnel_encrypts_traffic_to_a_server_with_an_untrusted_certificate(tmp_path: Path) -> None:
     pair = Authority(tmp_path).issue("stranger", "stranger")
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     context.load_cert_chain(*pair)

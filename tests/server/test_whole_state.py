@@ -1,4 +1,4 @@
-"""The whole state on its way to a member that is far behind: what arrives is what was sent, in bounded pieces."""
+"""A snapshot for a lagging member is sent in bounded chunks and arrives intact."""
 
 from __future__ import annotations
 
@@ -62,7 +62,7 @@ def pieces(store: Store) -> list[bytes]:
     return found[0]
 
 
-def test_what_arrives_is_what_was_sent(tmp_path: Path) -> None:
+def test_bbolt_snapshot_arrives_intact_in_bounded_chunks(tmp_path: Path) -> None:
     sent = written(tmp_path / "sent")
     found = pieces(sent)
     assert len(found) > 5 and max(map(len, found)) < PIECE_BYTES + 2 * PAGE_SIZE
@@ -77,7 +77,7 @@ def test_what_arrives_is_what_was_sent(tmp_path: Path) -> None:
         assert backend.scan(bucket, b"", None) == sent.backend.scan(bucket, b"", None)
 
 
-def test_a_damaged_page_is_noticed(tmp_path: Path) -> None:
+def test_bbolt_snapshot_with_a_corrupt_page_is_rejected(tmp_path: Path) -> None:
     data = bytearray(b"".join(pieces(written(tmp_path / "sent"))))
     data[20 * PAGE_SIZE : 21 * PAGE_SIZE] = bytes(PAGE_SIZE)
     file = tmp_path / "database"
@@ -86,7 +86,7 @@ def test_a_damaged_page_is_noticed(tmp_path: Path) -> None:
         read_state(str(file), Index(RocksBackend(str(tmp_path / "received"))))
 
 
-def test_a_row_that_is_no_revision_of_a_key_is_noticed(tmp_path: Path) -> None:
+def test_bbolt_snapshot_with_a_malformed_key_row_is_rejected(tmp_path: Path) -> None:
     sent = written(tmp_path / "sent")
     sent.backend.put(Bucket.KEY, (1 << 20).to_bytes(8, "big") + b"_" + bytes(8), b"garbage")
     sent.backend.commit()
@@ -119,7 +119,7 @@ def applied(sent: Store, index: int, members: bytes = b'{"voters":[1,2],"auto_le
     sent.backend.commit()
 
 
-def test_tables_arrive_with_the_index_that_they_have(tmp_path: Path) -> None:
+def test_table_snapshot_arrives_intact_with_its_actual_applied_index(tmp_path: Path) -> None:
     sent = written(tmp_path / "sent")
     applied(sent, 9)  # while the copy began, more was applied than raft's message says
     message, backend = copied(sent, tmp_path)
@@ -133,7 +133,7 @@ def test_tables_arrive_with_the_index_that_they_have(tmp_path: Path) -> None:
     assert backend.size_in_use() == sent.backend.size_in_use()  # type: ignore[attr-defined]
 
 
-def test_tables_with_other_members_than_the_message_do_not_leave(tmp_path: Path) -> None:
+def test_table_snapshot_is_not_sent_if_its_membership_differs_from_the_message(tmp_path: Path) -> None:
     sent = written(tmp_path / "sent")
     applied(sent, 9, b'{"voters":[1,2,3],"auto_leave":false}')
     with pytest.raises(LookupError):
@@ -141,7 +141,7 @@ def test_tables_with_other_members_than_the_message_do_not_leave(tmp_path: Path)
     assert not (tmp_path / "copy").exists()
 
 
-def test_damage_in_tables_is_noticed(tmp_path: Path) -> None:
+def test_table_snapshot_with_a_corrupt_table_is_rejected(tmp_path: Path) -> None:
     sent = written(tmp_path / "sent")
     applied(sent, 9)
     backend = copied(sent, tmp_path)[1]
@@ -154,7 +154,7 @@ def test_damage_in_tables_is_noticed(tmp_path: Path) -> None:
         read_tables(Index(RocksBackend(backend.path)))
 
 
-def test_a_row_in_tables_that_is_no_revision_of_a_key_is_noticed(tmp_path: Path) -> None:
+def test_table_snapshot_with_a_malformed_key_row_is_rejected(tmp_path: Path) -> None:
     sent = written(tmp_path / "sent")
     sent.backend.put(Bucket.KEY, (1 << 20).to_bytes(8, "big") + b"_" + bytes(8), b"garbage")
     applied(sent, 9)
@@ -187,7 +187,7 @@ def test_a_compaction_while_the_tables_are_linked_leaves_a_complete_copy(
     backend.abandon()
 
 
-def test_a_replaced_state_is_kept_until_its_last_reader_is_done(tmp_path: Path) -> None:
+def test_replaced_database_is_kept_until_its_last_reader_is_done(tmp_path: Path) -> None:
     backend, unused = RocksBackend(str(tmp_path)), list[bool]()
     applied(Store(backend), 9)
     rows = backend.snapshot().rows
@@ -245,7 +245,7 @@ def receiver(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[Receive
 
 
 @pytest.mark.parametrize("index", [8, 10])
-def test_a_state_at_another_index_than_its_message_is_refused(receiver: Receiver, index: int) -> None:
+def test_snapshot_is_rejected_if_its_index_differs_from_its_message(receiver: Receiver, index: int) -> None:
     assert f"is at entry 9, but its snapshot message says {index}" in str(receiver.receive(index))
     assert receiver.names_after_cleanup() == []
 

@@ -1,4 +1,4 @@
-"""What a data directory is: every kind, by what is in it, and who may work on it."""
+"""Data directories are classified by their contents, and each kind permits only certain operations."""
 
 from __future__ import annotations
 
@@ -126,7 +126,7 @@ ALLOWED = {
 
 
 @pytest.mark.parametrize("case", CASES)
-def test_a_directory_is_what_is_in_it(case: str, whole: Path, tmp_path: Path) -> None:
+def test_directory_is_classified_by_its_contents_without_being_modified(case: str, whole: Path, tmp_path: Path) -> None:
     make, kind = CASES[case]
     path = tmp_path / "data"
     make(Maker(path, whole))
@@ -147,14 +147,16 @@ def bytes_in(path: Path) -> dict[str, str]:
 
 
 @pytest.mark.parametrize("case", [name for name, (_, kind) in CASES.items() if kind is DirKind.UNCLEAR])
-def test_nobody_else_opens_what_is_unclear(case: str, whole: Path, tmp_path: Path) -> None:
+def test_opening_an_ambiguous_directory_fails_with_the_reason(case: str, whole: Path, tmp_path: Path) -> None:
     CASES[case][0](Maker(tmp_path / "data", whole))
     with pytest.raises(Unusable) as error:
         open_directory(str(tmp_path / "data"), "", Logger(LogOutput([])))
     assert str(error.value) == examine(str(tmp_path / "data")).why
 
 
-def test_a_check_of_what_holds_no_member(whole: Path, tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+def test_check_rejects_a_directory_without_member_data(
+    whole: Path, tmp_path: Path, capsys: pytest.CaptureFixture[str]
+) -> None:
     for case, (make, kind) in CASES.items():
         if kind in (DirKind.EMPTY, DirKind.STRANGE, DirKind.EXPORT):
             make(Maker(tmp_path / case, whole))

@@ -1,4 +1,4 @@
-"""Starting on data directories of official etcd: what it served is what we serve, and its files stay as they are."""
+"""pyetcd starts on an etcd data directory, serves the same data, and does not modify etcd's files."""
 
 from __future__ import annotations
 
@@ -57,8 +57,11 @@ def ours_on(data_dir: Path, folder: Path, *flags: str) -> Server:
 @pytest.mark.parametrize(
     "release", ["etcd", *(pytest.param(earlier, marks=pytest.mark.all) for earlier in ("etcd-3.6", "etcd-3.5"))]
 )
-def test_what_official_etcd_served_is_what_we_serve(release: str, tmp_path: Path, stopped: list[Server]) -> None:
-    """Killed, so that its log is ahead of its database; imported, restarted, written to, and taken back by 3.7.1."""
+def test_imported_directory_serves_the_same_data_as_etcd(release: str, tmp_path: Path, stopped: list[Server]) -> None:
+    """etcd is killed so that its WAL is ahead of its database.
+
+    pyetcd then imports the directory, accepts writes and restarts. Finally, etcd 3.7.1 restores a snapshot from pyetcd.
+    """
     old = Server(official(release), tmp_path / "old", FLAGS)
     stopped.append(old)
     old.start()
@@ -141,7 +144,9 @@ def value_of(server: Server) -> str:
         return call.get("a")
 
 
-def test_a_directory_in_use_is_refused(data_dir: Path, tmp_path: Path, stopped: list[Server]) -> None:
+def test_import_is_rejected_while_etcd_uses_the_directory(
+    data_dir: Path, tmp_path: Path, stopped: list[Server]
+) -> None:
     running = ours_on(data_dir, tmp_path / "running")
     running.command = OFFICIAL
     stopped.append(running)
@@ -150,7 +155,9 @@ def test_a_directory_in_use_is_refused(data_dir: Path, tmp_path: Path, stopped: 
     assert value_of(running) == "2"
 
 
-def test_official_etcd_ran_again_after_the_import(data_dir: Path, tmp_path: Path, stopped: list[Server]) -> None:
+def test_startup_fails_if_etcd_ran_again_after_the_import(
+    data_dir: Path, tmp_path: Path, stopped: list[Server]
+) -> None:
     new = ours_on(data_dir, tmp_path / "new")
     stopped.append(new)
     new.start()
@@ -173,7 +180,7 @@ def test_official_etcd_ran_again_after_the_import(data_dir: Path, tmp_path: Path
     assert value_of(new) == "theirs"
 
 
-def test_a_log_elsewhere(data_dir: Path, tmp_path: Path, stopped: list[Server]) -> None:
+def test_import_supports_a_separate_wal_directory(data_dir: Path, tmp_path: Path, stopped: list[Server]) -> None:
     log = tmp_path / "fast" / "log"
     log.parent.mkdir()
     (data_dir / "member" / "wal").rename(log)
@@ -192,8 +199,8 @@ def test_a_log_elsewhere(data_dir: Path, tmp_path: Path, stopped: list[Server]) 
 
 
 @pytest.mark.usefixtures("process_exit")
-def test_an_import_removes_only_what_it_has_left(data_dir: Path, tmp_path: Path) -> None:
-    """Two data directories with one --wal-dir: the other one's log stays, and so does whatever is in DATA/pyetcd."""
+def test_import_removes_only_its_own_leftovers(data_dir: Path, tmp_path: Path) -> None:
+    """If two data directories share a --wal-dir, the other WAL is kept. Existing files in DATA/pyetcd are also kept."""
     log = tmp_path / "log"
     (data_dir / "member" / "wal").rename(log)
     for place in (log / "pyetcd", data_dir / "pyetcd"):
@@ -230,8 +237,10 @@ def killed_in_the_end(data_dir: Path) -> Callable[[Files, str, str], None]:
     ],
 )
 @pytest.mark.usefixtures("process_exit")
-def test_damage_is_refused_with_what_and_where(data_dir: Path, tmp_path: Path, name: str, at: int, words: str) -> None:
-    """Bytes overwritten in the middle of a page or of a record; both meta pages of the database."""
+def test_import_of_a_corrupt_file_fails_and_names_the_file(
+    data_dir: Path, tmp_path: Path, name: str, at: int, words: str
+) -> None:
+    """Bytes are overwritten in a database page, in a WAL record, or in both meta pages."""
     path = data_dir / "member" / name
     damaged = bytearray(path.read_bytes())
     for start in (at, at + 4096) if at == 20 else (at,):
@@ -258,7 +267,7 @@ def imported(data_dir: Path) -> WalContents:
         directory.close()
 
 
-def test_a_torn_end_is_left_out_and_stays(data_dir: Path) -> None:
+def test_import_ignores_a_torn_wal_tail_without_modifying_the_wal(data_dir: Path) -> None:
     (segment,) = (data_dir / "member" / "wal").glob("*.wal")
     whole = read_wal(str(segment.parent))
     data = segment.read_bytes()
@@ -270,7 +279,7 @@ def test_a_torn_end_is_left_out_and_stays(data_dir: Path) -> None:
     assert segment.read_bytes() == before
 
 
-def test_killed_in_the_middle_it_begins_anew(tmp_path: Path, stopped: list[Server]) -> None:
+def test_killed_import_restarts_from_scratch(tmp_path: Path, stopped: list[Server]) -> None:
     old = Server(official("etcd"), tmp_path / "old", FLAGS)
     stopped.append(old)
     old.start()
@@ -311,8 +320,7 @@ def kill_when(server: Server, appears: Path, delay: float) -> bool:
 # -- members of a cluster --------------------------------------------------------------------------------------------
 
 
-def test_one_of_three_can_be_made_to_stand_alone(tmp_path: Path, stopped: list[Server]) -> None:
-    """--force-new-cluster makes of its directory what official etcd makes of it."""
+def test_force_new_cluster_on_one_of_three_etcd_members_matches_etcd(tmp_path: Path, stopped: list[Server]) -> None:
     need("etcd")
     three = [Server(OFFICIAL, tmp_path / name) for name in ("m0", "m1", "m2")]
     urls = [f"http://127.0.0.1:{server.peer_port}" for server in three]
@@ -355,7 +363,7 @@ def has_version(server: Server) -> bool:
         return bool(json.load(answer)["etcdcluster"].startswith("3.7."))
 
 
-def test_our_own_member_stands_alone_without_its_learner(tmp_path: Path, stopped: list[Server]) -> None:
+def test_force_new_cluster_removes_the_learner_and_keeps_the_data(tmp_path: Path, stopped: list[Server]) -> None:
     server = Server(our_command(), tmp_path)
     stopped.append(server)
     server.start()

@@ -1,4 +1,4 @@
-"""The data directory changes hands while a server stops: what a script does that does not wait for the old one."""
+"""A script replaces the data directory without waiting for the old server to exit."""
 
 from __future__ import annotations
 
@@ -87,7 +87,9 @@ def link(directory: Path) -> None:
         (link, "was moved or covered"),
     ],
 )
-def test_the_old_server_harms_nothing(tmp_path: Path, change: Callable[[Path], None], told: str) -> None:
+def test_stopping_server_does_not_modify_a_replaced_data_directory(
+    tmp_path: Path, change: Callable[[Path], None], told: str
+) -> None:
     old = Server(our_command(), tmp_path / "old")
     new = successor(old, tmp_path / "new")
     try:
@@ -118,8 +120,8 @@ def test_the_old_server_harms_nothing(tmp_path: Path, change: Callable[[Path], N
     assert log.count(told) == 1 and "/proc/self" not in log and '"level":"error"' not in log
 
 
-def test_a_moved_directory_has_everything(tmp_path: Path) -> None:
-    """The server goes on in it, over more than one segment of its log and a flush, and ends in order."""
+def test_no_data_is_lost_when_the_directory_is_moved_while_the_server_runs(tmp_path: Path) -> None:
+    """After the move, the server writes more than one WAL segment, flushes, and shuts down cleanly."""
     server = Server(our_command(), tmp_path / "server")
     try:
         server.start()
@@ -138,8 +140,8 @@ def test_a_moved_directory_has_everything(tmp_path: Path) -> None:
         server.kill()
 
 
-def test_a_unix_socket_stays_its_makers(tmp_path: Path) -> None:
-    """Who starts takes the name; who ends removes only what is still his."""
+def test_stopping_server_does_not_remove_the_unix_socket_of_its_successor(tmp_path: Path) -> None:
+    """A starting server takes over the socket path. A stopping server removes only its own socket."""
     path = tmp_path / "socket"
     old, new = (Server(our_command(), tmp_path / name) for name in ("old", "new"))
     for server in (old, new):

@@ -1,4 +1,4 @@
-"""The way to a discovery service: its certificates, and the proxies of the environment."""
+"""Connections to a discovery service: TLS certificates and proxy environment variables."""
 
 from __future__ import annotations
 
@@ -43,7 +43,7 @@ def refusal(command: Sequence[str], folder: Path, flags: list[str]) -> str:
         {"cacert": "nowhere"},
     ],
 )
-def test_certificates_that_cannot_be_used_are_refused_as_by_official_etcd(
+def test_unusable_discovery_certificates_fail_with_the_same_error_as_etcd(
     names: dict[str, str], tmp_path: Path
 ) -> None:
     authority = Authority(tmp_path / "ca")
@@ -54,8 +54,8 @@ def test_certificates_that_cannot_be_used_are_refused_as_by_official_etcd(
     assert refusal(our_command(), tmp_path / "ours", flags) == refusal(OFFICIAL, tmp_path / "official", flags)
 
 
-def test_no_proxy_is_asked(tmp_path: Path) -> None:
-    """etcd's own client does not know the variables that lead browsers."""
+def test_discovery_ignores_proxy_environment_variables(tmp_path: Path) -> None:
+    """etcd's discovery client also ignores these variables."""
     service, nobody = Server(OFFICIAL, tmp_path / "service"), f"http://127.0.0.1:{free_port()}"
     service.start()
     try:

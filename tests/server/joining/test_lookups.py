@@ -1,4 +1,4 @@
-"""A name server that says nothing holds up nobody: names are looked up side by side, each for a limited time."""
+"""DNS lookups run concurrently and with a timeout, so that an unresponsive name server does not block startup."""
 
 from __future__ import annotations
 
@@ -53,7 +53,7 @@ class Member(BaseHTTPRequestHandler):
 
 
 @pytest.mark.usefixtures("names")
-def test_a_member_joins_though_one_of_the_others_cannot_be_looked_up(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_member_joins_when_one_peer_name_cannot_be_resolved(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(running_cluster, "_PATIENCE", SOON)
     server = ThreadingHTTPServer(("127.0.0.1", 0), Member)
     Thread(target=server.serve_forever, daemon=True).start()
@@ -69,20 +69,20 @@ def test_a_member_joins_though_one_of_the_others_cannot_be_looked_up(monkeypatch
 
 
 @pytest.mark.usefixtures("names")
-def test_a_lookup_has_an_end() -> None:
+def test_unanswered_lookup_times_out() -> None:
     with pytest.raises(TimeoutError):
         addresses("silent.test", SOON)
     assert addresses("1.test") == addresses("127.0.0.1") == ["127.0.0.1"]
 
 
 @pytest.mark.usefixtures("names")
-def test_names_that_are_known_do_not_wait_for_one_that_is_not() -> None:
+def test_unanswered_lookup_does_not_delay_other_lookups() -> None:
     resolve = Lookups(["silent.test", *(f"{number}.test" for number in range(9))], 60)
     assert {resolve(f"{number}.test") for number in range(9)} == {"127.0.0.1"}
     assert Lookups(["silent.test"], SOON)("silent.test") == "silent.test"
 
 
-def test_the_first_answer_counts_while_others_are_still_to_come() -> None:
+def test_first_result_is_returned_while_other_tasks_are_still_running() -> None:
     over = Event()
     assert next(side_by_side([over.wait, lambda: True])) is True
     over.set()

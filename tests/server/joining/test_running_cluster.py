@@ -65,7 +65,9 @@ def test_new_member_takes_its_ids_from_the_cluster_and_ignores_names(join: Join)
         ({"/downgrade/enabled": True}, [], INCOMPATIBLE),
     ],
 )
-def test_join_is_refused(join: Join, responses: dict[str, Any], flags: list[str], error: str) -> None:
+def test_join_fails_when_the_cluster_check_fails(
+    join: Join, responses: dict[str, Any], flags: list[str], error: str
+) -> None:
     with pytest.raises(ConfigError, match=error):
         join(responses, *flags)
 

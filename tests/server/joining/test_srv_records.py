@@ -1,4 +1,4 @@
-"""Which name server is asked for SRV records, and for which names: as Go's resolver, which official etcd uses."""
+"""SRV lookups choose name servers and search names in the same way as Go's resolver, which etcd uses."""
 
 from __future__ import annotations
 
@@ -98,12 +98,12 @@ def serve(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Serve]:
 
 
 @pytest.mark.parametrize("first", [fails, refuses, refers])
-def test_a_server_in_trouble_is_not_the_last_one_asked(first: Answer, serve: Serve) -> None:
+def test_lookup_tries_the_next_name_server_after_a_failure(first: Answer, serve: Serve) -> None:
     serve(first, knows)
     assert srv_records.lookup(FULL) == [HOST]
 
 
-def test_all_servers_in_trouble_are_asked_again_and_then_say_so(serve: Serve) -> None:
+def test_lookup_retries_all_failing_name_servers_and_then_reports_an_error(serve: Serve) -> None:
     servers = serve(fails, refuses, more="search\noptions attempts:3")
     with pytest.raises(srv_records.NotFound, match=rf"lookup {FULL}. on 127.0.0.2:\d+: server misbehaving"):
         srv_records.lookup(FULL + ".")
@@ -111,7 +111,7 @@ def test_all_servers_in_trouble_are_asked_again_and_then_say_so(serve: Serve) ->
 
 
 @pytest.mark.parametrize("first", [knows, has_no_record])
-def test_a_server_that_knows_of_no_record_is_believed(first: Answer, serve: Serve) -> None:
+def test_negative_response_is_final_and_no_other_name_server_is_queried(first: Answer, serve: Serve) -> None:
     _, second = serve(first, knows)
     with pytest.raises(srv_records.NotFound, match=r"lookup other\. on 127.0.0.1:\d+: no such host"):
         srv_records.lookup("other.")
@@ -124,7 +124,7 @@ def test_short_names_are_found_by_the_search_list(name: str, serve: Serve) -> No
     assert srv_records.lookup(name) == [HOST]
 
 
-def test_the_dots_of_a_name_decide_where_the_search_begins() -> None:
+def test_ndots_determines_the_order_of_search_names() -> None:
     resolvers = Resolvers(search=["a", "b"], dots=2)
     assert list(resolvers.names("x.y.z")) == ["x.y.z.", "x.y.z.a.", "x.y.z.b."]
     assert list(resolvers.names("x.y")) == ["x.y.a.", "x.y.b.", "x.y."]
@@ -132,7 +132,7 @@ def test_the_dots_of_a_name_decide_where_the_search_begins() -> None:
     assert list(resolvers.names("x" * 253)) == ["x" * 253 + "."]
 
 
-def test_what_resolv_conf_says(tmp_path: Path) -> None:
+def test_resolv_conf_is_parsed_with_limits_and_defaults(tmp_path: Path) -> None:
     file = tmp_path / "resolv.conf"
     file.write_text(
         "# nameserver 1.1.1.1\nnameserver a.name\nnameserver 127.0.0.1\nnameserver ::1\nnameserver 127.0.0.3\n"

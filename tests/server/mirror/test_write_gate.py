@@ -1,4 +1,4 @@
-"""What the fence lets through in each state."""
+"""The requests that the write gate admits under each policy."""
 
 from __future__ import annotations
 
@@ -37,7 +37,7 @@ class World:
         return call
 
 
-def test_slow_lets_writes_pass_one_by_one_and_everything_else_at_once() -> None:
+def test_slow_policy_meters_writes_and_admits_other_requests_immediately() -> None:
     world = World()
     world.fence.set(WritePolicy.SLOW)
     for number in b"123":
@@ -54,7 +54,7 @@ def test_slow_lets_writes_pass_one_by_one_and_everything_else_at_once() -> None:
     assert world.passed[4:] == [b"3", b"4"]
 
 
-def test_what_waited_is_refused_when_the_fence_refuses() -> None:
+def test_queued_writes_fail_when_the_policy_changes_to_refuse() -> None:
     world = World()
     world.fence.set(WritePolicy.SLOW)
     call = world.call(PUT, b"1")

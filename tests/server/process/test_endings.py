@@ -1,4 +1,4 @@
-"""Every way out, from every moment: the process ends by itself, with the right exit status."""
+"""The process exits on its own with the correct status, whatever causes the shutdown and whenever it happens."""
 
 from __future__ import annotations
 
@@ -126,7 +126,9 @@ def a_watch(server: Server, opened: ExitStack) -> None:
         (a_watch, (TERM,)),
     ],
 )
-def test_while_it_serves(server: Server, moment: Moment, signals: tuple[signal.Signals, ...]) -> None:
+def test_signal_stops_the_server_cleanly_in_any_connection_state(
+    server: Server, moment: Moment, signals: tuple[signal.Signals, ...]
+) -> None:
     server.start()
     with ExitStack() as opened:
         moment(server, opened)
@@ -134,7 +136,7 @@ def test_while_it_serves(server: Server, moment: Moment, signals: tuple[signal.S
     ends_in_order(server)
 
 
-def test_in_a_handshake(tmp_path: Path) -> None:
+def test_sigterm_stops_the_server_cleanly_during_a_tls_handshake(tmp_path: Path) -> None:
     server = Server(our_command(), tmp_path)
     server.flags = (f"--listen-client-urls=http://{server.endpoint},https://{server.endpoint}", "--auto-tls")
     try:
@@ -148,8 +150,8 @@ def test_in_a_handshake(tmp_path: Path) -> None:
     ends_in_order(server)
 
 
-def test_a_migration(tmp_path: Path) -> None:
-    """The same member with threads of its own beside it: ended by a signal, and by its own command."""
+def test_mirror_exits_cleanly_on_sigterm_and_on_the_stop_command(tmp_path: Path) -> None:
+    """A mirror is a member with additional replication threads."""
     need("etcd")
     source = official(tmp_path / "source")
     mirror = Mirror([source.endpoint], tmp_path / "mirror")
@@ -203,8 +205,10 @@ def an_import(server: Server) -> str:
 
 @pytest.mark.parametrize("number", [TERM, INT])
 @pytest.mark.parametrize("held_by", [a_certificate, a_long_log, an_import])
-def test_while_it_starts(server: Server, held_by: Callable[[Server], str], number: signal.Signals) -> None:
-    """Each start waits for a pipe nobody writes to.  Official etcd dies at once, too, and says nothing."""
+def test_signal_during_startup_terminates_the_process(
+    server: Server, held_by: Callable[[Server], str], number: signal.Signals
+) -> None:
+    """Each startup blocks on a pipe that has no writer. etcd also terminates immediately and logs nothing."""
     reached = held_by(server)
     os.mkfifo(server.folder / "fifo")
     server.flags = tuple(flag.format(fifo=server.folder / "fifo") for flag in server.flags)
@@ -230,8 +234,7 @@ def test_while_it_starts(server: Server, held_by: Callable[[Server], str], numbe
         "--listen-client-urls=https://127.0.0.1:{free} --cert-file=/none --key-file=/none",
     ],
 )
-def test_a_start_that_fails(tmp_path: Path, flag: str) -> None:
-    """Exit status and last words are official etcd's."""
+def test_failed_startup_has_the_same_exit_status_and_last_log_line_as_etcd(tmp_path: Path, flag: str) -> None:
     need("etcd")
     endings = []
     with socket.create_server(("127.0.0.1", 0)) as taken:
@@ -254,8 +257,8 @@ def test_a_start_that_fails(tmp_path: Path, flag: str) -> None:
 
 @pytest.mark.parametrize("status", [-TERM, -INT, 0, 1])
 @pytest.mark.parametrize("held", ["threading.Event().wait()", "os.read(os.pipe()[0], 1)", "0"])
-def test_time_is_up(status: int, held: str) -> None:
-    """Neither a main thread that waits, in Python or in the kernel, nor one beside it keeps the process."""
+def test_shutdown_deadline_exits_the_process_despite_blocked_threads(status: int, held: str) -> None:
+    """The main thread may be blocked in Python or in the kernel, and a background thread never finishes."""
     program = f"""
 import os, signal, threading
 from pyetcd.server.process.signals import end_within, on_stop_signals

@@ -1,4 +1,4 @@
-"""What a plain start loads: a library or room that only some members need is imported where it is used."""
+"""Libraries and packages that only some members need are imported lazily, and not by a default startup."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ WHEN_NEEDED = {
 }  # fmt: skip
 
 
-def test_a_plain_start_loads_only_what_it_needs(tmp_path: Path) -> None:
+def test_default_startup_does_not_import_optional_modules(tmp_path: Path) -> None:
     command = (sys.executable, "-X", "importtime", "-m", "pyetcd.cli.main")
     etcd = EtcdProcess(command, tmp_path)
     try:
@@ -33,8 +33,8 @@ def test_a_plain_start_loads_only_what_it_needs(tmp_path: Path) -> None:
     assert {name for name in WHEN_NEEDED for module in loaded if f"{module}.".startswith(f"{name}.")} == set()
 
 
-def test_libraries_only_twisted_would_use_are_left_out(tmp_path: Path) -> None:
-    """Debian's pyOpenSSL fails beside a newer cryptography, and each reactor of Twisted's imports it."""
+def test_server_starts_when_optional_twisted_dependencies_are_broken(tmp_path: Path) -> None:
+    """Every Twisted reactor imports pyOpenSSL, and Debian's pyOpenSSL fails with a newer cryptography package."""
     for name in ("OpenSSL", "h2"):
         (tmp_path / f"{name}.py").write_text("raise AttributeError('not for this cryptography')")
     command = ("env", f"PYTHONPATH={tmp_path}", sys.executable, "-m", "pyetcd.cli.main")

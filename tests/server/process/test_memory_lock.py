@@ -1,4 +1,4 @@
-"""--memory-mlock: the kernel's own account of what is locked, and the refusal when it may not be."""
+"""--memory-mlock locks memory as reported by the kernel, or fails with an error if locking is not permitted."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ def locked_kilobytes(pid: int) -> int:
 
 
 @pytest.mark.skipif(not Path("/proc/self/status").exists(), reason="needs /proc")
-def test_all_memory_is_locked(tmp_path: Path) -> None:
+def test_memory_mlock_flag_locks_the_process_memory(tmp_path: Path) -> None:
     server = Server(our_command(), tmp_path, ("--memory-mlock",))
     limit, _ = resource.getrlimit(resource.RLIMIT_MEMLOCK)
     if limit != resource.RLIM_INFINITY and subprocess.run(["id", "-u"], capture_output=True).stdout != b"0\n":
@@ -33,8 +33,8 @@ def test_all_memory_is_locked(tmp_path: Path) -> None:
         server.stop()
 
 
-def test_a_refusal_says_so() -> None:
-    """A process without the right, under a limit of nothing."""
+def test_denied_memory_lock_error_names_the_flag() -> None:
+    """The process is unprivileged, and its RLIMIT_MEMLOCK is 0."""
     script = (
         "import os, resource\n"
         "from pyetcd.server.process.memory_lock import lock_memory\n"

@@ -1,4 +1,4 @@
-"""What the system gives a member: file descriptors, of which clients get not all, and a directory."""
+"""File descriptor limits, the descriptors reserved for storage, and data directory permissions."""
 
 from __future__ import annotations
 
@@ -22,8 +22,8 @@ def put(channel: grpc.Channel, key: bytes, value: bytes) -> None:
     call(rpc.PutRequest(key=key, value=value), timeout=60, wait_for_ready=True)
 
 
-def test_idle_connections_do_not_take_the_files_of_the_log(tmp_path: Path) -> None:
-    """A crowd that only connected once ended all writing, for good: the state could open no new table."""
+def test_idle_connections_cannot_exhaust_the_file_descriptors_for_storage(tmp_path: Path) -> None:
+    """If the database could not open a new table, all writes would fail permanently."""
     server = limited(tmp_path, 200)
     server.start()
     try:
@@ -41,8 +41,8 @@ def test_idle_connections_do_not_take_the_files_of_the_log(tmp_path: Path) -> No
     assert b'"level":"error"' not in server.log.read_bytes()
 
 
-def test_a_data_directory_others_may_read(tmp_path: Path) -> None:
-    """CVE-2020-15113: one that was there before is not changed, but said."""
+def test_world_readable_data_directory_logs_a_warning(tmp_path: Path) -> None:
+    """CVE-2020-15113: the permissions of an existing directory are reported but not changed."""
     server = Server(our_command(), tmp_path)
     server.data_dir.mkdir()
     server.data_dir.chmod(0o755)
@@ -52,6 +52,6 @@ def test_a_data_directory_others_may_read(tmp_path: Path) -> None:
     assert all(path.stat().st_mode & 0o077 == 0 for path in server.data_dir.iterdir())
 
 
-def test_too_few_for_a_member(tmp_path: Path) -> None:
+def test_startup_fails_when_the_file_descriptor_limit_is_too_low(tmp_path: Path) -> None:
     with pytest.raises(NotReady, match="file descriptor limit of etcd process is too low; please set higher"):
         limited(tmp_path, 150).start()
