@@ -1,4 +1,4 @@
-"""Command lines, variables and configuration files, case by case as official etcd took them."""
+"""Command lines, environment variables and configuration files are handled as recorded from etcd."""
 
 from __future__ import annotations
 
@@ -57,7 +57,7 @@ def prepared(case: Case, monkeypatch: pytest.MonkeyPatch, folder: Path) -> tuple
 
 
 @pytest.mark.parametrize("row", REFUSED, ids=label)
-def test_refused_as_official(
+def test_invalid_configuration_is_rejected_as_in_etcd(
     row: Any, alone: Path, monkeypatch: pytest.MonkeyPatch, capfd: pytest.CaptureFixture[str]
 ) -> None:
     arguments, path = prepared(case_of(row), monkeypatch, alone)
@@ -68,8 +68,8 @@ def test_refused_as_official(
 
 
 @pytest.mark.parametrize("row", STARTED, ids=label)
-def test_configuration_as_official(row: Any, alone: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """What a server would start with, shown as the official start-up line shows it."""
+def test_effective_configuration_matches_etcd(row: Any, alone: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    """The configuration is compared through the fields of etcd's startup log line."""
     arguments, _ = prepared(case_of(row), monkeypatch, alone)
     config, log = load_config(["etcd", *arguments], parse_command_line(arguments), os.environ)
     config = with_data_dir(config, log)
@@ -89,7 +89,7 @@ SHOWN_OTHERWISE = {
 }
 
 
-def test_every_official_flag_is_known_with_its_default() -> None:
+def test_every_etcd_flag_is_known_and_has_the_same_default() -> None:
     official = json.loads(cases.OFFICIAL_FLAGS.read_text())
     # Only in the help text: the official binary itself does not know them.
     for removed in ("discovery", "discovery-proxy"):
@@ -102,8 +102,8 @@ def test_every_official_flag_is_known_with_its_default() -> None:
     assert all(flag.help for flag in FLAGS.values() if flag.status is not Support.IGNORED)
 
 
-def test_recordings_are_fresh() -> None:
-    """A sample of the cases asked again: the recordings belong to the binary that is here."""
+def test_recordings_match_the_installed_etcd_binary() -> None:
+    """A sample of the cases is run again."""
     need("etcd")
     for row in REFUSED[::12]:
         again = cases.ask_official(case_of(row))

@@ -1,4 +1,4 @@
-"""When automatic compaction is due and to which revision."""
+"""When automatic compaction runs, and which revision it compacts to."""
 
 from __future__ import annotations
 
@@ -31,27 +31,27 @@ def run(compactor: PeriodicCompactor, step: float, ticks: int, *, fails: tuple[i
     return found
 
 
-def test_an_hour_is_sampled_every_six_minutes() -> None:
+def test_one_hour_retention_samples_every_six_minutes() -> None:
     # The first time after a whole hour, then every hour; the window holds eleven samples.
     assert run(PeriodicCompactor(ns(HOUR), 0.0, 100), 6 * MINUTE, 35) == {10: 100, 20: 109, 30: 119}
 
 
-def test_a_day_waits_a_day_and_goes_on_hourly() -> None:
+def test_one_day_retention_waits_a_day_and_then_compacts_hourly() -> None:
     found = run(PeriodicCompactor(ns(24 * HOUR), 0.0, 100), 6 * MINUTE, 265)
     assert found == {240: 100, 250: 109, 260: 119}
 
 
-def test_short_periods_shrink_the_samples() -> None:
+def test_short_retention_shortens_the_sampling_interval() -> None:
     assert run(PeriodicCompactor(ns(5.0), 0.0, 100), 0.5, 21) == {10: 100, 20: 109}
 
 
-def test_a_failure_is_retried_with_the_next_sample() -> None:
+def test_failed_compaction_is_retried_at_the_next_sample() -> None:
     assert run(PeriodicCompactor(ns(HOUR), 0.0, 100), 6 * MINUTE, 24, fails=(10, 11)) == {
         10: 100, 11: 100, 12: 101, 22: 111,
     }  # fmt: skip
 
 
-def test_nothing_to_do_without_new_revisions() -> None:
+def test_compaction_is_skipped_without_new_revisions() -> None:
     compactor = PeriodicCompactor(ns(HOUR), 0.0, 7)
     targets = []
     for tick in range(1, 60):
@@ -62,7 +62,7 @@ def test_nothing_to_do_without_new_revisions() -> None:
     assert targets == [(10, 7)]
 
 
-def test_ticks_before_their_time_do_nothing() -> None:
+def test_early_ticks_do_nothing() -> None:
     compactor = PeriodicCompactor(ns(HOUR), 50.0, 1)
     assert compactor.next_tick == 50.0 + 6 * MINUTE
     for _ in range(100):
@@ -70,7 +70,7 @@ def test_ticks_before_their_time_do_nothing() -> None:
     assert compactor.next_tick == 50.0 + 6 * MINUTE
 
 
-def test_revision_mode_looks_every_five_minutes() -> None:
+def test_revision_mode_checks_every_five_minutes() -> None:
     compactor = RevisionCompactor(1000, 0.0)
     assert compactor.tick(299.0, 6000) is None
     assert compactor.tick(300.0, 6000) == 5000
@@ -81,7 +81,7 @@ def test_revision_mode_looks_every_five_minutes() -> None:
     assert compactor.tick(1500.0, 1000) is None
 
 
-def test_off_unless_there_is_a_retention() -> None:
+def test_auto_compaction_is_disabled_without_a_positive_retention() -> None:
     assert auto_compactor("periodic", 0, 0.0, 1) is None
     assert auto_compactor("revision", 0, 0.0, 1) is None
     assert auto_compactor("periodic", -5, 0.0, 1) is None
@@ -101,11 +101,11 @@ def test_off_unless_there_is_a_retention() -> None:
         ("revision", "1us", 1000),  # a duration counts its nanoseconds, as in etcd
     ],
 )
-def test_retention(mode: str, text: str, expected: int) -> None:
+def test_valid_retention_is_parsed(mode: str, text: str, expected: int) -> None:
     assert parse_retention(mode, text) == expected
 
 
 @pytest.mark.parametrize("text", ["x", "-5", "1_0", "5 ", "", "1.5"])
-def test_retention_that_cannot_be_read(text: str) -> None:
+def test_invalid_retention_is_rejected(text: str) -> None:
     with pytest.raises(ValueSyntax):
         parse_retention("periodic", text)

@@ -1,4 +1,4 @@
-"""From the table of flags to the configuration: values, URLs, gates, and what is refused because it comes later."""
+"""The configuration is built from the flag table, including its values, URLs and feature gates."""
 
 from __future__ import annotations
 
@@ -27,13 +27,13 @@ LOGGING_FLAGS = {"log-outputs", "log-level", "log-format", "enable-log-rotation"
     [("http://127.0.0.1:2379", "127.0.0.1", 2379), ("https://[::1]:1", "::1", 1), ("http://:80", "", 80),
      ("HTTP://localhost:", "localhost", 0)],
 )  # fmt: skip
-def test_urls(text: str, host: str, port: int) -> None:
+def test_url_is_parsed_into_host_and_port(text: str, host: str, port: int) -> None:
     url = parse_url(text)
     assert (url.hostname, url.port) == (host, port)
     assert str(url) == text.replace("HTTP", "http")
 
 
-def test_socket_urls_and_order() -> None:
+def test_unix_socket_urls_are_parsed_and_url_lists_are_sorted() -> None:
     assert parse_url("unix://127.0.0.5:1456").socket_path == "127.0.0.5:1456"
     assert parse_url("unix:///tmp/a.sock").socket_path == "/tmp/a.sock"
     assert [str(u) for u in parse_urls(["http://b:1", " http://a:2 "])] == ["http://a:2", "http://b:1"]
@@ -41,7 +41,7 @@ def test_socket_urls_and_order() -> None:
         split_host_port("::1")
 
 
-def test_gates() -> None:
+def test_feature_gates_are_parsed() -> None:
     assert parse_gates("AllAlpha=true,LeaseCheckpoint=f", {})["LeaseCheckpoint"] is False
     assert parse_gates("PriorityRequest=1, FastLeaseKeepAlive = F ,", {}) == {
         "PriorityRequest": True,
@@ -68,8 +68,11 @@ def fields_read() -> Iterator[str]:
                     yield node.attr
 
 
-def test_a_flag_is_called_served_when_the_server_reads_it() -> None:
-    """Those of TLS are one field for each port; the log is built, and some are over, before there is a Config."""
+def test_flag_is_marked_served_exactly_when_the_server_reads_it() -> None:
+    """TLS flags are combined into one field per port.
+
+    Logging flags and a few others are used before a Config exists.
+    """
     read = set(Config._fields) & set(fields_read())
     assert read == set(Config._fields)
     elsewhere = {"logger", "config-file", "version"} | CLIENT_FLAGS | PEER_FLAGS | COMMON_FLAGS | LOGGING_FLAGS
@@ -79,7 +82,7 @@ def test_a_flag_is_called_served_when_the_server_reads_it() -> None:
 
 @pytest.mark.parametrize("name, hint", get_type_hints(Config).items())
 def test_every_field_has_the_type_it_declares(name: str, hint: type) -> None:
-    """Fields are filled from the table, where mypy does not see of which kind a flag is."""
+    """The fields are filled from the flag table, so mypy cannot check their types."""
     kind = get_origin(hint) or hint
     value = getattr(build_config(Settings()), name)
     assert type(value) is kind or (kind not in (int, float, bool, str) and isinstance(value, kind))
@@ -95,7 +98,7 @@ def test_request_timeout_and_minimum_ttl_follow_from_the_raft_timing(
     assert (config.request_timeout, minimum_ttl(config)) == (pytest.approx(timeout), ttl)
 
 
-def test_zero_means_etcds_own_default() -> None:
+def test_zero_values_fall_back_to_the_etcd_defaults() -> None:
     config = build_config(Settings())
     assert (config.compaction_batch_limit, config.compaction_sleep_interval) == (1_000, 0.01)
     assert config.watch_progress_notify_interval == 600.0
@@ -108,8 +111,8 @@ def test_zero_means_etcds_own_default() -> None:
 
 
 @pytest.mark.parametrize("given", ["0", "-1s"])
-def test_keepalive_that_is_not_above_zero_is_left_to_grpc(given: str) -> None:
-    """0 seconds would be a PING at every look, and an end of every connection."""
+def test_non_positive_keepalive_values_fall_back_to_the_grpc_defaults(given: str) -> None:
+    """A value of 0 seconds would send a PING at every check and close every connection."""
     for name in ("interval", "timeout"):
         config = build_config(given_settings(**{f"grpc_keepalive_{name}": given, "grpc_keepalive_min_time": given}))
         assert (config.grpc_keepalive_interval, config.grpc_keepalive_timeout) == (7200, 20)

@@ -1,4 +1,4 @@
-"""``/debug/vars`` as a real server answers it; official etcd's has Go's memory statistics besides."""
+"""``/debug/vars`` on a real server. etcd additionally reports Go's memory statistics."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ class Raft:
         return {"id": "8e9e05c52164694d", "term": 2}
 
 
-def test_one_variable_a_line_as_go_prints_them() -> None:
+def test_debug_vars_prints_one_variable_per_line_as_in_go() -> None:
     answers: list[Response] = []
     handle = variables_handler(Raft())
     handle(Request("GET", "/debug/vars"), answers.append)
@@ -43,8 +43,8 @@ def raft_status(command: Sequence[str], folder: Path) -> dict[str, Any]:
         server.stop()
 
 
-def test_raft_status_is_official_etcds(tmp_path: Path) -> None:
-    """After the same start; how far the log is may differ when official etcd is asked before its last entry."""
+def test_raft_status_matches_etcd(tmp_path: Path) -> None:
+    """Log indexes are not compared, because etcd may be queried before it has written its last entry."""
     shown = [raft_status([str(need("etcd"))], tmp_path / "official"), raft_status(our_command(), tmp_path / "ours")]
     for found in shown:
         progress = found["progress"][found["id"]]

@@ -1,4 +1,4 @@
-"""/debug/pprof/heap."""
+"""The /debug/pprof/heap endpoint."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ class Marked:
     """Something to be found by its name."""
 
 
-def test_objects_by_type() -> None:
+def test_heap_profile_counts_objects_by_type() -> None:
     kept, answers = [Marked() for _ in range(5000)], list[Response]()
     HeapProfiler(lambda seconds, action: None)(Request("GET", "/debug/pprof/heap"), answers.append)
     lines = answers[0].body.decode().splitlines()
@@ -21,7 +21,7 @@ def test_objects_by_type() -> None:
     assert int(row[0]) >= len(kept)
 
 
-def test_what_is_allocated_meanwhile() -> None:
+def test_heap_profile_with_seconds_reports_allocations_during_that_time() -> None:
     answers: list[Response] = []
     ends: list[tuple[float, Callable[[], object]]] = []
     profiler = HeapProfiler(lambda seconds, end: ends.append((seconds, end)))

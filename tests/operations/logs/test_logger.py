@@ -1,4 +1,4 @@
-"""Log lines as zap writes them."""
+"""Log lines have the same format as those of Go's zap library."""
 
 from __future__ import annotations
 
@@ -49,7 +49,7 @@ def utc(monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
     time.tzset()
 
 
-def test_a_json_line(tmp_path: Path) -> None:
+def test_json_log_line_has_the_zap_format(tmp_path: Path) -> None:
     log = Log(tmp_path / "log")
     log.log.info("starting", {"data-dir": "d", "n": 1, "on": True, "urls": ["a", "b"]}, wait_time=Seconds(0.1))
     (line,) = log.lines
@@ -63,7 +63,7 @@ def test_a_json_line(tmp_path: Path) -> None:
     assert line.startswith('{"level":"info","ts":"2023-11-14T22:13:20.250000Z","caller":"logs/test_logger.py:')
 
 
-def test_a_console_line(tmp_path: Path) -> None:
+def test_console_log_line_has_tab_separated_fields(tmp_path: Path) -> None:
     log = Log(tmp_path / "log", console=True)
     log.log.warn("failed", error="x", listed=[1])
     log.log.info("bare")
@@ -73,7 +73,7 @@ def test_a_console_line(tmp_path: Path) -> None:
     assert second[3:] == ["bare"]
 
 
-def test_levels_and_names(tmp_path: Path) -> None:
+def test_lines_below_the_level_are_dropped_and_the_logger_name_is_included(tmp_path: Path) -> None:
     log = Log(tmp_path / "log", Level.WARN)
     log.log.debug("no")
     log.log.info("no")
@@ -83,7 +83,7 @@ def test_levels_and_names(tmp_path: Path) -> None:
     assert not log.log.debugging
 
 
-def test_errors_show_where_they_come_from(tmp_path: Path) -> None:
+def test_stack_trace_is_logged_for_errors_but_not_for_warnings(tmp_path: Path) -> None:
     log = Log(tmp_path / "log")
     try:
         raise ValueError("broken")
@@ -95,14 +95,14 @@ def test_errors_show_where_they_come_from(tmp_path: Path) -> None:
     assert "ValueError: broken" in worse["stacktrace"] and "stacktrace" not in mild
 
 
-def test_anything_can_be_a_field(tmp_path: Path) -> None:
+def test_field_of_any_type_is_logged_as_valid_json(tmp_path: Path) -> None:
     log = Log(tmp_path / "log")
     log.log.info('quo"te\n', a=b"\xff", b=None, c={"k": (1,)}, d="\udc80", e=object)
     (record,) = log.records
     assert record["msg"] == 'quo"te\n' and record["a"] == "\ufffd" and record["c"] == {"k": [1]}
 
 
-def test_repeated_lines_are_thinned(tmp_path: Path) -> None:
+def test_repeated_lines_are_sampled(tmp_path: Path) -> None:
     log = Log(tmp_path / "log")
     for n in range(350):
         log.log.info("again", n=n)
@@ -121,7 +121,7 @@ def test_a_closed_output_does_not_raise() -> None:
     Logger(LogOutput([write])).info("lost")
 
 
-def test_time_zone_is_the_local_one(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_timestamps_use_the_local_time_zone(monkeypatch: pytest.MonkeyPatch) -> None:
     import time
 
     monkeypatch.setenv("TZ", "XYZ-2:30")
@@ -133,7 +133,7 @@ def test_time_zone_is_the_local_one(monkeypatch: pytest.MonkeyPatch) -> None:
     "text, level",
     [("", Level.INFO), ("warning", Level.WARN), ("DEBUG", Level.DEBUG), ("dpanic", Level.DPANIC), ("x", None)],
 )
-def test_level_names(text: str, level: Level | None) -> None:
+def test_log_level_names_are_parsed(text: str, level: Level | None) -> None:
     assert parse_level(text) is level
 
 
@@ -144,7 +144,7 @@ def settings(**values: Any) -> Settings:
     return found
 
 
-def test_files_are_appended_to(tmp_path: Path) -> None:
+def test_existing_log_file_is_appended_to(tmp_path: Path) -> None:
     path = tmp_path / "etcd.log"
     path.write_text("before\n")
     build_logger(settings(log_outputs=(str(path),), log_level="debug")).debug("after")
@@ -157,7 +157,7 @@ def test_null_device_silences_everything(capfd: pytest.CaptureFixture[str]) -> N
     assert capfd.readouterr().err == ""
 
 
-def test_lines_go_to_the_journal(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_systemd_journal_output_sends_message_and_priority(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     address = str(tmp_path / "socket")
     with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as journal:
         journal.bind(address)
@@ -171,7 +171,9 @@ def test_lines_go_to_the_journal(tmp_path: Path, monkeypatch: pytest.MonkeyPatch
     assert fields[:2] == ["PRIORITY=4", "PACKAGE=logs"] and fields[2].startswith("SYSLOG_IDENTIFIER=")
 
 
-def test_without_a_journal(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_journal_output_fails_when_the_journal_socket_is_missing(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
     monkeypatch.setattr(SystemdJournal.__init__, "__defaults__", (str(tmp_path / "socket"),))
     with pytest.raises(ConfigError) as caught:
         build_logger(settings(log_outputs=("systemd/journal",)))
@@ -179,7 +181,7 @@ def test_without_a_journal(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> N
     assert str(caught.value) == f"can't find journal ({where})"
 
 
-def test_twisted_speaks_through_our_log(tmp_path: Path) -> None:
+def test_twisted_warnings_and_failures_go_to_the_server_log(tmp_path: Path) -> None:
     from twisted.logger import Logger as TwistedLogger
     from twisted.python.failure import Failure
 

@@ -1,4 +1,4 @@
-"""Log files that make room for the next; errors nobody caught."""
+"""Log file rotation, and the logging of uncaught exceptions."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ def settle() -> None:
             thread.join()
 
 
-def test_a_full_file_makes_room(tmp_path: Path) -> None:
+def test_full_log_file_is_rotated(tmp_path: Path) -> None:
     path = tmp_path / "logs" / "etcd.log"
     file = RotatingFile(str(path), Rotation(maxsize=1))
     first, second = b"a" * (MEGABYTE - 10) + b"\n", b"b" * 10 + b"\n"
@@ -50,8 +50,8 @@ def test_a_full_file_makes_room(tmp_path: Path) -> None:
     assert Path(backup).stat().st_mode & 0o777 == 0o600
 
 
-def test_only_its_own_file_is_moved(tmp_path: Path) -> None:
-    """Another server's log has taken the name: it stays what it is.  Without a folder the old file takes more."""
+def test_rotation_does_not_move_a_file_that_replaced_the_log(tmp_path: Path) -> None:
+    """Another server's log at the same path is not rotated. If the directory is missing, the old file keeps growing."""
     path = tmp_path / "logs" / "etcd.log"
     file = RotatingFile(str(path), Rotation(maxsize=1))
     file.write(bytes(MEGABYTE))
@@ -66,7 +66,7 @@ def test_only_its_own_file_is_moved(tmp_path: Path) -> None:
     assert (tmp_path / "gone" / "etcd.log").read_bytes().endswith(b"more\n") and not path.parent.exists()
 
 
-def test_what_is_there_already_counts(tmp_path: Path) -> None:
+def test_existing_file_contents_count_toward_the_size_limit(tmp_path: Path) -> None:
     path = tmp_path / "etcd.log"
     path.write_bytes(b"x" * MEGABYTE)
     file = RotatingFile(str(path), Rotation(maxsize=1))
@@ -75,7 +75,7 @@ def test_what_is_there_already_counts(tmp_path: Path) -> None:
     assert path.read_bytes() == b"new\n" and len(file.backups()) == 1
 
 
-def test_old_files_are_removed_and_packed(tmp_path: Path) -> None:
+def test_old_log_files_are_removed_and_compressed(tmp_path: Path) -> None:
     names = ["etcd-2020-01-01T00-00-00.000.log", "etcd-2999-01-01T00-00-00.000.log", "etcd-2999-01-02T00-00-00.000.log"]
     for name in [*names, "etcd-strange.log", "other-2020-01-01T00-00-00.000.log"]:
         (tmp_path / name).write_text(name)
@@ -88,7 +88,7 @@ def test_old_files_are_removed_and_packed(tmp_path: Path) -> None:
     assert left == {"etcd.log", f"{names[2]}.gz", "etcd-strange.log", "other-2020-01-01T00-00-00.000.log"}
 
 
-def test_a_log_that_cannot_be_written_stops_nobody(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_log_write_error_does_not_raise(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     file = RotatingFile(str(tmp_path / "etcd.log"), Rotation())
 
     def full(descriptor: int, data: bytes) -> int:
@@ -127,19 +127,19 @@ def test_a_log_that_cannot_be_written_stops_nobody(tmp_path: Path, monkeypatch: 
         ),
     ],
 )
-def test_complaints(text: str, complaint: str) -> None:
+def test_invalid_rotation_config_is_rejected_with_the_expected_message(text: str, complaint: str) -> None:
     with pytest.raises(ConfigError) as caught:
         parse_rotation(text)
     assert str(caught.value) == complaint
 
 
-def test_configurations() -> None:
+def test_valid_rotation_config_is_parsed() -> None:
     assert parse_rotation("null") == Rotation() and Rotation().bytes == 100 * MEGABYTE
     found = parse_rotation('{"MaxSize": 2, "maxage": 3, "maxbackups": 4, "localtime": true, "compress": null, "x": 1}')
     assert found == Rotation(2, 3, 4, True, False) and found.bytes == 2 * MEGABYTE
 
 
-def test_flags(tmp_path: Path) -> None:
+def test_log_rotation_requires_a_single_file_output(tmp_path: Path) -> None:
     settings = Settings()
     path = tmp_path / "etcd.log"
     settings.values |= {"enable-log-rotation": True, "log-outputs": ("stderr", str(path))}
@@ -168,7 +168,7 @@ class Broken:
         fail()
 
 
-def test_errors_nobody_caught(log: Any, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_uncaught_exceptions_are_logged(log: Any, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(threading, "excepthook", threading.excepthook)
     monkeypatch.setattr(sys, "unraisablehook", sys.unraisablehook)
     reactor: Any = LoopReactor()

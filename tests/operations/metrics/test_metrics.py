@@ -1,4 +1,4 @@
-"""The families served, compared with those recorded from official etcd; the text format."""
+"""The metric families are compared with those recorded from etcd, and the exposition formats are checked."""
 
 from __future__ import annotations
 
@@ -133,7 +133,7 @@ def everything() -> Metrics:
     )
 
 
-def test_the_table_is_official() -> None:
+def test_metric_names_types_buckets_and_help_match_etcd() -> None:
     listed = official()
     assert set(FAMILIES) == set(listed)
     for name, family in listed.items():
@@ -142,19 +142,19 @@ def test_the_table_is_official() -> None:
         assert text == family.help or name.startswith("go_"), name
 
 
-def test_collectors_together_fill_the_table() -> None:
+def test_collectors_export_every_metric_family_exactly_once() -> None:
     names = [metric.name for metric in everything().collect()]
     assert set(names) == set(FAMILIES) and len(names) == len(FAMILIES)
 
 
-def test_labels_are_official() -> None:
+def test_metric_labels_match_etcd() -> None:
     listed = official()
     for metric in everything().collect():
         labels = {label for sample in metric.samples for label in sample.labels} - {"le"}
         assert labels == listed[metric.name].labels, metric.name
 
 
-def test_text() -> None:
+def test_text_format_has_the_expected_samples_sorted_by_name() -> None:
     text = render(everything().collect()).decode()
     for line in (
         "etcd_server_quota_backend_bytes 2.147483648e+09",
@@ -192,7 +192,7 @@ def test_text() -> None:
     assert names == sorted(names)
 
 
-def test_an_independent_reader_understands_it() -> None:
+def test_prometheus_client_parses_the_text_format() -> None:
     read = {family.name for family in text_string_to_metric_families(render(everything().collect()).decode())}
     assert {"etcd_server_has_leader", "process_resident_memory_bytes", "grpc_server_handled"} <= read
 
@@ -202,11 +202,11 @@ def test_an_independent_reader_understands_it() -> None:
     [(0, "0"), (12.0, "12"), (0.5, "0.5"), (-1, "-1"), (999999, "999999"), (1000000, "1e+06"), (1e-06, "1e-06"),
      (2147483648, "2.147483648e+09"), (float("inf"), "+Inf"), (0.011338477999999999, "0.011338477999999999")],
 )  # fmt: skip
-def test_numbers_as_go_prints_them(value: float, text: str) -> None:
+def test_numbers_are_formatted_as_in_go(value: float, text: str) -> None:
     assert number_text(value) == text
 
 
-def test_labels_are_escaped_and_a_wrong_histogram_is_noticed() -> None:
+def test_labels_are_escaped_and_a_wrong_bucket_count_raises() -> None:
     metric = numbers("etcd_server_id", [({"server_id": 'a"\\\n'}, 1)])
     assert b'etcd_server_id{server_id="a\\"\\\\\\n"} 1\n' in render([metric])
     with pytest.raises(ValueError, match="zip"):
@@ -214,7 +214,7 @@ def test_labels_are_escaped_and_a_wrong_histogram_is_noticed() -> None:
     assert render([number("etcd_server_has_leader", 1)]).endswith(b"etcd_server_has_leader 1\n")
 
 
-def test_handler_packs_when_asked_and_counts_itself() -> None:
+def test_metrics_handler_compresses_on_request_and_counts_its_requests() -> None:
     metrics, answers = everything(), list[Response]()
     metrics(Request("GET", "/metrics"), answers.append)
     metrics(Request("POST", "/metrics", headers={"accept-encoding": "zstd, gzip;q=0.5"}), answers.append)
@@ -245,11 +245,11 @@ PROTOBUF = "application/vnd.google.protobuf;proto=io.prometheus.client.MetricFam
         (f"{PROTOBUF};q=0.2,text/plain;q=0.3", "text/plain; version=0.0.4; charset=utf-8; escaping=underscores"),
     ],
 )  # fmt: skip
-def test_the_format_a_scraper_asks_for(accept: str, given: str) -> None:
+def test_response_format_follows_the_accept_header(accept: str, given: str) -> None:
     assert format_for(accept) == given
 
 
-def test_protobuf_tells_the_same_as_text() -> None:
+def test_protobuf_format_has_the_same_families_as_the_text_format() -> None:
     metrics, answers = everything(), list[Response]()
     metrics(Request("GET", "/metrics", headers={"accept": PROTOBUF}), answers.append)
     found = {family.name: family for family in families(answers[0].body)}
@@ -261,7 +261,7 @@ def test_protobuf_tells_the_same_as_text() -> None:
     assert found["promhttp_metric_handler_requests_total"].metric[0].label[0].value == "200"
 
 
-def test_pauses_of_the_collector() -> None:
+def test_gc_pauses_are_reported_as_a_summary() -> None:
     pauses = Pauses()
     for _ in range(3):
         pauses("start", {})
@@ -271,7 +271,7 @@ def test_pauses_of_the_collector() -> None:
     assert quantiles == ["0", "0.25", "0.5", "0.75", "1", None, None]
 
 
-def test_slow_and_failed_entries_are_told() -> None:
+def test_slow_and_failed_entries_trigger_their_callbacks() -> None:
     told: list[tuple[str, float]] = []
     found = RequestTimings(0.1)
     found.on_slow_apply = lambda field, message, outcome, seconds: told.append((f"slow {field}", seconds))
@@ -286,7 +286,7 @@ def test_slow_and_failed_entries_are_told() -> None:
     assert told == [("late put", 1.0)]
 
 
-def test_timings_count_in_buckets() -> None:
+def test_histogram_counts_values_in_buckets() -> None:
     timings = Histogram((1.0, 2.0))
     for value in (0.5, 1.0, 1.5, 9.0):
         timings.add(value)

@@ -1,4 +1,4 @@
-"""What lines about requests say when there is something slow to tell of."""
+"""The contents of log lines about slow and failed requests."""
 
 from __future__ import annotations
 
@@ -45,7 +45,7 @@ def test_values_are_hidden_keys_are_escaped() -> None:
     assert text(rpc.RangeRequest(key=b"\x00\xff", count_only=True)) == 'key:"\\x00\\xff"  count_only:true'
 
 
-def test_transactions() -> None:
+def test_transaction_is_formatted_with_values_hidden() -> None:
     compares = [
         rpc.Compare(result="EQUAL", target="VALUE", key=b"k", value=b"secret"),
         rpc.Compare(result="GREATER", target="MOD", key=b"k", mod_revision=5),
@@ -63,7 +63,7 @@ def test_transactions() -> None:
     )
 
 
-def test_entries() -> None:
+def test_raft_entries_are_formatted_with_passwords_hidden() -> None:
     password = rpc.AuthUserAddRequest(name="anna", hashedPassword="secret")
     assert entry_text("auth_user_add", password) == "header:<> auth_user_add:<name:anna>"
     grant = rpc.LeaseGrantRequest(TTL=5, ID=-1)
@@ -74,7 +74,7 @@ def test_entries() -> None:
 # -- lines --------------------------------------------------------------------------------------------------------
 
 
-def test_slow_entries_and_reads(log: Log) -> None:
+def test_slow_and_failed_entries_and_reads_are_logged(log: Log) -> None:
     durations = RequestTimings(0.1)
     ApplyLines(log.log, durations)
     put = rpc.PutRequest(key=b"k", value=b"v")
@@ -89,12 +89,12 @@ def test_slow_entries_and_reads(log: Log) -> None:
     assert "compacted" in read["error"] and durations.slow_applies == 2
 
 
-def test_a_comparison_of_a_kind_nobody_knows() -> None:
+def test_comparison_with_unknown_enum_values_is_formatted_with_numbers() -> None:
     request = rpc.TxnRequest(compare=[{"key": b"k", "target": 5, "result": 7, "value": b"v"}])  # type: ignore[list-item]
     assert 'result:7 target:5 key:"k" value_size:1' in txn_text(request)
 
 
-def test_a_line_that_cannot_be_made_ends_nothing(log: Log) -> None:
+def test_request_formatting_error_is_logged_instead_of_raised(log: Log) -> None:
     durations = RequestTimings(0.1)
     ApplyLines(log.log, durations)
     durations.applied("txn", object(), LeaseNotFound(), 0.001)
@@ -102,7 +102,7 @@ def test_a_line_that_cannot_be_made_ends_nothing(log: Log) -> None:
     assert (line["level"], line["msg"]) == ("error", "failed to write about a request")
 
 
-def test_traces(log: Log) -> None:
+def test_slow_writes_and_reads_log_a_trace(log: Log) -> None:
     lines = TraceLines(log.log)
     lines.write(Proposal("put", rpc.PutRequest(key=b"k", value=b"v"), lambda result: None, 0.0), 0.2)
     lines.write(Proposal("put", rpc.PutRequest(key=b"k"), lambda result: None, 0.0), 0.1)

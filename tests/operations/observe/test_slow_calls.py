@@ -1,4 +1,4 @@
-"""A proposal that is answered late names the call that has waited for it."""
+"""The report of a slow proposal identifies the request that waited for the proposal."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ CALLS: dict[str, Any] = {
 
 
 @pytest.mark.parametrize("method", CALLS)
-def test_a_slow_proposal_brings_its_call(method: str) -> None:
+def test_slow_proposal_is_reported_with_its_call(method: str) -> None:
     world, slow = AuthWorld(), list[tuple[Any, float]]()
     world.member.durations.on_slow_answer = lambda proposal, seconds: slow.append((proposal.call, seconds))
     call = world.start(method, CALLS[method])
