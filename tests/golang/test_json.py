@@ -1,4 +1,4 @@
-"""JSON as Go writes it."""
+"""JSON is encoded as in Go."""
 
 from __future__ import annotations
 
@@ -22,11 +22,11 @@ from pyetcd.state.cluster.membership import MemberInfo
         ("", '{"id":7,"peerURLs":["http://h:1"]}'),
     ],
 )
-def test_members_are_escaped_as_go_does(name: str, text: str) -> None:
+def test_member_names_are_escaped_as_in_go(name: str, text: str) -> None:
     assert MemberInfo(7, ("http://h:1",), name).to_json().decode() == text
 
 
 @given(st.dictionaries(st.text(), st.one_of(st.text(), st.integers(), st.lists(st.text()), st.none())))
 @settings(deadline=None)
-def test_what_is_written_is_the_same_json(value: object) -> None:
+def test_go_json_output_decodes_to_the_original_value(value: object) -> None:
     assert json.loads(go_json(value)) == value

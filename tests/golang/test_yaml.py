@@ -1,4 +1,4 @@
-"""Files as people and programs save them, read as by sigs.k8s.io/yaml, the library of official etcd."""
+"""YAML files from editors and programs are parsed as by sigs.k8s.io/yaml, the library that etcd uses."""
 
 from __future__ import annotations
 
@@ -30,17 +30,17 @@ TAKEN = [
 
 
 @pytest.mark.parametrize(("data", "value"), TAKEN, ids=lambda each: repr(each)[:40])
-def test_taken_as_official_etcd_takes_it(data: bytes, value: Any) -> None:
+def test_yaml_is_parsed_as_in_etcd(data: bytes, value: Any) -> None:
     assert parse_yaml(data) == value
 
 
 @pytest.mark.parametrize("word", ["12:30", "2020-01-01", "2001-12-14t21:59:43.10-05:00", "_1", "1.2.3", "0x", "1e"])
-def test_a_word_that_is_no_number_of_go_stays_text(word: str) -> None:
+def test_scalar_that_is_not_a_go_number_stays_a_string(word: str) -> None:
     assert parse_yaml(f"a: {word}\n".encode()) == {"a": word}
 
 
 @pytest.mark.parametrize("value", ["\U0001f600", "a/b", "\t", "\x7f", "12:30", "yes", "", 1e5, -0.5, 1 << 63])
-def test_every_json_means_what_it_says(value: Any) -> None:
+def test_json_input_is_parsed_to_the_same_value(value: Any) -> None:
     assert parse_yaml(json.dumps({"a": value}, indent="\t").replace("/", "\\/").encode()) == {"a": value}
 
 
@@ -55,7 +55,7 @@ def test_every_json_means_what_it_says(value: Any) -> None:
         (b'{"a": "\\ud83d"}', "line 1: found invalid Unicode character escape code"),
     ],
 )
-def test_the_refusal_says_where_and_why(data: bytes, complaint: str) -> None:
+def test_syntax_error_reports_the_location_and_the_reason(data: bytes, complaint: str) -> None:
     with pytest.raises(YamlSyntax) as refusal:
         parse_yaml(data)
     assert str(refusal.value) == complaint

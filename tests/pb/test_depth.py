@@ -1,4 +1,4 @@
-"""Deeply nested transactions: taken as far as etcd takes them, refused beyond, never the end of the process."""
+"""Nested transactions are accepted up to etcd's depth limit. Deeper transactions are rejected without a crash."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ def nested(levels: int) -> bytes:
 
 
 @pytest.mark.parametrize("levels", [1, 49, 60, 128, 1000, DEEPEST - 1])
-def test_as_deep_as_etcd_takes_them(levels: int) -> None:
+def test_nesting_up_to_the_etcd_limit_is_parsed(levels: int) -> None:
     assert depth(nested(levels)) == levels + 1
     message = parse_txn(rpc.TxnRequest, nested(levels))
     for _ in range(levels):
@@ -33,22 +33,22 @@ def test_as_deep_as_etcd_takes_them(levels: int) -> None:
 
 
 @pytest.mark.parametrize("levels", [DEEPEST + 1, 30_000, 200_000])
-def test_deeper_is_no_message(levels: int) -> None:
+def test_nesting_beyond_the_limit_is_rejected(levels: int) -> None:
     with pytest.raises(DecodeError):
         parse_txn(rpc.TxnRequest, nested(levels))
 
 
-def test_a_broad_request_that_cannot_be_parsed_is_given_up_early() -> None:
+def test_malformed_request_with_many_operations_is_rejected_early() -> None:
     with pytest.raises(DecodeError):
         parse_txn(rpc.TxnRequest, b"\x12\x00" * (2 * MOST_OPS) + b"\xff")
 
 
-def test_a_number_without_end_is_given_up_after_ten_bytes() -> None:
-    """Reading on took a minute for a request of a megabyte."""
+def test_unterminated_varint_is_rejected_after_ten_bytes() -> None:
+    """Without the limit, a request of one megabyte would take a minute to parse."""
     with pytest.raises(DecodeError, match="malformed varint at byte 0"):
         parse_txn(rpc.TxnRequest, b"\xff" * 11 + b"\x01")
 
 
-def test_a_log_entry_holds_them_too() -> None:
+def test_deeply_nested_transaction_round_trips_through_a_log_entry() -> None:
     field, message, _ = payload.decode(payload.encode("txn", nested(100), 7))
     assert field == "txn" and len(message.success) == 1

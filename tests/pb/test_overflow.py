@@ -1,4 +1,4 @@
-"""Numbers of more than 64 bits are found wherever they are, also in messages that are mostly values."""
+"""Varints of more than 64 bits are detected at any position, also in messages that consist mostly of values."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ VALUES = [b"", b"v" * 10_000, TOO_LARGE * 1000]
 
 
 @pytest.mark.parametrize("value", VALUES, ids=["no value", "text", "a value that looks like it"])
-def test_found_in_front_behind_and_inside(value: bytes) -> None:
+def test_varint_overflow_is_detected_around_a_value_and_in_nested_messages(value: bytes) -> None:
     put = rpc.PutRequest(key=b"k", value=value).SerializeToString()
     for lease, found in ((LARGEST, False), (TOO_LARGE, True)):
         body = b"\x18" + lease + put + b"\x18" + lease
@@ -24,14 +24,14 @@ def test_found_in_front_behind_and_inside(value: bytes) -> None:
         assert overflows(outer, rpc.TxnRequest) is found
 
 
-def test_found_behind_thousands_of_fields() -> None:
+def test_varint_overflow_is_detected_after_thousands_of_fields() -> None:
     many = rpc.TxnRequest(compare=[rpc.Compare(key=b"%d" % number) for number in range(3000)]).SerializeToString()
     assert overflows(many + b"\x20" + TOO_LARGE, rpc.TxnRequest)
     assert not overflows(many + b"\x20" + LARGEST, rpc.TxnRequest)
 
 
-def test_the_bytes_of_a_large_value_are_not_looked_at(monkeypatch: pytest.MonkeyPatch) -> None:
-    """That took 11 ms for each megabyte."""
+def test_overflow_check_skips_the_bytes_of_a_large_value(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Scanning the value would take 11 ms per megabyte."""
     read = 0
     number = overflow._number
 
