@@ -18,6 +18,7 @@ import pytest
 
 from pyetcd.client import AsyncClient, Client, Instance, LeaseLost, NotAcquired, NotHeld, put
 from pyetcd.launch.etcd_process import EtcdProcess
+from pyetcd.launch.ports import free_port
 from tests.peers import need
 from tests.servers import etcdctl
 
@@ -190,7 +191,7 @@ def test_a_mapping_survives_a_gap(own_etcd: EtcdProcess) -> None:
 
 def offline_changes(etcd: EtcdProcess) -> None:
     """Change and compact on another port, where the clients of the usual one cannot see it."""
-    usual, etcd.client_port = etcd.client_port, etcd.peer_port + 1 if etcd.peer_port + 1 != etcd.client_port else 0
+    usual, etcd.client_port = etcd.client_port, free_port()
     try:
         etcd.start()
         with Client(etcd.endpoint) as client:

@@ -63,11 +63,11 @@ def rows() -> Iterator[list[str]]:
 def cells() -> list[Any]:
     """(state, event, state afterwards), column by column: a migration is used as long as it is in the right state.
 
-    ``make test`` runs every eighth diagonal of the table, and ``make test-all`` runs every cell.
+    ``make test`` runs every seventh diagonal, which has each state and each event.  ``make test-all`` runs all.
     """
     (_, *states), *lines = rows()
     return [
-        pytest.param(state, line[0], line[column], marks=[pytest.mark.all] if (row - column - 1) % 8 else [])
+        pytest.param(state, line[0], line[column], marks=[pytest.mark.all] if (row - column - 1) % 7 else [])
         for column, state in enumerate(states, start=1)
         for row, line in enumerate(lines)
         if line[column] not in CANNOT
