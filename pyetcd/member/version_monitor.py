@@ -56,7 +56,8 @@ class VersionMonitor:
     def start(self) -> None:
         """Begin to poll."""
         self._cancels["version"] = self.member.later(PERIOD, self._poll)
-        self._cancels["downgrade"] = self.member.later(self._downgrade_check, self._poll_downgrade)
+        if self._downgrade_check > 0:  # --downgrade-check-time=0 disables the check.
+            self._cancels["downgrade"] = self.member.later(self._downgrade_check, self._poll_downgrade)
 
     def stop(self) -> None:
         for cancel in self._cancels.values():

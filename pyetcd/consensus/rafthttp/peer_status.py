@@ -54,7 +54,7 @@ class PeerStatus:
     def deactivate(self, action: str, error: BaseException) -> None:
         """Mark the peer as inactive because ``action`` has failed."""
         if self.active_since is not None:
-            text = f"failed to {action} (peer {self.id:x}: {error or type(error).__name__})"
+            text = f"failed to {action} (peer {self.id:x}: {str(error) or type(error).__name__})"
             self._log.warn("peer became inactive (message send to peer failed)", peer_id=f"{self.id:x}", error=text)
             self.active_since = None
             self.disconnected += 1
