@@ -1,4 +1,4 @@
-"""Let one of all migrations of a cluster take its writes, and tell the others which."""
+"""The migration lock allows only one migration of a cluster to cut over, and identifies its holder."""
 
 from __future__ import annotations
 
@@ -47,7 +47,7 @@ def claims(server: Server) -> int:
 
 @pytest.mark.all
 @pytest.mark.parametrize("source", ["etcd", "etcd-3.5"], indirect=True)
-def test_the_second_rival_is_refused_and_told_who_is_the_first(
+def test_second_cutover_is_rejected_and_names_the_lock_holder(
     source: Server, rivals: tuple[Mirror, Mirror], tmp_path: Path
 ) -> None:
     first, second = rivals
@@ -76,7 +76,9 @@ def test_the_second_rival_is_refused_and_told_who_is_the_first(
 
 
 @pytest.mark.all
-def test_a_claim_that_is_left_behind_can_be_taken_away(source: Server, rivals: tuple[Mirror, Mirror]) -> None:
+def test_stale_migration_lock_can_be_removed_with_suggested_command(
+    source: Server, rivals: tuple[Mirror, Mirror]
+) -> None:
     gone, left = rivals
     verb("cutover", gone.data_dir, *OPEN)
     gone.kill()
@@ -88,7 +90,7 @@ def test_a_claim_that_is_left_behind_can_be_taken_away(source: Server, rivals: t
 
 @pytest.mark.all
 @pytest.mark.parametrize("unfence", [True, False])
-def test_completion_leaves_a_claim_on_the_old_cluster_only(
+def test_completion_keeps_migration_lock_only_on_fenced_old_cluster(
     source: Server, rivals: tuple[Mirror, Mirror], unfence: bool
 ) -> None:
     first, _ = rivals
@@ -98,7 +100,7 @@ def test_completion_leaves_a_claim_on_the_old_cluster_only(
     assert (claims(first), claims(source)) == (0, 0 if unfence else 1)
 
 
-def test_an_undone_cutover_takes_its_claim_back(source: Server, rivals: tuple[Mirror, Mirror]) -> None:
+def test_failed_cutover_releases_migration_lock(source: Server, rivals: tuple[Mirror, Mirror]) -> None:
     first, second = rivals
     undone = verb("cutover", first.data_dir, "--fence=command", "--fence-command=false", check=False)
     assert "undone" in undone["stderr"]
@@ -107,9 +109,7 @@ def test_an_undone_cutover_takes_its_claim_back(source: Server, rivals: tuple[Mi
 
 
 @pytest.mark.all
-def test_a_copy_of_the_directory_that_takes_the_writes_is_refused_while_the_other_one_lives(
-    source: Server, tmp_path: Path
-) -> None:
+def test_copy_of_primary_data_directory_cannot_start_while_original_runs(source: Server, tmp_path: Path) -> None:
     first, copy = (Mirror([source.endpoint], tmp_path / name) for name in ("first", "copy"))
     first.start()
     try:

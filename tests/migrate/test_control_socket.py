@@ -1,4 +1,4 @@
-"""Commands reach the process that runs on a directory, and know when it has ended."""
+"""Commands reach the migration process of a data directory, and detect when that process has exited."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ time.sleep(0.5)
 
 
 def test_end_returns_after_the_process_has_exited(tmp_path: Path) -> None:
-    """The answer to ``stop`` comes while the process still holds the directory."""
+    """The process responds to ``stop`` while it still holds the directory."""
     with subprocess.Popen([sys.executable, "-c", ENDS_SLOWLY, str(tmp_path)], stdout=subprocess.PIPE) as process:
         assert process.stdout is not None
         assert process.stdout.readline() == b"ready\n"
@@ -48,7 +48,7 @@ def test_end_waits_for_the_process_when_descriptors_are_above_1023(tmp_path):
         test_end_returns_after_the_process_has_exited(tmp_path)
 
 
-def test_nobody_runs_there(tmp_path: Path) -> None:
+def test_commands_fail_when_no_migration_is_running(tmp_path: Path) -> None:
     with pytest.raises(NotRunning, match="no migration is running on"):
         ask(tmp_path, "status")
     with pytest.raises(NotRunning, match="no migration is running on"):
@@ -62,8 +62,7 @@ class Refused(grpc.RpcError):  # type: ignore[misc]
         return "etcdserver: permission denied"
 
 
-def test_a_refusal_of_the_source_is_told_in_one_sentence() -> None:
-    """Whoever asks for a cutover gets it, or the reason."""
+def test_source_error_is_returned_as_one_sentence() -> None:
 
     def refuse(_: object) -> dict[str, Any]:
         raise Refused

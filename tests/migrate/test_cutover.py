@@ -1,4 +1,4 @@
-"""The switch and the way back, under writers and a watcher: nothing acknowledged is lost, no event lost or doubled."""
+"""Cutover and rollback with writers and a watcher: no acknowledged write is lost, and each event arrives once."""
 
 from __future__ import annotations
 
@@ -22,8 +22,8 @@ def source(source: Server) -> Server:
 
 
 @pytest.mark.parametrize("source", ["etcd", pytest.param("etcd-3.6", marks=pytest.mark.all)], indirect=True)
-def test_there_and_back_under_load(source: Server, mirror: Mirror) -> None:
-    """Writers go to whoever takes their writes; the hashes are equal at the switch and at the rollback."""
+def test_cutover_and_rollback_under_load_lose_no_writes(source: Server, mirror: Mirror) -> None:
+    """Writers use whichever cluster accepts writes. The hashes are equal at the cutover and at the rollback."""
     start = Client(source.endpoint).revision() + 1
     lease = Client(source.endpoint).grant(400)
     Client(source.endpoint).put(b"held", b"1", lease)
@@ -66,8 +66,10 @@ def history(endpoint: str, start: int, last: int) -> list[tuple[int, int, bytes,
     return watcher.finish(last)
 
 
-def test_conditions_and_undoing(source: Server, mirror: Mirror, tmp_path: Path) -> None:
-    """Cutover refuses without a verify, undoes itself when it takes too long, and a crash in the middle is undone."""
+def test_cutover_checks_preconditions_and_is_reverted_on_failure(
+    source: Server, mirror: Mirror, tmp_path: Path
+) -> None:
+    """A cutover requires a verification. It is reverted if it takes too long or the process crashes."""
     client = Client(source.endpoint)
     early = verb("cutover", mirror.data_dir, check=False)
     assert early["exit_status"] == 1 and "verify" in early["stderr"]
@@ -91,8 +93,8 @@ def test_conditions_and_undoing(source: Server, mirror: Mirror, tmp_path: Path) 
     assert mirror.status()["state"] == "following"
 
 
-def test_a_fence_by_alarm_and_completion(source: Server, mirror: Mirror) -> None:
-    """Killed while the reverse mirror runs it goes on; completed it starts as an ordinary member."""
+def test_migration_with_alarm_fence_survives_crash_and_completes(source: Server, mirror: Mirror) -> None:
+    """Reverse replication resumes after a kill. After completion, the directory starts as an ordinary member."""
     assert verb("verify", mirror.data_dir)["passed"]
     report = verb("cutover", mirror.data_dir, "--fence", "corrupt")
     here, there = Client(mirror.endpoint), Client(source.endpoint)
@@ -119,8 +121,8 @@ def test_a_fence_by_alarm_and_completion(source: Server, mirror: Mirror) -> None
         plain.kill()
 
 
-def test_compactions_reach_the_old_cluster(source: Server, mirror: Mirror) -> None:
-    """It does not grow for ever, a lost answer does not end lockstep, and a rollback can compare the hashes."""
+def test_compactions_are_replicated_to_the_old_cluster(source: Server, mirror: Mirror) -> None:
+    """The old cluster stays bounded in size, a lost response keeps lockstep, and a rollback can compare hashes."""
     assert verb("verify", mirror.data_dir)["passed"]
     verb("cutover", mirror.data_dir, "--fence", "nospace")
     here, there = Client(mirror.endpoint), Client(source.endpoint)
@@ -141,8 +143,8 @@ def test_compactions_reach_the_old_cluster(source: Server, mirror: Mirror) -> No
 
 
 @pytest.mark.all
-def test_a_foreign_write_is_noticed_and_mended(source: Server, mirror: Mirror) -> None:
-    """Somebody writes to the old cluster after the switch: values come right again, revisions cannot."""
+def test_external_write_to_old_cluster_is_detected_and_repaired(source: Server, mirror: Mirror) -> None:
+    """After such a write the values are repaired, but the revision numbers stay different."""
     assert verb("verify", mirror.data_dir)["passed"]
     verb("cutover", mirror.data_dir, "--fence", "nospace")
     here, there = Client(mirror.endpoint), Client(source.endpoint)

@@ -1,4 +1,4 @@
-"""From ours to official etcd: a snapshot restored by etcdutl, then kept current live, with the same revisions."""
+"""Export from pyetcd to upstream etcd: etcdutl restores a snapshot, and replication keeps the revisions equal."""
 
 from __future__ import annotations
 
@@ -14,8 +14,8 @@ from tests.servers import ADVERTISED_PEER, OFFICIAL, Server, etcdctl, our_comman
 
 
 @pytest.mark.all
-def test_a_restored_cluster_stays_in_lockstep(tmp_path: Path) -> None:
-    """Leases, compactions, a killed exporter: hashes are equal at the end."""
+def test_export_to_restored_cluster_stays_in_lockstep(tmp_path: Path) -> None:
+    """The hashes are equal after leases, compactions and a killed exporter."""
     need("etcdutl")
     ours = Server(our_command(), tmp_path / "ours")
     ours.start()
@@ -53,7 +53,7 @@ def test_a_restored_cluster_stays_in_lockstep(tmp_path: Path) -> None:
         ours.kill()
 
 
-def test_another_cluster_is_replaced_only_when_told(tmp_path: Path) -> None:
+def test_export_to_unrelated_cluster_requires_overwrite(tmp_path: Path) -> None:
     ours, official = Server(our_command(), tmp_path / "ours"), Server(OFFICIAL, tmp_path / "official")
     need("etcd")
     ours.start()

@@ -1,4 +1,4 @@
-"""The mirror against official etcd: same revisions, same hash, through restarts, crashes, compactions and expiry."""
+"""A mirror keeps the revisions and hash of upstream etcd through restarts, crashes, compactions and expiry."""
 
 from __future__ import annotations
 
@@ -31,8 +31,8 @@ def same(source: Server, mirror: Mirror) -> None:
 
 
 @pytest.mark.all
-def test_a_mirror_through_crashes_of_its_own(source: Server, mirror: Mirror) -> None:
-    """Writers go on, the mirror is killed twice; a watcher of the source and one of the mirror see the same."""
+def test_mirror_matches_source_after_two_crashes(source: Server, mirror: Mirror) -> None:
+    """Writes continue while the mirror is killed. Watchers of the source and the mirror get the same events."""
     client = Client(source.endpoint)
     for n in range(300):
         client.put(b"/old/%d" % n, b"v" * 100)
@@ -60,7 +60,7 @@ def test_a_mirror_through_crashes_of_its_own(source: Server, mirror: Mirror) -> 
     assert len({event[0] for event in here.events}) >= last - start
 
 
-def test_a_fenced_member_takes_no_writes_and_no_plain_start(source: Server, mirror: Mirror) -> None:
+def test_fenced_mirror_rejects_writes_and_ordinary_start(source: Server, mirror: Mirror) -> None:
     client = Client(source.endpoint)
     client.put(b"a", b"1")
     mirror.start()
@@ -85,8 +85,8 @@ def test_a_fenced_member_takes_no_writes_and_no_plain_start(source: Server, mirr
         plain.start()
 
 
-def test_leases_and_compactions_follow(source: Server, mirror: Mirror) -> None:
-    """Ids, TTLs, keys and ends of leases; the compact revision; a lease that came with a key after the base."""
+def test_leases_and_compactions_are_replicated(source: Server, mirror: Mirror) -> None:
+    """This covers lease IDs, TTLs, keys and expiry, the compact revision, and a lease granted after the first copy."""
     client = Client(source.endpoint)
     long, short = client.grant(600), client.grant(6)
     client.put(b"held", b"1", long)
@@ -109,8 +109,8 @@ def test_leases_and_compactions_follow(source: Server, mirror: Mirror) -> None:
     same(source, mirror)
 
 
-def test_a_mirror_that_compaction_has_overtaken_is_copied_anew(source: Server, mirror: Mirror) -> None:
-    """Deletes made meanwhile arrive, and the revision is the source's."""
+def test_mirror_is_copied_again_when_source_compacted_past_it(source: Server, mirror: Mirror) -> None:
+    """The new copy includes the missed deletions and has the revision of the source."""
     client = Client(source.endpoint)
     for n in range(50):
         client.put(b"/x/%d" % n, b"1")

@@ -1,4 +1,4 @@
-"""Clients that write to the mirror all the time: their writes go to the source, later they stay; none is refused."""
+"""Writes to a mirror are forwarded to the source before the cutover and applied locally after it. None fails."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ def mirror(source: Server, tmp_path: Path) -> Iterator[Mirror]:
     member.kill()
 
 
-def test_nobody_notices(source: Server, mirror: Mirror) -> None:
+def test_forwarded_writes_never_fail_during_cutover_and_rollback(source: Server, mirror: Mirror) -> None:
     there, here = Client(source.endpoint), Client(mirror.endpoint)
     revision = here.put(b"a", b"1")
     assert here.get_all().kvs[0].value == b"1"  # read your writes
@@ -61,8 +61,8 @@ def test_nobody_notices(source: Server, mirror: Mirror) -> None:
 
 
 @pytest.mark.all
-def test_reads_are_as_new_as_at_the_source(source: Server, mirror: Mirror) -> None:
-    """Who wrote there and reads here finds it, also by its revision: the mirror is behind, its readers are not."""
+def test_mirror_reads_see_writes_acknowledged_by_the_source(source: Server, mirror: Mirror) -> None:
+    """This also holds for reads at a revision, even though the mirror lags behind the source."""
     there, here = Client(source.endpoint), Client(mirror.endpoint)
     there.put(b"k", b"forwarding begins once the source is followed")
     assert until(lambda: here.renew(here.grant(60)).TTL == 60)
@@ -87,8 +87,8 @@ LIFE = 12
 """Seconds.  It is renewed three times in its life, and a busy machine may be late by some seconds."""
 
 
-def test_a_lease_that_a_client_keeps_alive_lives_through_both_switches(source: Server, mirror: Mirror) -> None:
-    """Go's client renews over one stream for good, and that began when renewals went to the source."""
+def test_renewed_lease_survives_cutover_and_rollback(source: Server, mirror: Mirror) -> None:
+    """The Go client keeps one renewal stream, which was opened while renewals were forwarded to the source."""
     here = Client(mirror.endpoint)
     lease = here.grant(LIFE)
     here.put(b"held", b"1", lease)
@@ -106,8 +106,8 @@ def test_a_lease_that_a_client_keeps_alive_lives_through_both_switches(source: S
         keeper.communicate()
 
 
-def test_a_lease_granted_just_before_a_rollback_is_there_after_it(source: Server, mirror: Mirror) -> None:
-    """Its first key comes when the old cluster takes the writes again."""
+def test_lease_granted_just_before_rollback_exists_after_it(source: Server, mirror: Mirror) -> None:
+    """The first key of the lease is written only after the old cluster accepts writes again."""
     here, granted, over = Client(mirror.endpoint), list[int](), threading.Event()
 
     def grant() -> None:
@@ -128,8 +128,8 @@ def test_a_lease_granted_just_before_a_rollback_is_there_after_it(source: Server
 
 
 @pytest.mark.all
-def test_leases_that_end_during_the_switch(source: Server, mirror: Mirror) -> None:
-    """Some are always in their last second, like the events of a Kubernetes API server; lockstep goes on."""
+def test_lockstep_holds_when_leases_expire_during_cutover(source: Server, mirror: Mirror) -> None:
+    """Some leases are always in their last second, like those of Kubernetes events."""
     over = threading.Event()
 
     def come_and_go(ttl: int) -> None:
@@ -158,8 +158,8 @@ def some_have_ended(answer: rpc.RangeResponse) -> bool:
     return answer.count < answer.header.revision - 1
 
 
-def test_nobody_is_refused_while_the_mirror_starts(source: Server, tmp_path: Path) -> None:
-    """Its ports open a moment before the migration knows what to do with writes."""
+def test_writes_are_not_rejected_while_the_mirror_starts(source: Server, tmp_path: Path) -> None:
+    """The mirror opens its ports shortly before the migration knows where to send writes."""
     mirror = Mirror([source.endpoint], tmp_path / "mirror", "--forward-writes")
     try:
         for _ in range(4):

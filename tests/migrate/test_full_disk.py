@@ -1,4 +1,4 @@
-"""A disk that takes nothing for a while, in every state of a migration: nothing ends, nobody's write is lost."""
+"""A temporarily full disk stops no migration and loses no write, in any state of the migration."""
 
 from __future__ import annotations
 
@@ -102,8 +102,8 @@ def look(mirror: Mirror) -> dict[str, Any]:
 
 
 @pytest.mark.all
-def test_whichever_write_is_refused_a_switch_is_whole_or_undone(source: Server, mirror: Mirror, disk: Disk) -> None:
-    """There, back and to the end, with the disk full from the first, second, third ... write of each on."""
+def test_disk_full_at_any_write_leaves_cutover_finished_or_reverted(source: Server, mirror: Mirror, disk: Disk) -> None:
+    """Cutover, rollback and completion each run with a disk that is full from the first, second, ... write on."""
     both = [source.endpoint, mirror.endpoint]
     writers = [Writer(f"w{n}", *both, seed=n) for n in range(2)]
     for writer in writers:

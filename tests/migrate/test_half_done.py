@@ -1,4 +1,4 @@
-"""A process that ends in the pause of a switch: nobody stays closed, and whoever might be is named and opened."""
+"""If the process exits during a cutover, the source is unfenced, or the next command reports and unfences it."""
 
 from __future__ import annotations
 
@@ -97,7 +97,7 @@ def status(data_dir: Path) -> dict[str, Any]:
 
 @pytest.mark.all
 @pytest.mark.parametrize("how", ["SIGTERM", "SIGINT", "SIGHUP", "stop"])
-def test_an_end_in_order_opens_the_source_and_tells_the_command(
+def test_graceful_stop_during_cutover_unfences_source_and_reports_it(
     mirror: Mirror, gate: Gate, beside: ThreadPoolExecutor, how: str
 ) -> None:
     said = cut_over(mirror, gate, beside)
@@ -114,7 +114,7 @@ def test_an_end_in_order_opens_the_source_and_tells_the_command(
     assert status(mirror.data_dir)["state"] == "following"
 
 
-def test_what_cannot_be_opened_at_the_end_is_said_then_and_by_every_later_command(
+def test_failed_unfence_is_reported_at_exit_and_by_later_commands(
     mirror: Mirror, gate: Gate, beside: ThreadPoolExecutor
 ) -> None:
     gate.key.unlink()
@@ -133,7 +133,7 @@ def test_what_cannot_be_opened_at_the_end_is_said_then_and_by_every_later_comman
     assert status(mirror.data_dir)["stderr"] == ""
 
 
-def test_after_kill_9_the_next_command_opens_the_source_whichever_it_is(
+def test_any_command_unfences_the_source_after_sigkill(
     mirror: Mirror,
     source: Server,
     gate: Gate,
@@ -163,8 +163,8 @@ def test_after_kill_9_the_next_command_opens_the_source_whichever_it_is(
     assert "may be closed to its writers since" in mirror.log.read_text()[mirror.log_start :]
 
 
-def test_a_command_opens_a_source_that_only_root_gets_into(tmp_path: Path) -> None:
-    """Authentication was on before: the fence has taken the rights, and no process is left that knows a password."""
+def test_command_removes_auth_fence_after_crash_without_stored_password(tmp_path: Path) -> None:
+    """Authentication was already enabled. The fence has revoked permissions, and no process knows a password."""
     need("etcd")
     source = official(tmp_path / "source")
     source.start()
@@ -206,7 +206,9 @@ def may_write(source: Server, name: str) -> bool:
     return True
 
 
-def test_a_journal_of_an_earlier_version_tells_it_too(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+def test_status_unfences_source_recorded_in_older_state_file(
+    tmp_path: Path, capsys: pytest.CaptureFixture[str]
+) -> None:
     closed, journal = tmp_path / "closed", tmp_path / "migrate" / "state.json"
     closed.touch()
     journal.parent.mkdir()
@@ -218,7 +220,7 @@ def test_a_journal_of_an_earlier_version_tells_it_too(tmp_path: Path, capsys: py
     assert not closed.exists() and json.loads(said.out)["state"] == "following"
 
 
-def test_a_stop_is_not_forgotten_while_the_process_changes_to_a_new_copy(source: Server, tmp_path: Path) -> None:
+def test_stop_takes_effect_while_process_restarts_on_new_copy(source: Server, tmp_path: Path) -> None:
     mirror = Mirror([source.endpoint], tmp_path / "mirror")
     mirror.start()
     try:
@@ -236,7 +238,7 @@ def test_a_stop_is_not_forgotten_while_the_process_changes_to_a_new_copy(source:
         mirror.kill()
 
 
-def test_a_stop_ends_a_copy(tmp_path: Path) -> None:
+def test_stop_ends_the_process_during_the_initial_copy(tmp_path: Path) -> None:
     mirror = Mirror(["127.0.0.1:1"], tmp_path)
     mirror.launch()
     assert until(lambda: b"waiting for the source" in mirror.log.read_bytes())
@@ -246,6 +248,6 @@ def test_a_stop_ends_a_copy(tmp_path: Path) -> None:
         end(mirror.data_dir)
 
 
-def test_a_command_says_nothing_where_nothing_is_closed(tmp_path: Path) -> None:
+def test_status_without_migration_prints_no_fence_warning(tmp_path: Path) -> None:
     done = subprocess.run([*our_command(), "migrate", "status", f"--data-dir={tmp_path}"], capture_output=True)
     assert done.stderr.decode() == f"Error: {tmp_path} knows of no migration\n"

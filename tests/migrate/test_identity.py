@@ -1,6 +1,6 @@
-"""Another cluster at an address is refused by name and stays as it was, whether or not it has the same cluster id.
+"""A different cluster at an address is rejected and left unchanged, even if it has the same cluster ID.
 
-The bystander has keys, a lease, a user and an alarm of its own.  By default the flags give both the same cluster id.
+The bystander cluster has its own keys, lease, user and alarm. By default, both clusters have the same cluster ID.
 """
 
 from __future__ import annotations
@@ -87,8 +87,8 @@ def refused(mirror: Mirror, *named: str) -> None:
 
 
 @pytest.mark.all
-def test_every_state_refuses_it_at_the_start(source: Server, bystander: Server, tmp_path: Path) -> None:
-    """The same command with a mistyped address, from the first copy to the reverse mirror."""
+def test_wrong_cluster_is_rejected_at_startup_in_every_state(source: Server, bystander: Server, tmp_path: Path) -> None:
+    """The same command runs with a mistyped address in each state, from the first copy to reverse replication."""
     before = state_of(bystander)
     right = Mirror([source.endpoint], tmp_path / "mirror")
     wrong = Mirror([bystander.endpoint], tmp_path / "mirror")
@@ -133,8 +133,10 @@ def test_every_state_refuses_it_at_the_start(source: Server, bystander: Server, 
     assert state_of(bystander) == before
 
 
-def test_the_address_leads_to_it_for_a_while(source: Server, bystander: Server, tmp_path: Path) -> None:
-    """gRPC connects again without telling.  The mirror stands still, says why, and goes on with the right cluster."""
+def test_replication_pauses_while_address_leads_to_wrong_cluster(
+    source: Server, bystander: Server, tmp_path: Path
+) -> None:
+    """gRPC reconnects silently. The mirror pauses, reports the reason, and resumes with the right cluster."""
     before = state_of(bystander)
     way = Proxy(source.endpoint)
     mirror = Mirror([way.endpoint], tmp_path / "mirror", "--forward-writes")
@@ -171,7 +173,7 @@ def test_the_address_leads_to_it_for_a_while(source: Server, bystander: Server, 
     assert state_of(bystander) == before
 
 
-def test_a_list_that_mixes_clusters(source: Server, bystander: Server, tmp_path: Path) -> None:
+def test_endpoint_list_with_two_clusters_is_rejected(source: Server, bystander: Server, tmp_path: Path) -> None:
     before = state_of(bystander), state_of(source)
     for number, mixed in enumerate(([source, bystander], [bystander, source])):
         mirror = Mirror([each.endpoint for each in mixed], tmp_path / f"mirror{number}")
@@ -182,8 +184,8 @@ def test_a_list_that_mixes_clusters(source: Server, bystander: Server, tmp_path:
     assert (state_of(bystander), state_of(source)) == before
 
 
-def test_a_restored_backup_is_another_cluster(source: Server, tmp_path: Path) -> None:
-    """It has the source's id and all of its old keys, and has gone its own way since."""
+def test_restored_backup_of_source_is_rejected_as_different_cluster(source: Server, tmp_path: Path) -> None:
+    """The backup has the source's ID and old keys, but its history has diverged since."""
     source.stop()
     backup = official(tmp_path / "backup")
     shutil.copytree(source.data_dir, backup.data_dir)
@@ -212,8 +214,8 @@ def test_a_restored_backup_is_another_cluster(source: Server, tmp_path: Path) ->
         backup.kill()
 
 
-def test_overwrite_takes_it(source: Server, twin: Server, tmp_path: Path) -> None:
-    """Said explicitly the mirror becomes its copy, and after the cutover it becomes this member's."""
+def test_overwrite_accepts_a_different_cluster(source: Server, twin: Server, tmp_path: Path) -> None:
+    """Before a cutover, the mirror copies that cluster. After a cutover, the mirror overwrites that cluster."""
     right = Mirror([source.endpoint], tmp_path / "mirror")
     right.start()
     right.kill()
@@ -239,8 +241,8 @@ def test_overwrite_takes_it(source: Server, twin: Server, tmp_path: Path) -> Non
 
 
 @pytest.mark.all
-def test_a_source_whose_keys_have_all_changed_is_recognised(source: Server, tmp_path: Path) -> None:
-    """It compacts everything the mirror knows, but for one old key among many that are newer."""
+def test_compacted_source_is_recognized_only_while_one_known_key_remains(source: Server, tmp_path: Path) -> None:
+    """The source first compacts everything that the mirror knows except for one old key among many newer keys."""
     client = Client(source.endpoint)
     mirror = Mirror([source.endpoint], tmp_path / "mirror")
     mirror.start()
@@ -267,8 +269,8 @@ def test_a_source_whose_keys_have_all_changed_is_recognised(source: Server, tmp_
 
 
 @pytest.mark.all
-def test_the_old_cluster_out_of_lockstep_is_recognised(source: Server, twin: Server, tmp_path: Path) -> None:
-    """Others write there and it compacts by itself; the migrator is killed and started again."""
+def test_old_cluster_is_recognized_after_lockstep_ends(source: Server, twin: Server, tmp_path: Path) -> None:
+    """Other clients write to the old cluster, which also compacts. The migration is killed and restarted."""
     mirror = Mirror([source.endpoint], tmp_path / "mirror")
     mirror.start()
     assert verb("verify", mirror.data_dir)["passed"]
@@ -315,8 +317,10 @@ def target(tmp_path: Path) -> Iterator[Server]:
     server.kill()
 
 
-def test_an_export_knows_both_clusters(source: Server, target: Server, bystander: Server, tmp_path: Path) -> None:
-    """Fresh, resumed, behind a mixed list; ``--overwrite`` is the only way to replace what is there."""
+def test_export_checks_identity_of_source_and_target(
+    source: Server, target: Server, bystander: Server, tmp_path: Path
+) -> None:
+    """This covers a new export, a resumed export and a mixed endpoint list. Only ``--overwrite`` replaces data."""
     before, state = state_of(bystander), tmp_path / "state"
     assert "--overwrite" in refused_export(source, bystander.endpoint, state)
     assert bystander.endpoint in refused_export(source, f"{target.endpoint},{bystander.endpoint}", state)

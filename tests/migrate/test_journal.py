@@ -1,4 +1,4 @@
-"""A journal that never knows more than its file, whatever the disk refuses."""
+"""The migration state in memory always matches the state file, whichever disk operation fails."""
 
 from __future__ import annotations
 
@@ -34,10 +34,10 @@ class Disk(GuardedDisk):
 
 @pytest.mark.parametrize("fails", range(5))
 @pytest.mark.parametrize("state", [State.CUTTING_OVER, State.REVERSING])
-def test_the_journal_knows_what_its_file_has(
+def test_state_in_memory_matches_state_file_after_disk_error(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, state: State, fails: int
 ) -> None:
-    """Whichever operation the disk refuses: the next start finds what this process goes by, and the fence with it."""
+    """The next start must find the same state and the same fence as the running process."""
     journal = Journal(tmp_path)
     journal.note(state=state.value, gone="soon")
     with monkeypatch.context() as patched:
@@ -62,7 +62,7 @@ def test_the_journal_knows_what_its_file_has(
     assert sorted(path.name for path in journal.folder.iterdir() if path.name != "fenced") == ["state.json"]
 
 
-def test_what_decides_is_the_file(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_state_changes_only_if_state_file_was_replaced(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     journal = Journal(tmp_path)
     journal.note(state="cutting over")
     with monkeypatch.context() as patched:
@@ -75,7 +75,7 @@ def test_what_decides_is_the_file(tmp_path: Path, monkeypatch: pytest.MonkeyPatc
     assert journal.state is Journal(tmp_path).state is State.REVERSING
 
 
-def test_who_asks_for_the_latest_revision_is_always_answered() -> None:
+def test_latest_revision_callback_runs_after_unexpected_error() -> None:
     def fail() -> int:
         raise ValueError("nobody foresaw this")
 
@@ -84,7 +84,7 @@ def test_who_asks_for_the_latest_revision_is_always_answered() -> None:
     assert until(lambda: answers == [(0, "nobody foresaw this")])
 
 
-def test_a_full_disk_is_told_with_the_file(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_full_disk_error_names_the_file(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(durable_files, "os", Disk(1))
     with pytest.raises(OSError, match=r"No space left on device: '.*verify\.json'"):
         write_whole(tmp_path / "verify.json", "text")

@@ -1,8 +1,8 @@
-"""The life of a migration as one table: in each state whatever can happen, and the state it is in afterwards.
+"""A table of every migration state, every event that can occur in it, and the resulting state.
 
-What holds in a state is in life.RULES: who takes the writes (never two), and what the other side is.  After each cell
-every acknowledged write is there, a source that takes the writes has its own users and no alarms, and two clusters that
-have nothing to do with it, one of them with the cluster id of the source, are exactly as they were.
+life.RULES defines for each state which one cluster accepts writes, and the role of the other. After each cell, every
+acknowledged write exists, and a source that accepts writes has its own users and no alarms. Two unrelated clusters, one
+of them with the source's cluster ID, must be unchanged.
 """
 
 from __future__ import annotations
@@ -89,7 +89,7 @@ def life(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Life]:
 
 
 @pytest.mark.parametrize(("state", "event", "after"), cells())
-def test_life(life: Life, bystanders: Bystanders, state: str, event: str, after: str) -> None:
+def test_event_leads_to_expected_state(life: Life, bystanders: Bystanders, state: str, event: str, after: str) -> None:
     try:
         life.reach(state)
         with life.ledger.refused_at(*closed(state, after)):
@@ -106,13 +106,13 @@ def closed(*states: str) -> set[str]:
     return {"source", "mirror"} - {RULES[state].writable for state in states}
 
 
-def test_the_table_is_whole() -> None:
+def test_transition_table_covers_all_states_and_events() -> None:
     (_, *states), *lines = rows()
     assert set(states) == set(RULES)
     assert [line[0] for line in lines] == list(EVENTS)
     assert all(len(line) == len(states) + 1 and set(line[1:]) <= {*RULES, *CANNOT} for line in lines)
 
 
-def test_every_run_has_each_state_and_each_event() -> None:
+def test_default_run_covers_each_state_and_each_event() -> None:
     states, played, _ = zip(*(cell.values for cell in cells() if not cell.marks), strict=True)
     assert (set(states), set(played)) == (set(RULES), set(EVENTS))

@@ -1,4 +1,4 @@
-"""Transactions on their way together: whatever order the other cluster takes them in, it ends with our history."""
+"""Pipelined transactions give the target the same history, in whichever order the target receives them."""
 
 from __future__ import annotations
 
@@ -126,13 +126,13 @@ def test_no_transaction_of_a_window_is_carried_out_by_a_copy(transactions: list[
         del waiting[: len(window)]
 
 
-def test_deletes_go_together_when_the_cluster_is_recognised() -> None:
+def test_deletes_share_a_window_when_cluster_identity_is_checked() -> None:
     history, _ = history_of([[(KEYS[n], False)] for n in range(4)] + [[(KEYS[n], True)] for n in range(4)])
     deletes = [step_of(revision, changes) for revision, changes in history[4:]]
     assert len(next_window(deletes, MOST, [Recognised().condition()])) == 4
 
 
-def test_what_is_in_order_is_sent_once() -> None:
+def test_transactions_that_arrive_in_order_are_sent_once() -> None:
     history, _ = history_of([[(KEYS[n % 4], False)] for n in range(200)])
 
     class InOrder(random.Random):
@@ -156,8 +156,8 @@ class Lost(grpc.RpcError):
         return "connection lost"
 
 
-def test_an_answer_that_is_lost_ends_it_though_an_earlier_transaction_could_be_sent_again() -> None:
-    """The lost one may still happen, and must not do so after its own repetition."""
+def test_lost_response_stops_pipeline_even_if_earlier_transaction_is_retryable() -> None:
+    """The transaction with the lost response may still be applied, which must not happen after its own retry."""
     history, _ = history_of([[(KEYS[n], False)] for n in range(4)])
 
     class Losing(Cluster):

@@ -1,4 +1,4 @@
-"""One process works on a directory, it is the one that was meant, and what is in it belongs there."""
+"""Only one process uses a data directory, and that directory is the intended one and has the expected contents."""
 
 from __future__ import annotations
 
@@ -58,10 +58,8 @@ def start_words(source: Server, data_dir: Path, *more: object) -> Sequence[objec
     return ("migrate", "start", f"--from={source.endpoint}", f"--data-dir={data_dir}", *more)
 
 
-def test_nobody_gets_into_the_directory_of_a_running_mirror(
-    source: Server, tmp_path: Path, servers: list[Server]
-) -> None:
-    """The control socket goes on answering, and a kill leaves nothing that has to be cleaned by hand."""
+def test_commands_cannot_use_directory_of_running_mirror(source: Server, tmp_path: Path, servers: list[Server]) -> None:
+    """The control socket keeps responding, and a kill leaves nothing that needs manual cleanup."""
     mirror = Mirror([source.endpoint], tmp_path / "mirror")
     servers.append(mirror)
     mirror.start()
@@ -83,7 +81,7 @@ def test_nobody_gets_into_the_directory_of_a_running_mirror(
     assert until(lambda: mirror.has(3))
 
 
-def test_one_export_has_the_state(source: Server, tmp_path: Path, servers: list[Server]) -> None:
+def test_export_requires_a_state_directory_of_its_own(source: Server, tmp_path: Path, servers: list[Server]) -> None:
     target = Server(our_command(), tmp_path / "target")
     servers.append(target)
     target.start()
@@ -115,8 +113,8 @@ def revision(state: Path) -> int:
         return 0
 
 
-def test_the_member_of_an_import_is_no_mirror(source: Server, tmp_path: Path) -> None:
-    """As it is when the original of official etcd was removed: DATA/pyetcd alone."""
+def test_migration_rejects_directory_of_imported_member(source: Server, tmp_path: Path) -> None:
+    """The directory contains only DATA/pyetcd, as it does after the original files of etcd are removed."""
     source.stop()
     data_dir = tmp_path / "imported"
     data_dir.mkdir()
@@ -127,7 +125,7 @@ def test_the_member_of_an_import_is_no_mirror(source: Server, tmp_path: Path) ->
     assert fingerprint(data_dir) == before
 
 
-def test_a_mirror_whose_member_was_emptied_is_copied_anew(
+def test_mirror_with_emptied_member_directory_is_copied_again(
     source: Server, tmp_path: Path, servers: list[Server]
 ) -> None:
     mirror = Mirror([source.endpoint], tmp_path / "mirror")
@@ -144,8 +142,8 @@ def test_a_mirror_whose_member_was_emptied_is_copied_anew(
         Server(our_command(), mirror.folder).start()
 
 
-def test_a_complete_copy_is_moved_in_and_not_made_again(tmp_path: Path) -> None:
-    """Without a word to the source; and never over a member that took the writes."""
+def test_finished_copy_is_moved_into_place_without_copying_again(tmp_path: Path) -> None:
+    """The source is not contacted, and a member that has accepted writes is never replaced."""
     for state, follows in (
         (State.COPYING, State.FOLLOWING),
         (State.REVERSING, State.REVERSING),
@@ -183,7 +181,7 @@ class Configured(Mirror):
         path.write_text("".join(f"{name}: {value}\n" for name, value in lines.items()))
 
 
-def test_a_file_that_names_another_directory_is_refused(source: Server, tmp_path: Path) -> None:
+def test_config_that_conflicts_with_migration_flags_is_rejected(source: Server, tmp_path: Path) -> None:
     mirror, file, elsewhere = Configured([source.endpoint], tmp_path / "mirror"), tmp_path / "c.yml", tmp_path / "other"
     asked = start_words(source, mirror.data_dir)
     named = {"ETCD_CONFIG_FILE": str(file)}
@@ -208,10 +206,10 @@ def test_a_file_that_names_another_directory_is_refused(source: Server, tmp_path
     assert not mirror.data_dir.exists() and not elsewhere.exists()
 
 
-def test_a_file_that_names_the_same_directory_serves_all_of_it(
+def test_config_file_with_same_directory_works_during_and_after_migration(
     source: Server, tmp_path: Path, servers: list[Server]
 ) -> None:
-    """What is written after the cutover is there when the member is started plainly, from the same file."""
+    """Writes made after the cutover exist when the member is started normally with the same file."""
     file = tmp_path / "c.yml"
     mirror = Configured([source.endpoint], tmp_path / "mirror", f"--config-file={file}")
     mirror.write(file, data_dir=mirror.data_dir)

@@ -1,4 +1,4 @@
-"""The web page in a real browser, from the copy to the end of the migration."""
+"""The web UI in a real browser, from the initial copy to the end of the migration."""
 
 from __future__ import annotations
 
@@ -38,7 +38,7 @@ def press(browser: Browser, button: str, state: str) -> None:
 
 
 @pytest.mark.all
-def test_a_whole_migration_by_its_page(source: Server, browser: Browser, tmp_path: Path) -> None:
+def test_entire_migration_can_be_run_from_the_web_ui(source: Server, browser: Browser, tmp_path: Path) -> None:
     port = next(free_ports)
     proxy = Proxy(source.endpoint)
     after_test.callback(proxy.close)

@@ -1,4 +1,4 @@
-"""The base copy key by key: throttled, killed in the middle, gone on with; then followed and verified."""
+"""A key-by-key initial copy is throttled, killed and resumed, and then replicated and verified."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from tests.peers import need
 
 
 @pytest.mark.all
-def test_a_copy_that_is_killed_goes_on(tmp_path: Path) -> None:
+def test_range_copy_resumes_after_kill(tmp_path: Path) -> None:
     need("etcd")
     source = official(tmp_path / "source")
     source.start()

@@ -1,4 +1,4 @@
-"""The pieces that need no cluster: repeated revisions, lag, states, the journal."""
+"""Migration components that need no cluster: revision replay, lag, states and the state file."""
 
 from __future__ import annotations
 
@@ -72,7 +72,7 @@ def test_a_repeated_history_is_the_history(transactions: list[list[tuple[bytes, 
     here.check()
 
 
-def test_a_missing_transaction_is_noticed_when_its_keys_change_again() -> None:
+def test_missing_transaction_is_detected_when_its_keys_change_again() -> None:
     there, here = Store(MemoryBackend()), Store(MemoryBackend())
     told = play(there, [[(b"a", b"1", 0)], [(b"a", b"2", 0), (b"b", b"1", 0)], [(b"c", b"1", 0)], [(b"b", b"2", 0)]])
     found = [replay_revision(here, revision, events)[1] for revision, events in told if revision != 3]
@@ -81,7 +81,7 @@ def test_a_missing_transaction_is_noticed_when_its_keys_change_again() -> None:
         replay_revision(here, 3, told[1][1])
 
 
-def test_lag_in_seconds_is_right_when_nothing_is_written(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_lag_in_seconds_is_correct_when_source_is_idle(monkeypatch: pytest.MonkeyPatch) -> None:
     now = [100.0]
     monkeypatch.setattr(lag_module.time, "monotonic", lambda: now[0])
     lag = Lag(5)
@@ -97,7 +97,7 @@ def test_lag_in_seconds_is_right_when_nothing_is_written(monkeypatch: pytest.Mon
     assert (lag.revisions, lag.seconds) == (0, 3.0)
 
 
-def test_every_step_of_the_table_and_no_other(tmp_path: Path) -> None:
+def test_only_listed_state_transitions_are_allowed(tmp_path: Path) -> None:
     for old in State:
         for new in State:
             journal = Journal(tmp_path / f"{old.name}-{new.name}")
@@ -114,7 +114,7 @@ def test_every_step_of_the_table_and_no_other(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("text", ['{"state": "fol', '{"state": "flying"}', "[]", "{}"])
-def test_the_status_of_a_damaged_journal_is_one_sentence(
+def test_status_reports_corrupt_state_file_in_one_line(
     tmp_path: Path, capsys: pytest.CaptureFixture[str], text: str
 ) -> None:
     file = tmp_path / "migrate" / "state.json"
@@ -133,7 +133,7 @@ def test_the_status_of_a_damaged_journal_is_one_sentence(
         ({"max_lag": True}, "max_lag of a cutover cannot be True"),
     ],
 )
-def test_terms_nobody_knows_are_refused(given: dict[str, object], told: str) -> None:
+def test_invalid_cutover_options_are_rejected(given: dict[str, object], told: str) -> None:
     with pytest.raises(MigrateError, match=told):
         Terms.from_json(given)
     assert Terms.from_json({"max_pause": 3}) == Terms(max_pause=3.0)
@@ -164,15 +164,15 @@ def test_joined_transactions_stay_whole_and_in_order(sizes: list[int]) -> None:
     assert not changes or groups[-1][0] == changes[-1][0]
 
 
-def test_parts_respect_the_limits() -> None:
+def test_operations_are_split_by_count_and_size_limits() -> None:
     operations = [rpc.RequestOp(request_put=rpc.PutRequest(key=b"k%d" % n)) for n in range(300)]
     assert [len(part) for part in parts(operations)] == [128, 128, 44]
     large = [rpc.RequestOp(request_put=rpc.PutRequest(key=b"k%d" % n, value=b"x" * 600_000)) for n in range(3)]
     assert [len(part) for part in parts(large)] == [1, 1, 1]
 
 
-def test_a_plan_without_a_source_asks_everybody_once_and_is_done(tmp_path: Path) -> None:
-    """Nobody is asked for leases who did not answer for itself: that took minutes of silence."""
+def test_plan_for_unreachable_source_tries_each_endpoint_once(tmp_path: Path) -> None:
+    """An unreachable member is not asked for leases, because those requests would block for minutes."""
     source = ClusterClient(["127.0.0.1:9", "127.0.0.1:10"])
     plan = make_plan(source, tmp_path, 0, "auth")
     assert [each.what for each in plan.findings] == ["member 127.0.0.1:9", "member 127.0.0.1:10", "source"]

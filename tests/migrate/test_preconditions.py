@@ -1,4 +1,4 @@
-"""A switch that cannot succeed is refused before any writer is kept out, by one list that the dry run shows, too."""
+"""A cutover or rollback that cannot succeed is rejected before writes are blocked. A dry run shows the same checks."""
 
 from __future__ import annotations
 
@@ -61,7 +61,7 @@ def refused(name: str, mirror: Mirror) -> str:
 
 
 @pytest.mark.all
-def test_a_full_cluster_is_no_way_there_and_none_back(source: Server, mirror: Mirror) -> None:
+def test_nospace_alarm_blocks_cutover_and_rollback(source: Server, mirror: Mirror) -> None:
     alarm(source, ACTIVATE)
     assert "the source is full" in refused("cutover", mirror)
     alarm(source, DEACTIVATE)
@@ -98,14 +98,14 @@ def test_a_full_cluster_is_no_way_there_and_none_back(source: Server, mirror: Mi
         ({"dbSize": 9, "dbSizeQuota": 0}, []),
     ],
 )
-def test_what_a_member_says_of_itself(status: dict[str, Any], says: list[str]) -> None:
+def test_member_status_is_translated_into_problems(status: dict[str, Any], says: list[str]) -> None:
     found = problems_of(rpc.StatusResponse(**status))
     assert len(found) == len(says)
     assert all(text.startswith(start) for text, start in zip(found, says, strict=True))
 
 
 def test_commands_wait_for_a_member_that_is_about_to_serve(source: Server, tmp_path: Path) -> None:
-    """The status says that the source is followed before the member serves: a script goes on at once."""
+    """The status reports replication before the member serves, and a script may continue immediately."""
     server = Mirror([source.endpoint], tmp_path / "mirror")
     with ThreadPoolExecutor() as beside:
         started = beside.submit(server.start)
@@ -126,14 +126,14 @@ def says(server: Mirror) -> str:
         return ""
 
 
-def test_only_a_refusal_that_may_pass_is_waited_for() -> None:
+def test_only_temporary_blockers_are_waited_for() -> None:
     behind, full = Condition(False, "3 s behind", passing=True), Condition(False, "is full")
     assert may_pass([Condition(True, "well"), behind])
     assert not may_pass([behind, full]) and not may_pass([Condition(True, "well", passing=True)])
 
 
-def test_a_claim_in_the_mirror_may_be_one_just_taken_back() -> None:
-    """The last process's claim is gone at the source before the mirror hears of it."""
+def test_migration_lock_seen_in_mirror_is_a_temporary_blocker() -> None:
+    """The source deletes the previous process's lock before the deletion reaches the mirror."""
     health = SimpleNamespace(here=[], there=[], claimed="the cluster is claimed by another one")
     follower = SimpleNamespace(lag=SimpleNamespace(revisions=0, seconds=0.0))
     replication: Any = SimpleNamespace(follower=follower, health=health, troubles=SimpleNamespace(standing=list))

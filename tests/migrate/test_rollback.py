@@ -1,4 +1,4 @@
-"""A rollback that is undone."""
+"""A rollback that fails is reverted."""
 
 from __future__ import annotations
 
@@ -37,15 +37,15 @@ class Sides:
         Rollback(*sides, max_lag=10, max_pause=max_pause).run()
 
 
-def test_the_old_reverse_mirror_ends_before_a_new_one_begins() -> None:
-    """Both would write to the old cluster."""
+def test_reverted_rollback_stops_reverse_replication_before_restarting_it() -> None:
+    """Otherwise two replicators would write to the old cluster."""
     sides = Sides(lambda: None)
     with pytest.raises(MigrateError, match=r"undone after .* longer than --max-pause"):
         sides.roll_back(max_pause=0.0)
     assert sides.did == ["close", "open", "stop", "start"]
 
 
-def test_a_rollback_that_is_ended_in_its_pause_leaves_this_member_in_charge() -> None:
+def test_rollback_interrupted_during_write_pause_keeps_mirror_as_primary() -> None:
     def told_to_end() -> None:
         if "close" in sides.did:
             raise MigrateError("the process was told to end")

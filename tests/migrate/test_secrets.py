@@ -1,4 +1,4 @@
-"""The source's root password: nobody who reaches the new member or its machine gets to read it."""
+"""The source's root password is not visible to anyone with access to the new member or its host."""
 
 from __future__ import annotations
 
@@ -52,7 +52,7 @@ def places_of_the_secret(mirror: Mirror) -> list[str]:
     return [place for place, text in shown.items() if SECRET in text]
 
 
-def test_a_password_on_the_command_line_is_shown_nowhere(source: Server, tmp_path: Path) -> None:
+def test_password_on_command_line_is_redacted_everywhere(source: Server, tmp_path: Path) -> None:
     mirror = Mirror([source.endpoint], tmp_path / "mirror", f"--user=root:{SECRET}", "--enable-pprof")
     mirror.start()
     try:
@@ -62,7 +62,7 @@ def test_a_password_on_the_command_line_is_shown_nowhere(source: Server, tmp_pat
         mirror.kill()
 
 
-def test_a_fence_command_that_fails_is_told_without_its_words(source: Server, tmp_path: Path) -> None:
+def test_failed_fence_command_is_reported_without_its_arguments(source: Server, tmp_path: Path) -> None:
     mirror = Mirror([source.endpoint], tmp_path / "mirror", f"--user=root:{SECRET}", "--enable-pprof")
     mirror.start()
     try:
@@ -87,8 +87,8 @@ class Told:
 
 
 @pytest.mark.all
-def test_a_mirror_that_is_copied_anew_still_knows_the_password(source: Server, tmp_path: Path) -> None:
-    """The process starts once more by itself, and nobody is there to say it again."""
+def test_mirror_keeps_password_when_it_restarts_on_new_copy(source: Server, tmp_path: Path) -> None:
+    """The process restarts itself, and no user is present to enter the password again."""
     told = Told(tmp_path / "password")
     mirror = Mirror(
         [source.endpoint], tmp_path / "mirror", "--user=root", f"--password-file={told.path}", "--enable-pprof"
@@ -110,11 +110,11 @@ def test_a_mirror_that_is_copied_anew_still_knows_the_password(source: Server, t
         mirror.kill()
 
 
-def test_a_question_is_no_dead_end_for_programs(source: Server, tmp_path: Path) -> None:
+def test_missing_password_without_tty_suggests_env_variable(source: Server, tmp_path: Path) -> None:
     refused = verb("plan", tmp_path / "mirror", f"--from={source.endpoint}", "--user=root", check=False)
     assert refused["exit_status"] == 1 and "ETCDCTL_PASSWORD" in refused["stderr"]
 
 
-def test_the_status_of_a_stopped_migration_has_no_word_of_the_fence_command() -> None:
+def test_status_of_stopped_migration_hides_fence_command_arguments() -> None:
     fence = {"kind": "command", "command": f"a --password {SECRET}", "undo": f"b --password {SECRET}"}
     assert SECRET not in str(without_passwords({"state": "reversing", "fence": fence}))

@@ -1,4 +1,4 @@
-"""A real file system that is full for a while, under a migration in each of its states."""
+"""A migration in each of its states on a real file system that is temporarily full."""
 
 from __future__ import annotations
 
@@ -66,7 +66,7 @@ def is_full(problem: dict[str, Any], name: str) -> bool:
 
 
 @pytest.mark.all  # test_life.py has the same states on a disk that is made to fail
-def test_every_state_outlives_a_full_disk(source: Server, mirror: Mirror, disk: SmallDisk) -> None:
+def test_migration_recovers_from_full_disk_in_every_state(source: Server, mirror: Mirror, disk: SmallDisk) -> None:
     there, here = Client(source.endpoint), Client(mirror.endpoint)
 
     disk.fill()  # following: what needs no new file goes on
@@ -107,8 +107,8 @@ def test_every_state_outlives_a_full_disk(source: Server, mirror: Mirror, disk: 
 
 
 @pytest.mark.all
-def test_a_copy_that_has_no_room_waits_for_it(source: Server, network: Proxy, mirror: Mirror, disk: SmallDisk) -> None:
-    """The source has compacted what the mirror lacks, while the mirror's disk is full."""
+def test_new_copy_waits_for_free_disk_space(source: Server, network: Proxy, mirror: Mirror, disk: SmallDisk) -> None:
+    """The source compacts revisions that the mirror lacks while the mirror's disk is full."""
     client = Client(source.endpoint)
     network.cut()
     client.put(b"k", b"1")
@@ -123,7 +123,7 @@ def test_a_copy_that_has_no_room_waits_for_it(source: Server, network: Proxy, mi
 
 @pytest.mark.all
 @pytest.mark.parametrize("disk", [600], indirect=True)
-def test_a_member_whose_log_found_no_room_starts_again(source: Server, mirror: Mirror, disk: SmallDisk) -> None:
+def test_mirror_restarts_after_wal_write_fails_on_full_disk(source: Server, mirror: Mirror, disk: SmallDisk) -> None:
     client = Client(source.endpoint)
     disk.fill()
     for n in range(80):  # a segment of the log and more

@@ -1,4 +1,4 @@
-"""A source of three members, of several releases, whose members are killed one after the other while it is followed."""
+"""Replication from a three-member source with mixed versions, whose members are killed one at a time."""
 
 from __future__ import annotations
 
@@ -41,7 +41,7 @@ def members(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[list[Ser
 
 
 @pytest.mark.all  # with an earlier release
-def test_members_die_and_come_back(members: list[Server], tmp_path: Path) -> None:
+def test_mirror_loses_nothing_while_source_members_restart(members: list[Server], tmp_path: Path) -> None:
     endpoints = [member.endpoint for member in members]
     mirror = Mirror(endpoints, tmp_path / "mirror")
     writers = [Writer(f"w{n}", *endpoints[n:], *endpoints[:n], seed=n, pause=0.01) for n in range(3)]

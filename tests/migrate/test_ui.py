@@ -1,4 +1,4 @@
-"""The page's server and the terminal view, on a migration that waits for a source that is not there."""
+"""The web UI server and the terminal view of a migration that waits for an unreachable source."""
 
 from __future__ import annotations
 
@@ -61,7 +61,7 @@ def owner(waiting: Mirror) -> Visitor:
     return Visitor(waiting.ui_port, (waiting.data_dir / "migrate" / "ui-key").read_text().strip())  # type: ignore[attr-defined]
 
 
-def test_only_who_has_the_key_gets_in(owner: Visitor) -> None:
+def test_api_requires_the_access_token(owner: Visitor) -> None:
     stranger = Visitor(owner.port, "wrong")
     assert stranger.ask("GET", "/")[0] == 200
     for method, path in (("GET", "/events"), ("GET", "/plan/auth"), ("POST", "/do/verify")):
@@ -70,7 +70,7 @@ def test_only_who_has_the_key_gets_in(owner: Visitor) -> None:
     assert owner.ask("GET", "/plan/auth")[0] == 200
 
 
-def test_a_key_that_was_emptied_is_made_anew(tmp_path: Path) -> None:
+def test_empty_access_token_file_is_regenerated(tmp_path: Path) -> None:
     (tmp_path / "ui-key").touch()
     assert len(key := lasting_key(tmp_path)) >= 32
     assert lasting_key(tmp_path) == key
@@ -85,11 +85,11 @@ def test_a_key_that_was_emptied_is_made_anew(tmp_path: Path) -> None:
         {"Origin": "null"},
     ],
 )
-def test_other_sites_get_nothing_even_with_the_key(owner: Visitor, headers: dict[str, str]) -> None:
+def test_cross_site_requests_are_rejected_even_with_access_token(owner: Visitor, headers: dict[str, str]) -> None:
     assert owner.ask("POST", "/do/verify", **headers)[0] == 403
 
 
-def test_actions_are_what_the_page_offers(owner: Visitor) -> None:
+def test_unknown_or_malformed_actions_are_rejected(owner: Visitor) -> None:
     assert owner.ask("GET", "/do/verify")[0] == 404
     assert owner.ask("POST", "/do/verify", Content_Type="text/plain")[0] == 415
     for path, body in (
@@ -104,7 +104,7 @@ def test_actions_are_what_the_page_offers(owner: Visitor) -> None:
         assert owner.ask("POST", path, body)[0] == 409, (path, body)
 
 
-def test_an_action_that_fails_is_told_to_every_page(owner: Visitor) -> None:
+def test_failed_action_is_reported_in_the_event_stream(owner: Visitor) -> None:
     assert owner.ask("POST", "/do/cutover")[0] == 200
     with owner.listen() as stream:
         while "error" not in (picture := next_picture(stream))["action"]:
@@ -121,7 +121,7 @@ def next_picture(stream: http.client.HTTPResponse) -> dict[str, dict[str, str]]:
     return found
 
 
-def test_streams_nobody_reads_are_bounded_and_hold_up_nobody(owner: Visitor) -> None:
+def test_unread_event_streams_are_limited_and_block_no_requests(owner: Visitor) -> None:
     streams: list[http.client.HTTPResponse] = []
     while (stream := owner.listen()).status == 200:
         streams.append(stream)
@@ -132,7 +132,7 @@ def test_streams_nobody_reads_are_bounded_and_hold_up_nobody(owner: Visitor) -> 
     assert until(lambda: owner.listen().status == 200)
 
 
-def test_metrics_of_a_copy(owner: Visitor) -> None:
+def test_metrics_report_copying_state_and_errors(owner: Visitor) -> None:
     text = Visitor(owner.port).ask("GET", "/metrics")[1]
     families = {each.name: each for each in text_string_to_metric_families(text)}
     states = {sample.labels["state"]: sample.value for sample in families["pyetcd_migrate_state"].samples}
@@ -140,14 +140,14 @@ def test_metrics_of_a_copy(owner: Visitor) -> None:
     assert families["pyetcd_migrate_errors"].samples[0].value >= 1
 
 
-def test_no_secret_is_shown(owner: Visitor, waiting: Mirror) -> None:
+def test_password_is_absent_from_event_stream_and_log(owner: Visitor, waiting: Mirror) -> None:
     with owner.listen() as stream:
         assert "secret-word" not in json.dumps(next_picture(stream))
     assert "secret-word" not in waiting.log.read_text()
 
 
 @pytest.mark.parametrize(("address", "says"), [("8080", "wants [HOST]"), (":99999", "wants"), (":{taken}", "in use")])
-def test_an_address_that_cannot_be(owner: Visitor, tmp_path: Path, address: str, says: str) -> None:
+def test_invalid_or_busy_ui_address_fails_startup(owner: Visitor, tmp_path: Path, address: str, says: str) -> None:
     mirror = Mirror([NOBODY], tmp_path, f"--ui={address.format(taken=owner.port)}")
     mirror.launch()
     assert mirror.process is not None and mirror.process.wait(60) == 1
@@ -159,7 +159,7 @@ def watch(waiting: Mirror) -> list[str]:
     return [*our_command(), "migrate", "status", "--watch", f"--data-dir={waiting.data_dir}"]
 
 
-def test_watch_prints_lines_where_there_is_no_terminal(waiting: Mirror) -> None:
+def test_watch_prints_plain_lines_without_a_terminal(waiting: Mirror) -> None:
     with subprocess.Popen(watch(waiting), stdout=subprocess.PIPE, stderr=subprocess.PIPE) as view:
         assert view.stdout is not None and view.stderr is not None
         said = view.stdout.readline()
@@ -168,7 +168,7 @@ def test_watch_prints_lines_where_there_is_no_terminal(waiting: Mirror) -> None:
     assert b"copying; waiting for the source" in said
 
 
-def test_watch_redraws_a_terminal(waiting: Mirror) -> None:
+def test_watch_shows_live_view_on_a_terminal(waiting: Mirror) -> None:
     ours, theirs = pty.openpty()
     with subprocess.Popen(watch(waiting), stdout=theirs, stderr=subprocess.PIPE) as view:
         seen = b""
@@ -182,7 +182,7 @@ def test_watch_redraws_a_terminal(waiting: Mirror) -> None:
     os.close(theirs)
 
 
-def test_the_address_of_the_page_stands_alone_on_a_terminal(tmp_path: Path) -> None:
+def test_web_ui_url_is_printed_on_its_own_line_on_a_terminal(tmp_path: Path) -> None:
     mirror = Mirror([NOBODY], tmp_path, f"--ui=:{next(free_ports)}")
     ours, theirs = pty.openpty()
     with subprocess.Popen(mirror.arguments(), stdout=theirs, stderr=subprocess.DEVNULL) as start:

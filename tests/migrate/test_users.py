@@ -1,4 +1,4 @@
-"""A source with users: they come along with their passwords, change live, and the fence takes and gives back rights."""
+"""Users and passwords are copied and kept in sync. The fence revokes permissions and restores them."""
 
 from __future__ import annotations
 
@@ -78,7 +78,7 @@ def can_log_in(endpoint: str, name: str, password: str) -> bool:
     return True
 
 
-def test_users_come_along(source: Server, tmp_path: Path) -> None:
+def test_users_and_passwords_are_replicated(source: Server, tmp_path: Path) -> None:
     User(source.endpoint, "ann", "first").put(b"/ann/1", b"1")
     mirror = Mirror([source.endpoint], tmp_path / "mirror", "--user=root:secret")
     mirror.start()
@@ -107,7 +107,7 @@ def test_users_come_along(source: Server, tmp_path: Path) -> None:
         mirror.kill()
 
 
-def test_the_plan_says_what_is_missing(source: Server, tmp_path: Path) -> None:
+def test_plan_needs_root_credentials_and_creates_no_directory(source: Server, tmp_path: Path) -> None:
     blind = verb("plan", tmp_path / "mirror", f"--from={source.endpoint}", check=False)
     assert blind["exit_status"] == 1 and not blind["possible"]
     seeing = verb("plan", tmp_path / "mirror", f"--from={source.endpoint}", "--user=root:secret")

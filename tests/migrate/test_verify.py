@@ -1,4 +1,4 @@
-"""Verify finds nothing where there is nothing, everything where there is something, and goes on after a crash."""
+"""Verification reports every difference and no false ones, and resumes after a crash."""
 
 from __future__ import annotations
 
@@ -64,7 +64,7 @@ def test_a_header_of_any_size_is_left_out(rest: bytes, name: bytes) -> None:
 @pytest.mark.parametrize(
     "text", ['{"passed": tr', '["passed"]', '{"passed": true}', '{"progress": {"speed": 1}}', "{}"]
 )
-def test_a_damaged_outcome_counts_as_no_verification(tmp_path: Path, text: str) -> None:
+def test_corrupt_result_file_counts_as_no_verification(tmp_path: Path, text: str) -> None:
     journal, troubles = Journal(tmp_path), Troubles(Logger(LogOutput([])))
     write_whole(journal.folder / "verify.json", text)
     leases = cast(Leases, SimpleNamespace(source=None, member=None))
@@ -74,7 +74,7 @@ def test_a_damaged_outcome_counts_as_no_verification(tmp_path: Path, text: str) 
 
 
 @pytest.mark.all
-def test_verify_under_load_and_through_a_crash(tmp_path: Path) -> None:
+def test_verification_passes_under_load_and_resumes_after_crash(tmp_path: Path) -> None:
     need("etcd")
     source = official(tmp_path / "source")
     source.start()

@@ -1,4 +1,4 @@
-"""The old cluster behind its fence: a person is told how to get in, and nobody else finds the password."""
+"""The administrator is told how to access the fenced old cluster, and its password is not exposed."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ def source(source: Server) -> Server:
     return source
 
 
-def test_the_password_of_the_fence_is_found_by_its_owner_only(source: Server, mirror: Mirror) -> None:
+def test_fence_password_is_stored_only_in_owner_readable_file(source: Server, mirror: Mirror) -> None:
     file = mirror.data_dir / "migrate" / "old-cluster-root-password"
     assert verb("verify", mirror.data_dir)["passed"]
     reports = [verb("cutover", mirror.data_dir)]
@@ -36,7 +36,7 @@ def test_the_password_of_the_fence_is_found_by_its_owner_only(source: Server, mi
 
 
 @pytest.mark.parametrize("way_back", ["rollback", "stop"])
-def test_the_old_cluster_gets_its_state_back(source: Server, mirror: Mirror, way_back: str) -> None:
+def test_unfencing_restores_auth_settings_of_old_cluster(source: Server, mirror: Mirror, way_back: str) -> None:
     assert verb("verify", mirror.data_dir)["passed"]
     verb("cutover", mirror.data_dir)
     report = verb(way_back, mirror.data_dir, *(("--complete", "--unfence") if way_back == "stop" else ()))

@@ -1,4 +1,4 @@
-"""Reach clusters with the commands: addresses as etcdctl takes them, certificates and logins for each of two."""
+"""Migration commands accept etcdctl's address formats, and separate certificates and credentials for each cluster."""
 
 from __future__ import annotations
 
@@ -67,7 +67,7 @@ def _proxies(monkeypatch: pytest.MonkeyPatch) -> None:
 
 @pytest.mark.usefixtures("_proxies")
 @pytest.mark.parametrize("written", ["{}", "HTTPS://{}", "https://{0}, {0}", "https://{}/"])
-def test_addresses_are_read_as_by_etcdctl(guarded: Guarded, tmp_path: Path, written: str) -> None:
+def test_endpoints_are_parsed_as_etcdctl_parses_them(guarded: Guarded, tmp_path: Path, written: str) -> None:
     source = f"--from={written.format(guarded.endpoint)}"
     found = verb("plan", tmp_path / "mirror", source, *guarded.flags())
     assert found["possible"] and found["findings"][0]["level"] == "ok", found
@@ -78,8 +78,8 @@ def test_addresses_are_read_as_by_etcdctl(guarded: Guarded, tmp_path: Path, writ
     assert done.returncode == 0 and "possible" in done.stdout, done.stdout + done.stderr
 
 
-def test_a_certificate_without_its_key_is_a_sentence(guarded: Guarded, tmp_path: Path) -> None:
-    """gRPC's library ends the process there."""
+def test_client_certificate_without_key_fails_with_clear_error(guarded: Guarded, tmp_path: Path) -> None:
+    """The gRPC library would abort the process."""
     refused = verb("plan", tmp_path, f"--from={guarded.endpoint}", f"--cert={guarded.files['cert']}", check=False)
     assert refused["exit_status"] == 1 and "a client certificate needs its key" in refused["stderr"]
 
@@ -88,13 +88,15 @@ def test_a_certificate_without_its_key_is_a_sentence(guarded: Guarded, tmp_path:
     ("login", "reason"),
     [(["--user=root:wrong"], "another password"), ([], "give --user NAME of a user with the role root")],
 )
-def test_a_refused_login_is_no_silent_cluster(guarded: Guarded, tmp_path: Path, login: list[str], reason: str) -> None:
+def test_plan_reports_authentication_failure_as_blocker(
+    guarded: Guarded, tmp_path: Path, login: list[str], reason: str
+) -> None:
     found = verb("plan", tmp_path / "mirror", f"--from={guarded.endpoint}", *guarded.flags()[:3], *login, check=False)
     assert any(reason in each["text"] for each in found["findings"] if each["level"] == "blocker"), found
 
 
 @pytest.mark.usefixtures("_proxies")
-def test_an_export_has_a_login_and_certificates_for_each_side(guarded: Guarded, tmp_path: Path) -> None:
+def test_export_uses_separate_credentials_and_certificates_for_each_cluster(guarded: Guarded, tmp_path: Path) -> None:
     target = Guarded(tmp_path / "target", "two")
     flags = [f"--from={guarded.endpoint}", f"--to={target.endpoint}", *guarded.flags(), *target.flags("to-")]
     command = [*our_command(), "migrate", "export", f"--data-dir={tmp_path / 'state'}", *flags]

@@ -1,4 +1,4 @@
-"""Read from their command lines where old members listen for clients."""
+"""The client listen addresses of old members are read from their command lines."""
 
 from __future__ import annotations
 
@@ -27,12 +27,12 @@ FLAG = "listen-client-urls"
         ([], ""),
     ],
 )
-def test_a_flag_as_etcd_reads_it(words: list[str], urls: str) -> None:
+def test_listen_urls_flag_is_parsed_as_etcd_parses_it(words: list[str], urls: str) -> None:
     assert urls_of(words, FLAG) == tuple(urls.split())
 
 
-def test_of_members_that_are_there_and_of_those_that_have_left() -> None:
-    """a leaves; c has left, and what it had is known to p only; b is remembered."""
+def test_listen_urls_are_found_for_current_and_removed_members() -> None:
+    """Member a is still present. Only p knows the addresses of the removed member c. Member b is already recorded."""
     told = {
         "a": ["etcd", "--listen-client-urls=http://127.0.0.1:1"],
         "p": ["pyetcd", "--inherited-client-urls=http://127.0.0.1:3", "--inherited-from=http://c:2380"],

@@ -1,4 +1,4 @@
-"""Make the command line of a new member, here and elsewhere."""
+"""Building and running the command line of a new member, on the local host or a remote host."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ PLACE = Place("p", ("https://node-4:2379",), ("https://10.0.0.4:2380",))
 COMES = Exchange(0, NOBODY, PLACE)
 
 
-def test_everything_it_needs_to_join() -> None:
+def test_command_line_has_all_flags_needed_to_join() -> None:
     view = cluster("ab")
     new = member(0xABC, PLACE, name="", answers=False, version="")
     view = replace(view, members=(*view.members, new))
@@ -42,7 +42,7 @@ def test_everything_it_needs_to_join() -> None:
     ]
 
 
-def test_ours_show_themselves_as_the_oldest_release_there_is() -> None:
+def test_pyetcd_member_gets_compat_release_of_oldest_member() -> None:
     view = cluster("ab")
     view = replace(view, members=(view.members[0], replace(view.members[1], version="3.6.14", quota=9)))
     assert oldest_release(view.members) == "3.6"
@@ -60,8 +60,10 @@ def test_ours_show_themselves_as_the_oldest_release_there_is() -> None:
         ("http://node-4:1", "http://[::1]:1", "http://[::1]:1"),
     ],
 )
-def test_ours_take_over_what_the_member_on_their_host_had(client_url: str, listens: str, inherited: str) -> None:
-    """Those and no others: whoever else is on that machine keeps his."""
+def test_pyetcd_member_inherits_client_urls_of_old_member_on_same_host(
+    client_url: str, listens: str, inherited: str
+) -> None:
+    """It inherits no other addresses, because other processes on that host may use them."""
     old = Place("a", (client_url,), ("https://10.0.0.4:3",), tuple(filter(None, listens.split(","))))
     words = command_line(Program(["x"]), Exchange(1, old, PLACE), cluster("ab"), "/d")
     assert words[-2:] == [f"--inherited-client-urls={inherited}", "--inherited-from=https://10.0.0.4:3"]
@@ -73,19 +75,19 @@ def test_ours_take_over_what_the_member_on_their_host_had(client_url: str, liste
     assert f"--listen-client-urls={inherited}" in back
 
 
-def test_a_command_for_another_machine_is_quoted_once_more() -> None:
+def test_remote_command_is_shell_quoted_twice() -> None:
     run = filled("ssh {host} {command}", PLACE, ["etcd", "--name=p", "--x=a b"])
     assert shlex.split(run) == ["ssh", "10.0.0.4", "etcd --name=p '--x=a b'"]
 
 
-def test_which_hosts_are_here() -> None:
+def test_only_local_addresses_count_as_local_host() -> None:
     assert is_here("127.0.0.1")
     assert is_here("localhost")
     assert not is_here("192.0.2.1")  # for documents only
     assert not is_here("no such host")
 
 
-def test_what_cannot_be_started_from_here_is_told_once(tmp_path: Path) -> None:
+def test_manual_start_instructions_for_remote_member_are_printed_once(tmp_path: Path) -> None:
     told: list[str] = []
     launcher = Launcher(tmp_path, "", told.append)
     for _ in range(2):
@@ -95,7 +97,7 @@ def test_what_cannot_be_started_from_here_is_told_once(tmp_path: Path) -> None:
     assert "    etcd --name=p\n" in told[0]
 
 
-def test_what_became_of_a_member_is_told(tmp_path: Path) -> None:
+def test_launcher_reports_unresponsive_or_exited_member(tmp_path: Path) -> None:
     launcher, here, gate = Launcher(tmp_path, "", print), place("p", "127.0.0.1"), tmp_path / "gate"
     os.mkfifo(gate)
     words = ["sh", "-c", f"read line < {gate}; echo no such flag; exit 1", "--data-dir=/d/p-1.etcd"]
@@ -115,13 +117,13 @@ def test_what_became_of_a_member_is_told(tmp_path: Path) -> None:
     assert not launcher.has_started(here, ["--data-dir=/d/p-2.etcd"])
 
 
-def test_a_program_that_is_not_there_is_named(tmp_path: Path) -> None:
+def test_missing_binary_is_named_in_error(tmp_path: Path) -> None:
     with pytest.raises(MigrateError, match=r"/no/etcd cannot be started: No such file"):
         Launcher(tmp_path, "", print).start(place("p", "127.0.0.1"), ["/no/etcd"])
 
 
-def test_a_member_that_restarts_as_it_was_is_told_of(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """The user's command is not given again and again."""
+def test_launcher_detects_finished_restart_command(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    """The user's command must not be run repeatedly."""
     launcher = Launcher(tmp_path, "true", print)
     launcher.start(PLACE, ["etcd"], ["before"])
     assert not launcher.has_done_its_part(PLACE)  # the member may be about to come

@@ -1,4 +1,4 @@
-"""Who takes whose place, as given, as found again, and turned round."""
+"""Pairing old members with their replacements: from flags, from the cluster's state, and for a rollback."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ from pyetcd.migrate.replace.view import Exchange, Place
 from tests.migrate.replace.fake_cluster import cluster, member, place
 
 
-def test_a_place_is_a_name_and_two_urls() -> None:
+def test_member_address_is_parsed_into_name_and_two_urls() -> None:
     assert parse_place("p=http://h:1,http://h:2/") == Place("p", ("http://h:1",), ("http://h:2",))
 
 
@@ -37,12 +37,12 @@ def test_a_place_is_a_name_and_two_urls() -> None:
         "p=http://h:x,http://h:2",
     ],
 )
-def test_what_is_no_place_is_refused_with_an_example(text: str) -> None:
+def test_invalid_member_address_is_rejected_with_an_example(text: str) -> None:
     with pytest.raises(MigrateError, match=r"give NAME=CLIENT_URL,PEER_URL, such as"):
         parse_place(text)
 
 
-def test_the_member_on_the_same_host_leaves() -> None:
+def test_new_member_replaces_old_member_on_same_host() -> None:
     view = cluster("abc")
     hosts = {"a": "10.0.0.1", "b": "10.0.0.2", "c": "10.0.0.3"}
     view = replace(view, members=tuple(member(each.id, place(each.name, hosts[each.name])) for each in view.members))
@@ -54,22 +54,22 @@ def test_the_member_on_the_same_host_leaves() -> None:
     ]
 
 
-def test_a_lost_journal_is_made_again_of_what_the_cluster_shows() -> None:
-    """p has taken a place, q has joined and its partner is still there, r is to come."""
+def test_pairs_are_rebuilt_from_cluster_when_state_file_is_lost() -> None:
+    """Member p has replaced a member, q has joined but its partner is still present, and r has not joined yet."""
     found = exchanges_of(cluster("bcpq"), [place("p"), place("q"), place("r")])
     assert [(each.old.name, each.joins.name) for each in found] == [("", "p"), ("b", "q"), ("c", "r")]
 
 
 @pytest.mark.parametrize("names", ["p", "pqrs"])
-def test_there_must_be_a_place_for_each_member(names: str) -> None:
+def test_wrong_number_of_new_members_is_rejected(names: str) -> None:
     with pytest.raises(
         MigrateError, match=r"3 members are to leave \(a, b, c\) and . to join: give one --new for each"
     ):
         exchanges_of(cluster("abc"), [place(name) for name in names])
 
 
-def test_two_members_with_one_name_or_url_are_refused() -> None:
-    """The second would take the first one's successor for its own, and leave without one."""
+def test_duplicate_name_or_url_of_new_members_is_rejected() -> None:
+    """Otherwise two old members would share one successor, and the second would be removed without a replacement."""
     first, second = "p=http://h:1,http://h:2", "q=http://h:3,http://h:4"
     assert [each.name for each in parse_places([first, second])] == ["p", "q"]
     for wrong, twice in (("q=http://h:3,http://h:2", "http://h:2"), ("p=http://h:3,http://h:4", "p")):
@@ -77,13 +77,13 @@ def test_two_members_with_one_name_or_url_are_refused() -> None:
             parse_places([first, wrong])
 
 
-def test_a_place_that_a_member_has_is_refused() -> None:
+def test_address_of_existing_member_is_rejected() -> None:
     with pytest.raises(MigrateError, match="is member a's: p needs a port of its own"):
         exchanges_of(cluster("abc"), [replace(place("a"), name="p"), place("q"), place("r")])
 
 
-def test_members_that_people_have_changed_meanwhile() -> None:
-    """c was removed and added anew, with another id; a, which stays, was removed."""
+def test_pairs_are_corrected_after_manual_membership_changes() -> None:
+    """Member c was removed and added again with a new ID. Member a, which should have stayed, was removed."""
     view = cluster("bcpq")
     there = [Exchange(77, place("c"), place("r")), Exchange(0, place("p"), place("a"), stays=True)]
     assert corrected(view, there) == [Exchange(2, place("c"), place("r")), Exchange(3, place("p"), place("a"))]
@@ -91,8 +91,8 @@ def test_members_that_people_have_changed_meanwhile() -> None:
     assert corrected(view, untouched) == untouched
 
 
-def test_the_way_back_brings_members_to_their_old_places() -> None:
-    """a has left for p; q has joined, b is still there; c was not touched."""
+def test_rollback_returns_members_to_their_original_addresses() -> None:
+    """Member p has replaced a, q has joined while b is still present, and c is unchanged."""
     there = [
         Exchange(1, place("a"), place("p")),
         Exchange(2, place("b"), place("q")),
@@ -107,6 +107,6 @@ def test_the_way_back_brings_members_to_their_old_places() -> None:
     ]
 
 
-def test_an_exchange_survives_the_journal() -> None:
+def test_member_pair_round_trips_through_json() -> None:
     for each in (Exchange(1, place("a"), place("p"), compared=True), Exchange(1, place("a"), place("b"), stays=True)):
         assert exchange_from_dict(json.loads(json.dumps(exchange_as_dict(each)))) == each

@@ -1,4 +1,4 @@
-"""A few seeds of what ``make migrate-faults`` does with twenty."""
+"""Runs a few of the twenty seeds of ``make migrate-faults``."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ __all__ = ["programs"]
 
 @pytest.mark.all  # test_replace.py goes the same way under kills
 @pytest.mark.parametrize("seed", [2, 3])
-def test_there_and_back_whatever_happens(seed: int, tmp_path: Path) -> None:
+def test_replacement_and_rollback_survive_injected_faults(seed: int, tmp_path: Path) -> None:
     if not possible(network=True):
         pytest.skip("this machine lets us make no networks")
     command = [sys.executable, "-m", MODULE, f"--first={seed}", f"--folder={tmp_path}"]

@@ -1,4 +1,4 @@
-"""Advise about members that do not answer: following the advice must not end the cluster."""
+"""Advice about unreachable members must be safe: following it must not crash the cluster."""
 
 from __future__ import annotations
 
@@ -41,8 +41,8 @@ def finding(replacing: Replacing, what: str) -> str:
 
 
 @pytest.mark.all  # with an earlier release
-def test_a_member_that_3_6_lists_by_mistake_is_not_to_be_removed(tmp_path: Path) -> None:
-    """Official 3.6 ends for good when it is, and the last lines see to it that this is still so."""
+def test_plan_warns_against_removing_stale_member_listed_by_etcd_3_6(tmp_path: Path) -> None:
+    """Removing that member crashes etcd 3.6 permanently. The last lines check that this is still the case."""
     with Cluster("6", tmp_path) as cluster, Replacing(cluster, tmp_path) as replacing:
         member = cluster.members["a"]
         member.stop()
@@ -57,7 +57,7 @@ def test_a_member_that_3_6_lists_by_mistake_is_not_to_be_removed(tmp_path: Path)
 
 
 @pytest.mark.all  # with an earlier release
-def test_a_member_that_is_down_may_be_removed(tmp_path: Path) -> None:
+def test_plan_suggests_removing_member_that_is_down(tmp_path: Path) -> None:
     with Cluster("666", tmp_path) as cluster, Replacing(cluster, tmp_path) as replacing:
         id = cluster.id_of("c")
         cluster.members["c"].kill()
@@ -67,6 +67,6 @@ def test_a_member_that_is_down_may_be_removed(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize(("version", "levels"), [("3.5.25", ["warning", "ok"]), ("3.5.26", ["ok"]), ("3.6.0", ["ok"])])
-def test_releases_that_keep_removed_members_are_upgraded_first(version: str, levels: list[str]) -> None:
+def test_plan_warns_about_etcd_versions_that_keep_removed_members(version: str, levels: list[str]) -> None:
     view = ClusterView(7, (member(1, place("a"), version=version),), 1)
     assert [each.level for each in versions_of(view)] == levels

@@ -1,4 +1,4 @@
-"""Ask members over HTTPS, with every release of Python."""
+"""HTTPS requests to members work on every supported Python version."""
 
 from __future__ import annotations
 
@@ -14,8 +14,8 @@ __all__ = ["strict"]
 
 
 @pytest.mark.usefixtures("strict")
-def test_clocks_are_known_where_certificates_name_no_key_of_their_authority() -> None:
-    """Asked again where a busy machine has no answer in time."""
+def test_clock_offset_is_read_when_certificate_lacks_authority_key_id() -> None:
+    """The request is retried because it can time out on a busy machine."""
     with Etcd(tls=True) as etcd:
         access = Access(ca=str(etcd.tls_files[0]))
         (offset,) = eventually(lambda: [each for each in [clock_offset(etcd.url, access)] if each is not None])

@@ -1,4 +1,4 @@
-"""Remember a cluster from one command of a replacement to the next."""
+"""The state file that identifies a cluster between the commands of a rolling replacement."""
 
 from __future__ import annotations
 
@@ -21,8 +21,8 @@ from pyetcd.migrate.replace.view import Exchange
 from tests.migrate.replace.fake_cluster import cluster, place
 
 
-def test_the_cluster_is_found_by_every_address_it_had_and_by_no_other(tmp_path: Path) -> None:
-    """A copy of a cluster has the same ids: an address given by mistake would have the members of the copy replaced."""
+def test_state_file_accepts_only_known_addresses_of_the_cluster(tmp_path: Path) -> None:
+    """A copy of a cluster has the same IDs, so a wrong address would cause the copy's members to be replaced."""
     record = ReplaceRecord(tmp_path / NAME)
     named = "http://node-1:2379"
     assert record.way_in([named]) == [named]
@@ -39,16 +39,16 @@ def test_the_cluster_is_found_by_every_address_it_had_and_by_no_other(tmp_path: 
         record.way_in([named, "http://copy:2379"])
 
 
-def test_a_learner_is_no_way_in(tmp_path: Path) -> None:
-    """It does not say who belongs to the cluster."""
+def test_learner_is_not_used_as_endpoint(tmp_path: Path) -> None:
+    """A learner does not serve the member list."""
     view = cluster("ab")
     record = ReplaceRecord(tmp_path / NAME)
     record.saw(replace(view, members=(replace(view.members[0], is_learner=True), view.members[1])))
     assert record.way_in([]) == list(place("b").client_urls)
 
 
-def test_the_same_places_given_again_turn_round(tmp_path: Path) -> None:
-    """Who had which place is remembered, so that ours keep the addresses they had taken over."""
+def test_restart_after_rollback_reuses_recorded_member_pairs(tmp_path: Path) -> None:
+    """The pairs are recorded so that the pyetcd members keep the addresses that they inherited."""
     there = [Exchange(8, place("a"), place("p")), Exchange(9, place("b"), place("r"))]
     record, view = ReplaceRecord(tmp_path / NAME, TO_OFFICIAL), cluster("pr")
     record.exchanges = turned_round(view, there)

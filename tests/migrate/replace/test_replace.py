@@ -1,4 +1,4 @@
-"""Living clusters are taken over member by member and given back, while clients write and watch."""
+"""Rolling replacement and rollback of running clusters while clients write and watch."""
 
 from __future__ import annotations
 
@@ -31,10 +31,10 @@ def cluster_version(endpoint: str) -> str:
 
 @pytest.mark.all
 @pytest.mark.parametrize("kinds", ["ooo", "6", "5"])
-def test_there_and_back_killed_at_any_moment(kinds: str, tmp_path: Path) -> None:
-    """Of each release: ours say they are of the same, so that its members may return.
+def test_replacement_and_rollback_resume_after_random_kills(kinds: str, tmp_path: Path) -> None:
+    """The pyetcd members report the version of the old members, so that the old members can rejoin.
 
-    Clients know the old addresses only: the new members take them over, and give them back.
+    Clients know only the old addresses. The new members inherit these addresses and release them on rollback.
     """
     chance = random.Random(len(kinds))
     with Cluster(kinds, tmp_path) as cluster, Replacing(cluster, tmp_path) as replacing:
@@ -49,14 +49,14 @@ def test_there_and_back_killed_at_any_moment(kinds: str, tmp_path: Path) -> None
             load.settle(replacing.old)
 
 
-def test_no_member_is_added_for_a_program_that_is_not_there(tmp_path: Path) -> None:
+def test_no_member_is_added_when_binary_is_missing(tmp_path: Path) -> None:
     with Cluster("ooo", tmp_path) as cluster, Replacing(cluster, tmp_path) as replacing:
         said = replacing.run("start", *replacing.flags, f"--program={tmp_path / 'mistyped'}", status=1)
         assert "there is no program" in said
         assert len(cluster.ask("a", "member", "list").splitlines()) == 3
 
 
-def test_back_from_the_middle(tmp_path: Path) -> None:
+def test_rollback_of_partial_replacement_restores_original_members(tmp_path: Path) -> None:
     with Cluster("ooo", tmp_path) as cluster, Replacing(cluster, tmp_path) as replacing:
         process = replacing.launch("start", *replacing.flags)
         assert process.stdout is not None
@@ -69,8 +69,8 @@ def test_back_from_the_middle(tmp_path: Path) -> None:
         assert set(replacing.status()["members"]) == set("abc")
 
 
-def test_clients_reach_the_cluster_wherever_the_old_member_listened(tmp_path: Path) -> None:
-    """Also at an address that no member list has, there and back; and turned round where nothing is to be done."""
+def test_old_listen_addresses_work_after_replacement_and_rollback(tmp_path: Path) -> None:
+    """This includes an address that is not in the member list. A second rollback has nothing to do."""
     local = f"127.0.0.1:{next(free_ports)}"
     cluster = Cluster("o", tmp_path)
     (old,) = cluster.members.values()
@@ -84,8 +84,8 @@ def test_clients_reach_the_cluster_wherever_the_old_member_listened(tmp_path: Pa
         assert "the old members were coming back" in replacing.run("complete", status=1)
 
 
-def test_only_root_may_replace_members(tmp_path: Path) -> None:
-    """Where authentication is on; a learner, which can give no login, is asked without one."""
+def test_replacement_requires_root_when_auth_is_enabled(tmp_path: Path) -> None:
+    """A learner cannot issue auth tokens, so requests to a learner are sent without credentials."""
     with Cluster("o", tmp_path) as cluster, Replacing(cluster, tmp_path) as replacing:
         for words in ("user add root:word", "user grant-role root root", "put key value", "auth enable"):
             cluster.ask("a", *words.split())
@@ -96,8 +96,8 @@ def test_only_root_may_replace_members(tmp_path: Path) -> None:
 
 
 @pytest.mark.all  # with an earlier release
-def test_complete_lets_the_cluster_version_rise(tmp_path: Path) -> None:
-    """Refused while official members are there; killed at any moment it goes on."""
+def test_complete_raises_the_cluster_version(tmp_path: Path) -> None:
+    """The command fails while upstream etcd members remain, and it resumes after being killed at any point."""
     chance = random.Random(6)
     with Cluster("666", tmp_path) as cluster, Replacing(cluster, tmp_path) as replacing:
         process = replacing.launch("start", *replacing.flags)

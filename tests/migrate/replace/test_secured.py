@@ -1,4 +1,4 @@
-"""A replacement where everybody must show a certificate, and only some may write."""
+"""Rolling replacement with mutual TLS and authentication."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ def member_flags(authority: Authority) -> list[str]:
 
 
 @pytest.mark.all  # test_replace.py goes the same way without TLS
-def test_there_and_back_with_tls_and_users(tmp_path: Path) -> None:
+def test_replacement_and_rollback_work_with_mtls_and_auth(tmp_path: Path) -> None:
     authority = Authority(tmp_path / "ca")
     flags, root = member_flags(authority), authority.issue("root", "root")
     access = [f"--cacert={authority.file}", f"--cert={root.cert}", f"--key={root.key}"]

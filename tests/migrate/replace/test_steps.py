@@ -1,4 +1,4 @@
-"""The table of steps on paper: order, preconditions, and any number of faults and restarts in between."""
+"""The steps of a rolling replacement on a fake cluster: order, preconditions, faults and restarts."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ def _fake(size: int, leader: int = 1) -> FakeCluster:
 
 
 @pytest.mark.parametrize("size", [1, 3, 5])
-def test_all_are_replaced_and_the_leader_hands_over_once(size: int) -> None:
+def test_all_members_are_replaced_with_one_leadership_transfer(size: int) -> None:
     fake = _fake(size)
     fake.finish()
     assert fake.names() == {f"p{number}" for number in range(size)}
@@ -31,7 +31,7 @@ def test_all_are_replaced_and_the_leader_hands_over_once(size: int) -> None:
 
 
 @pytest.mark.parametrize("turns", range(20))
-def test_back_from_wherever_it_is(turns: int) -> None:
+def test_rollback_from_any_step_restores_original_members(turns: int) -> None:
     fake = _fake(3)
     for _ in range(turns):
         fake.turn()
@@ -41,8 +41,8 @@ def test_back_from_wherever_it_is(turns: int) -> None:
 
 
 @pytest.mark.parametrize("seed", range(200))
-def test_turned_round_any_number_of_times(seed: int) -> None:
-    """Whoever was forgotten on the way would be left where it is."""
+def test_repeated_changes_of_direction_end_with_expected_members(seed: int) -> None:
+    """A member that was dropped from the plan during a reversal would never be replaced."""
     chance = random.Random(seed)
     fake = _fake(3)
     goes_there = True
@@ -55,8 +55,8 @@ def test_turned_round_any_number_of_times(seed: int) -> None:
 
 
 @pytest.mark.parametrize("seed", range(200))
-def test_with_members_that_fail_and_return(seed: int) -> None:
-    """Never below the quorum, whatever fails: FakeCluster says so.  A minority is down at a time."""
+def test_replacement_keeps_quorum_while_members_fail_and_return(seed: int) -> None:
+    """FakeCluster checks the quorum. Only a minority of the members is down at any time."""
     chance = random.Random(seed)
     fake = _fake(chance.choice([3, 5]))
     for _ in range(60):
@@ -78,14 +78,14 @@ def test_with_members_that_fail_and_return(seed: int) -> None:
     assert all(name.startswith("p") for name in fake.names())
 
 
-def test_a_member_that_is_down_leaves_first() -> None:
+def test_member_that_is_down_is_replaced_first() -> None:
     fake = _fake(3)
     fake.fail(2)
     chosen = next_exchange(fake.view, fake.exchanges)
     assert chosen is not None and chosen.leaver == 2
 
 
-def test_nobody_is_added_while_another_one_is_down_or_a_learner() -> None:
+def test_no_member_is_added_while_another_is_down_or_a_learner() -> None:
     fake = _fake(5)
     fake.fail(2)
     fake.fail(3)
@@ -95,7 +95,7 @@ def test_nobody_is_added_while_another_one_is_down_or_a_learner() -> None:
     assert fake.turn() == "x is a learner: promote or remove it first"
 
 
-def test_nobody_is_removed_when_the_others_have_no_quorum() -> None:
+def test_member_is_not_removed_if_the_rest_would_lose_quorum() -> None:
     fake = _fake(3)
     while fake.turn() == "" and fake.acts[-1] != "compare":
         pass
@@ -108,7 +108,7 @@ def test_nobody_is_removed_when_the_others_have_no_quorum() -> None:
     assert step.obstacle(fake.view, exchange) == "the others would have no quorum: a, c must come back"
 
 
-def test_a_new_member_that_is_down_is_started_again_before_anything_else() -> None:
+def test_failed_new_member_is_restarted_before_other_steps() -> None:
     fake = _fake(3)
     while "remove" not in fake.acts:
         fake.turn()
@@ -117,7 +117,7 @@ def test_a_new_member_that_is_down_is_started_again_before_anything_else() -> No
     assert fake.acts[-1] == "start"
 
 
-def test_an_exchange_undone_leaves_by_hand_over_and_removal() -> None:
+def test_rollback_transfers_leadership_and_removes_new_member() -> None:
     view = cluster("abcp", leader=4)
     fake = FakeCluster(view, [Exchange(4, place("p"), place("a"), stays=True)])
     fake.finish()
@@ -134,7 +134,7 @@ def _over(size: int = 3) -> FakeCluster:
     return fake
 
 
-def test_in_the_end_all_say_their_own_release_and_the_leader_last() -> None:
+def test_completion_restarts_all_members_with_leader_last() -> None:
     fake = _over()
     leader = fake.view.leader
     fake.exchanges = completed(fake.view, fake.exchanges)
@@ -143,7 +143,7 @@ def test_in_the_end_all_say_their_own_release_and_the_leader_last() -> None:
     assert fake.restarted[-1] == leader
 
 
-def test_members_restart_one_at_a_time() -> None:
+def test_completion_starts_failed_member_before_restarting_others() -> None:
     fake = _over()
     fake.exchanges = completed(fake.view, fake.exchanges)
     fake.fail(next(each.id for each in fake.view.members if each.name == "p1"))
@@ -151,7 +151,7 @@ def test_members_restart_one_at_a_time() -> None:
     assert fake.acts == ["start"]
 
 
-def test_too_early_for_the_end() -> None:
+def test_completion_fails_while_etcd_members_remain_or_a_member_is_down() -> None:
     fake = _fake(3)
     while "remove" not in fake.acts:
         fake.turn()

@@ -1,4 +1,4 @@
-"""A replacement as people see it: on a terminal, and in a real browser."""
+"""The progress of a rolling replacement in a terminal and in a real browser."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ def shown(status: dict[str, Any]) -> str:
     return captured.get()
 
 
-def test_a_terminal_shows_what_is_done_for_each_member() -> None:
+def test_terminal_view_shows_finished_steps_of_each_member() -> None:
     exchanges = [Exchange(id, place(old), place(new)) for id, old, new in ((1, "a", "p"), (2, "b", "q"))]
     record, fake = ReplaceRecord(Path("replace.json"), exchanges=exchanges), FakeCluster(cluster("ab"), exchanges)
     assert acts("complete") == [each.act.value for each in STEPS]
@@ -48,8 +48,8 @@ def test_a_terminal_shows_what_is_done_for_each_member() -> None:
 
 
 @pytest.mark.all
-def test_the_page_of_a_replacement(browser: Browser, tmp_path: Path) -> None:
-    """The new member waits for a file, so that the page is seen in the middle."""
+def test_web_ui_shows_replacement_progress_until_finished(browser: Browser, tmp_path: Path) -> None:
+    """The new member waits for a file, so that the test can inspect the web UI during the replacement."""
     may_start, port = tmp_path / "may-start", next(free_ports)
     held = f"until [ -e {shlex.quote(str(may_start))} ]; do sleep 0.1; done; exec sh -c {{command}}"
     with (
