@@ -1,4 +1,4 @@
-"""Whatever happened to a cluster, and however it was recorded: what an archive gives back is what was."""
+"""An archive restores the exact past state for any history of the cluster and of the backup process."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""An archive of official etcd, made under load by a recorder that is killed: what it gives back is what was."""
+"""An archive of upstream etcd restores the exact past state, even if the backup process is killed under load."""
 
 from __future__ import annotations
 
@@ -51,7 +51,7 @@ def lost_in(archive: Path) -> list[tuple[int, int]]:
 
 
 @pytest.mark.parametrize("program", ["etcd", *OTHERS])
-def test_hashes_are_those_the_source_gave_though_the_recorder_was_killed(program: str, tmp_path: Path) -> None:
+def test_restored_hashes_match_source_after_backup_process_is_killed(program: str, tmp_path: Path) -> None:
     archive = tmp_path / "archive"
     quick = ["--unsafe-no-fsync"]
     with EtcdProcess(str(source_program(program)), flags=quick) as source, Archiver(source.url, archive) as archiver:
@@ -76,7 +76,7 @@ def test_hashes_are_those_the_source_gave_though_the_recorder_was_killed(program
     assert checked.returncode == 0 and "restored states have the hashes that the cluster gave" in checked.stdout
 
 
-def test_a_compaction_that_overtakes_the_recorder_leaves_a_gap_that_is_told(tmp_path: Path) -> None:
+def test_compaction_past_the_backup_leaves_a_reported_gap(tmp_path: Path) -> None:
     archive = tmp_path / "archive"
     with EtcdProcess(str(need("etcd"))) as source, Archiver(source.url, archive) as archiver:
         client = Client(source.endpoint)

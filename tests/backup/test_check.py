@@ -1,4 +1,4 @@
-"""``pyetcd backup check`` on archives, and on snapshot files as other programs pack them."""
+"""``pyetcd backup check`` on archives, and on snapshot files as other tools package them."""
 
 from __future__ import annotations
 
@@ -54,30 +54,34 @@ def checked(backup: object, status: int, capsys: Output, *flags: str) -> str:
     return " ".join(capsys.readouterr().out.split())
 
 
-def test_a_snapshot_file_gives_what_its_archive_does(snapshot: Path, recording: Recording, capsys: Output) -> None:
+def test_check_reports_same_contents_for_snapshot_file_and_archive(
+    snapshot: Path, recording: Recording, capsys: Output
+) -> None:
     of_file, of_archive = (
         checked(each, 0, capsys).partition("revision 4")[2] for each in (snapshot, recording.storage)
     )
     assert of_file == of_archive and of_file.endswith("2 keys 20 B all 2 keys 20 B /r/pods whole")
 
 
-def test_a_snapshot_file_that_is_cut_off_fails(snapshot: Path, capsys: Output) -> None:
+def test_check_fails_on_truncated_snapshot_file(snapshot: Path, capsys: Output) -> None:
     snapshot.write_bytes(snapshot.read_bytes()[:-100])
     assert checked(snapshot, 1, capsys).endswith("NOT whole")
 
 
 @pytest.mark.parametrize("pattern", ["base_*", "changes_*3_*3_*"])
-def test_a_missing_file_fails(recording: Recording, pattern: str, tmp_path: Path, capsys: Output) -> None:
+def test_check_fails_when_archive_file_is_missing(
+    recording: Recording, pattern: str, tmp_path: Path, capsys: Output
+) -> None:
     (file,) = (tmp_path / "archive").glob(pattern)
     file.unlink()
     assert "FAILED revision 4 is not in the archive" in checked(recording.storage, 1, capsys)
 
 
-def test_another_hash_than_the_clusters_fails(recording: Recording, capsys: Output) -> None:
+def test_check_fails_when_hash_differs_from_source(recording: Recording, capsys: Output) -> None:
     recording.draft.hash(SourceHash(revision=3, hash=5))
     recording.second()
     assert "and had 5 in the cluster" in checked(recording.storage, 1, capsys)
 
 
-def test_an_api_server_proves_nothing_without_kubernetes(recording: Recording, capsys: Output) -> None:
+def test_check_with_api_server_fails_without_kubernetes_data(recording: Recording, capsys: Output) -> None:
     assert "no namespaces" in checked(recording.storage, 1, capsys, f"--kube-apiserver={sys.executable}")

@@ -1,4 +1,4 @@
-"""``pyetcd backup history`` knows every change of a key, ``check`` what is damaged."""
+"""``pyetcd backup history`` lists every change of a key, and ``check`` reports corrupt files."""
 
 from __future__ import annotations
 
@@ -39,7 +39,7 @@ def history(archive: Path, capsys: pytest.CaptureFixture[str], *words: str) -> s
     return capsys.readouterr().out
 
 
-def test_a_key_that_is_gone_has_its_values_and_what_changed(archive: Path, capsys: pytest.CaptureFixture[str]) -> None:
+def test_history_of_deleted_key_shows_its_versions_and_diffs(archive: Path, capsys: pytest.CaptureFixture[str]) -> None:
     told = history(archive, capsys, "app").splitlines()
     assert [line.split("revision")[1].split() for line in told if "revision" in line] == [
         ["3", "app", "version", "1"],
@@ -49,20 +49,20 @@ def test_a_key_that_is_gone_has_its_values_and_what_changed(archive: Path, capsy
     assert '    - "image": "one",' in told and '    + "image": "two",' in told
 
 
-def test_what_is_older_than_the_archive_is_told_without_a_time(
+def test_change_older_than_archive_is_shown_without_timestamp(
     archive: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
     first, *_ = history(archive, capsys, "old").splitlines()
     assert first.startswith("before the archive")
 
 
-def test_a_prefix_and_a_time(archive: Path, capsys: pytest.CaptureFixture[str]) -> None:
+def test_history_filters_by_prefix_and_time(archive: Path, capsys: pytest.CaptureFixture[str]) -> None:
     told = history(archive, capsys, "app", "--prefix", "--since=2027-01-15T08:00:02Z", "--json").splitlines()
     found = [json.loads(line) for line in told]
     assert [(b64decode(each["key"]), each["revision"]) for each in found] == [(b"app", 4), (b"apple", 4), (b"app", 5)]
 
 
-def test_secrets_are_hidden_unless_they_are_asked_for(archive: Path, capsys: pytest.CaptureFixture[str]) -> None:
+def test_secrets_are_hidden_without_show_secrets_flag(archive: Path, capsys: pytest.CaptureFixture[str]) -> None:
     key = "/registry/secrets/default/token"
     assert "hush" not in history(archive, capsys, key) + history(archive, capsys, key, "--json")
     assert "hush" in history(archive, capsys, key, "--show-secrets")
@@ -77,14 +77,14 @@ def test_secrets_are_hidden_unless_they_are_asked_for(archive: Path, capsys: pyt
         (["app", "--until=2020-01-01"], "the archive has 3 in all"),
     ],
 )
-def test_an_empty_history_fails_and_says_why(
+def test_empty_history_fails_with_the_reason(
     archive: Path, capsys: pytest.CaptureFixture[str], words: list[str], why: str
 ) -> None:
     assert main(["backup", "history", str(archive), *words]) == 1
     assert why in capsys.readouterr().err
 
 
-def test_check_names_every_damaged_file(archive: Path, capsys: pytest.CaptureFixture[str]) -> None:
+def test_check_names_every_corrupt_file(archive: Path, capsys: pytest.CaptureFixture[str]) -> None:
     assert main(["backup", "check", str(archive)]) == 0
     assert capsys.readouterr().out.endswith("whole\n")
     damaged = [sorted(archive.glob("base_*"))[0], *sorted(archive.glob("changes_*"))[2:4]]

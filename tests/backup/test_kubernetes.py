@@ -1,4 +1,4 @@
-"""Kubernetes' own API server writes and compacts; what was deleted there comes back with kubectl."""
+"""A real Kubernetes API server writes and compacts, and kubectl restores deleted objects from the backup."""
 
 from __future__ import annotations
 
@@ -77,7 +77,7 @@ def test_history_shows_the_field_that_changed(accident: Accident) -> None:
     }
 
 
-def test_check_has_an_api_server_list_the_objects(accident: Accident) -> None:
+def test_check_lists_objects_through_an_api_server(accident: Accident) -> None:
     done = backup("check", accident.archive, f"--kube-apiserver={from_conda('kube-apiserver')}")
     assert done.returncode == 0, done.stdout + done.stderr
     assert re.search(r"4 keys .* /registry/namespaces", done.stdout) and re.search(
@@ -85,14 +85,14 @@ def test_check_has_an_api_server_list_the_objects(accident: Accident) -> None:
     )
 
 
-def test_what_was_deleted_is_applied_again(accident: Accident, past: Path) -> None:
+def test_deleted_deployment_is_restored_with_kubectl(accident: Accident, past: Path) -> None:
     found = kubectl(past, "get deployment shop -o yaml")
     assert "+  replicas: 7" in kubectl(accident.kubeconfig, "diff -f -", found, status=1)
     kubectl(accident.kubeconfig, "apply -f -", found)
     assert kubectl(accident.kubeconfig, "get deployment shop -o jsonpath={.spec.replicas}") == "7"
 
 
-def test_the_past_does_not_reach_the_nodes_that_it_knows(past: Path) -> None:
+def test_api_server_on_restored_data_does_not_connect_to_nodes(past: Path) -> None:
     with socket.create_server(("127.0.0.1", 0)) as kubelet:
         port = {"kubeletEndpoint": {"Port": kubelet.getsockname()[1]}}
         status = {"addresses": [{"type": "InternalIP", "address": "127.0.0.1"}], "daemonEndpoints": port}

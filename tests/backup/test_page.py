@@ -1,4 +1,4 @@
-"""The page that looks into an archive, in a real browser and as a program asks it."""
+"""The web UI for browsing an archive, tested in a real browser and through its HTTP API."""
 
 from __future__ import annotations
 
@@ -97,7 +97,7 @@ def listed(browser: Browser) -> list[str]:
     return [str(each) for each in found]
 
 
-def test_what_was_deleted_is_found_by_dragging_the_time_line(browser: Browser, tmp_path: Path) -> None:
+def test_deleted_key_is_found_by_dragging_the_timeline(browser: Browser, tmp_path: Path) -> None:
     drag(browser, 5)
     press(browser, "configmaps/")
     browser.wait(f"{KEYS}.children.length === 3")
@@ -122,7 +122,7 @@ def test_what_was_deleted_is_found_by_dragging_the_time_line(browser: Browser, t
     assert "--revision 4" in browser.run("document.getElementById('restore').textContent")
 
 
-def test_what_changed_between_two_moments(browser: Browser, tmp_path: Path) -> None:
+def test_compare_view_lists_changes_between_two_times(browser: Browser, tmp_path: Path) -> None:
     drag(browser, 5)
     browser.click("#compare")
     drag(browser, 25)
@@ -131,13 +131,13 @@ def test_what_changed_between_two_moments(browser: Browser, tmp_path: Path) -> N
     browser.pictures("compared", tmp_path)
 
 
-def test_a_gap_is_told(browser: Browser, tmp_path: Path) -> None:
+def test_web_ui_reports_a_gap(browser: Browser, tmp_path: Path) -> None:
     drag(browser, 60)
     browser.wait("document.getElementById('gap').innerText.includes('is not known')")
     browser.pictures("gap", tmp_path)
 
 
-def test_text_of_users_stays_text_and_secrets_are_shown_when_asked_for(browser: Browser) -> None:
+def test_keys_and_values_are_escaped_and_secrets_are_shown_on_request(browser: Browser) -> None:
     browser.click("#path button")
     press(browser, 'odd <b>&amp;"\\n\\x1b[31m')
     browser.wait("document.getElementById('value').innerText.includes('<script>')")
@@ -155,7 +155,7 @@ def test_text_of_users_stays_text_and_secrets_are_shown_when_asked_for(browser: 
     browser.wait("document.getElementById('value').innerText.includes('hush')")
 
 
-def test_it_can_be_used_with_the_keyboard_alone(browser: Browser) -> None:
+def test_web_ui_is_usable_with_keyboard_only(browser: Browser) -> None:
     def type_key(name: str) -> None:
         for kind in ("keyDown", "keyUp"):
             codes = {"ArrowLeft": 37, "ArrowDown": 40, "Enter": 13, "Tab": 9}
@@ -178,7 +178,7 @@ def test_it_can_be_used_with_the_keyboard_alone(browser: Browser) -> None:
     browser.wait("document.getElementById('one').checkVisibility()")
 
 
-def test_nobody_without_the_key_sees_anything(url: str) -> None:
+def test_archive_data_requires_the_access_token(url: str) -> None:
     status, text = ask(url, "/", known=False)
     assert status == 200 and "configmaps" not in text
     for path in ("/timeline", "/keys", "/nearest", "/versions", "/value"):
@@ -186,7 +186,7 @@ def test_nobody_without_the_key_sees_anything(url: str) -> None:
     assert ask(url, "/close")[0] == 404
 
 
-def test_nonsense_is_refused_with_a_reason(url: str) -> None:
+def test_invalid_query_parameters_are_rejected_with_a_reason(url: str) -> None:
     for path, given in {
         "/keys": {"at": "soon"},
         "/versions": {"step": "1"},

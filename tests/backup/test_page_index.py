@@ -1,4 +1,4 @@
-"""The page's index knows every moment of an archive, whatever happened and however it was recorded."""
+"""The web UI's index has the correct state for every point in time of an archive."""
 
 from __future__ import annotations
 
@@ -61,7 +61,7 @@ def test_every_revision_is_listed_as_it_was(steps_made: list[tuple[str, object]]
         reading.index.close()
 
 
-def test_an_archive_that_grows_is_read_on_also_when_its_files_are_joined(tmp_path: Path) -> None:
+def test_index_follows_growing_archive_while_files_are_merged(tmp_path: Path) -> None:
     source = Source()
     recording = Recording(source, tmp_path / "archive")
     reading = read(recording.storage)
@@ -79,7 +79,7 @@ def test_an_archive_that_grows_is_read_on_also_when_its_files_are_joined(tmp_pat
     assert len(steps(reading.index)) == reading.index.last.number == source.revision
 
 
-def test_a_cluster_that_was_restored_from_an_older_backup_goes_on_with_what_it_had_then(tmp_path: Path) -> None:
+def test_index_shows_both_timelines_after_source_is_restored_from_older_backup(tmp_path: Path) -> None:
     source = Source()
     source.write([(b"kept", b"1"), (b"changed", b"old")])
     recording = Recording(source, tmp_path / "archive")
@@ -107,7 +107,7 @@ def test_a_cluster_that_was_restored_from_an_older_backup_goes_on_with_what_it_h
     assert changed == {b"changed": "changed", b"lost": "deleted", b"later": "new"}
 
 
-def test_folders_are_counted_and_pages_follow_each_other(tmp_path: Path) -> None:
+def test_key_listing_counts_prefixes_and_paginates(tmp_path: Path) -> None:
     source = Source()
     source.write([(b"/registry/pods/shop/%04d" % n, b"x") for n in range(COUNTED + 50)])
     source.write([(b"/registry/pods/other", b"x")])

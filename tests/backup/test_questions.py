@@ -1,4 +1,4 @@
-"""An answer of the source dates a revision only when it is known to be of the question's moment."""
+"""A response from the source dates a revision only if the revision was current when the request was sent."""
 
 from __future__ import annotations
 
@@ -15,7 +15,9 @@ from pyetcd.pb import rpc_pb2 as rpc
 @pytest.mark.parametrize(
     ("answered", "revision", "safe"), [(1100, 9, Mark(1000, 9)), (9000, 9, Mark(0, 5)), (9000, 5, Mark(1000, 5))]
 )
-def test_a_slow_answer_counts_only_when_nothing_has_changed(answered: int, revision: int, safe: Mark) -> None:
+def test_slow_response_advances_safe_until_only_if_revision_is_unchanged(
+    answered: int, revision: int, safe: Mark
+) -> None:
     source, draft = Mock(), Draft(1, 5, Mark(0, 5))
     source.range.return_value = rpc.RangeResponse(header=rpc.ResponseHeader(revision=revision))
     source.call.return_value, source.many.return_value = rpc.LeaseLeasesResponse(), []

@@ -1,4 +1,4 @@
-"""What can happen to a source while it is recorded, beside official etcd."""
+"""Continuous backup of upstream etcd through restarts, restores and other changes to the source."""
 
 from __future__ import annotations
 
@@ -51,7 +51,7 @@ def values_in(snapshot: Path) -> dict[bytes, bytes]:
     return found
 
 
-def test_it_goes_on_when_the_source_was_away(source: EtcdProcess, tmp_path: Path) -> None:
+def test_backup_continues_without_gap_after_source_restart(source: EtcdProcess, tmp_path: Path) -> None:
     with Archiver(source.url, tmp_path / "archive") as archiver:
         client = Client(source.endpoint)
         archiver.wait_for(client.put(b"k", b"before"))
@@ -62,7 +62,7 @@ def test_it_goes_on_when_the_source_was_away(source: EtcdProcess, tmp_path: Path
     assert values_in(restore(tmp_path / "archive", f"--revision={last}")) == {b"k": b"after"}
 
 
-def test_leases_of_living_keys_come_along_with_their_seconds(source: EtcdProcess, tmp_path: Path) -> None:
+def test_leases_of_existing_keys_are_restored_with_their_ttl(source: EtcdProcess, tmp_path: Path) -> None:
     with Archiver(source.url, tmp_path / "archive") as archiver:
         client = Client(source.endpoint)
         lease = client.grant(777)
@@ -75,7 +75,7 @@ def test_leases_of_living_keys_come_along_with_their_seconds(source: EtcdProcess
         }
 
 
-def test_new_users_are_in_what_is_restored(source: EtcdProcess, tmp_path: Path) -> None:
+def test_users_added_during_backup_are_restored(source: EtcdProcess, tmp_path: Path) -> None:
     with Archiver(source.url, tmp_path / "archive") as archiver:
         client = Client(source.endpoint)
         client.put(b"k", b"v")
@@ -87,7 +87,7 @@ def test_new_users_are_in_what_is_restored(source: EtcdProcess, tmp_path: Path) 
         assert [key for key, _ in reader.rows(Bucket.AUTH_USERS)] == [b"ann"]
 
 
-def test_a_source_restored_from_an_older_backup_begins_another_history(source: EtcdProcess, tmp_path: Path) -> None:
+def test_source_restored_from_older_backup_starts_a_new_timeline(source: EtcdProcess, tmp_path: Path) -> None:
     client = Client(source.endpoint)
     client.put(b"k", b"old")
     older = tmp_path / "older.db"
@@ -115,7 +115,7 @@ def test_a_source_restored_from_an_older_backup_begins_another_history(source: E
 
 
 @pytest.mark.all
-def test_nothing_is_taken_from_another_cluster_behind_the_address(source: EtcdProcess, tmp_path: Path) -> None:
+def test_different_cluster_at_same_address_is_not_backed_up(source: EtcdProcess, tmp_path: Path) -> None:
     with (
         EtcdProcess(str(need("etcd"))) as other,
         closing(Proxy(source.endpoint)) as proxy,

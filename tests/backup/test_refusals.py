@@ -1,4 +1,4 @@
-"""What cannot be used is refused before anything is written, in a sentence that names the file."""
+"""Unusable input is rejected before anything is written, with an error that names the file."""
 
 from __future__ import annotations
 
@@ -38,26 +38,26 @@ def restore(archive: Path, *words: str) -> int:
     return main(["backup", "restore", str(archive), "--output", str(archive.with_suffix(".db")), *words])
 
 
-def test_a_folder_with_files_of_others_is_left_alone(tmp_path: Path) -> None:
+def test_directory_with_unrelated_files_is_rejected_and_unchanged(tmp_path: Path) -> None:
     (tmp_path / "letter.txt").write_text("mine")
     with pytest.raises(ForeignArchive, match=r"letter\.txt"), owned(Folder(tmp_path), CLUSTER):
         pass
     assert [path.name for path in tmp_path.iterdir()] == ["letter.txt"]
 
 
-def test_an_empty_disk_can_become_an_archive(tmp_path: Path) -> None:
+def test_directory_with_only_lost_and_found_can_become_an_archive(tmp_path: Path) -> None:
     (tmp_path / "lost+found").mkdir()
     with owned(Folder(tmp_path), CLUSTER):
         assert cluster_of(Folder(tmp_path)) == CLUSTER
 
 
-def test_the_archive_of_another_cluster_is_refused(archive: Path) -> None:
+def test_archive_of_another_cluster_is_rejected(archive: Path) -> None:
     text = "archive of cluster cdf8, and the source is cluster abc"
     with pytest.raises(ForeignArchive, match=text), owned(Folder(archive), 0xABC):
         pass
 
 
-def test_there_is_one_writer_at_a_time(archive: Path) -> None:
+def test_archive_allows_one_writer_at_a_time(archive: Path) -> None:
     second = owned(Folder(archive), CLUSTER)
     with owned(Folder(archive), CLUSTER), pytest.raises(ArchiveInUse, match="is written to by process"), second:
         pass
@@ -65,14 +65,14 @@ def test_there_is_one_writer_at_a_time(archive: Path) -> None:
         pass
 
 
-def test_an_archive_of_a_later_version_is_refused(archive: Path, capsys: pytest.CaptureFixture[str]) -> None:
+def test_archive_with_newer_format_is_rejected(archive: Path, capsys: pytest.CaptureFixture[str]) -> None:
     (archive / "archive.json").write_text(json.dumps({"format": 3, "cluster": "cdf8"}))
     assert restore(archive, "--revision=5") == 1
     assert f"{archive}/archive.json: the archive has format 3" in capsys.readouterr().err
 
 
 @pytest.mark.parametrize("damage", ["cut", "changed", "foreign", "empty"])
-def test_a_damaged_file_is_named_and_nothing_is_written(
+def test_restore_names_corrupt_change_file_and_writes_nothing(
     archive: Path, damage: str, capsys: pytest.CaptureFixture[str]
 ) -> None:
     file = sorted(archive.glob("changes_*"))[-1]
@@ -85,20 +85,20 @@ def test_a_damaged_file_is_named_and_nothing_is_written(
     assert not archive.with_suffix(".db").exists()
 
 
-def test_a_damaged_snapshot_is_named(archive: Path, capsys: pytest.CaptureFixture[str]) -> None:
+def test_restore_names_corrupt_snapshot(archive: Path, capsys: pytest.CaptureFixture[str]) -> None:
     (file,) = archive.glob("base_*")
     file.write_bytes(file.read_bytes()[:5000])
     assert restore(archive, "--revision=5") == 1
     assert str(file) in capsys.readouterr().err
 
 
-def test_a_missing_file_is_a_gap(archive: Path, capsys: pytest.CaptureFixture[str]) -> None:
+def test_restore_fails_when_change_file_is_missing(archive: Path, capsys: pytest.CaptureFixture[str]) -> None:
     sorted(archive.glob("changes_*"))[1].unlink()
     assert restore(archive, "--revision=12") == 1
     assert "revision 12 is not in the archive" in capsys.readouterr().err
 
 
-def test_a_file_that_exists_is_not_written_over(archive: Path, capsys: pytest.CaptureFixture[str]) -> None:
+def test_restore_does_not_overwrite_existing_file(archive: Path, capsys: pytest.CaptureFixture[str]) -> None:
     archive.with_suffix(".db").write_text("precious")
     assert restore(archive, "--revision=5") == 1
     assert "archive.db: File exists" in capsys.readouterr().err
@@ -106,19 +106,21 @@ def test_a_file_that_exists_is_not_written_over(archive: Path, capsys: pytest.Ca
 
 
 @pytest.mark.parametrize("at", ["2020-01-01", "2099-01-01", "soon"])
-def test_a_moment_outside_is_refused(archive: Path, at: str, capsys: pytest.CaptureFixture[str]) -> None:
+def test_restore_rejects_invalid_or_out_of_range_time(
+    archive: Path, at: str, capsys: pytest.CaptureFixture[str]
+) -> None:
     assert restore(archive, f"--at={at}") == 1
     said = {"2020-01-01": "the archive begins at", "2099-01-01": "the archive ends at", "soon": "soon is no moment"}
     assert said[at] in capsys.readouterr().err
 
 
-def test_only_the_owner_reads_the_files(archive: Path) -> None:
+def test_archive_and_restored_file_are_readable_only_by_owner(archive: Path) -> None:
     assert restore(archive, "--revision=5") == 0
     modes = {path.stat().st_mode & 0o777 for path in [*archive.iterdir(), archive.with_suffix(".db")]}
     assert modes == {0o600} and archive.stat().st_mode & 0o777 == 0o700
 
 
-def test_a_restore_that_is_ended_leaves_nothing(archive: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_restore_stopped_by_sigterm_leaves_no_files(archive: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     def end(*_: object) -> None:
         os.kill(os.getpid(), signal.SIGTERM)
 
@@ -132,7 +134,9 @@ def test_a_restore_that_is_ended_leaves_nothing(archive: Path, monkeypatch: pyte
     assert ending.value.code == 143 and [path.name for path in archive.parent.iterdir()] == ["archive"]
 
 
-def test_a_moment_in_a_gap_is_refused_with_the_nearest_ones(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+def test_restore_to_time_in_gap_fails_and_suggests_nearest_times(
+    tmp_path: Path, capsys: pytest.CaptureFixture[str]
+) -> None:
     source = Source()
     source.write([(b"a", b"1")])
     recording = Recording(source, tmp_path / "archive")

@@ -1,4 +1,4 @@
-"""Old changes leave an archive, and all that is newer is given back as before."""
+"""Retention removes old changes from an archive, and newer revisions are restored as before."""
 
 from __future__ import annotations
 
@@ -43,7 +43,7 @@ def recording(tmp_path: Path) -> Recording:
     return recording
 
 
-def test_what_is_newer_is_as_it_was_and_takes_less_room(recording: Recording) -> None:
+def test_retention_cleanup_shrinks_archive_and_keeps_newer_revisions(recording: Recording) -> None:
     before = Archive(recording.storage)
     questions = [SourceHash(revision=revision, compacted=20) for revision in range(22, recording.source.revision + 1)]
     hashes = [hash_of(before, question) for question in questions]
@@ -57,13 +57,13 @@ def test_what_is_newer_is_as_it_was_and_takes_less_room(recording: Recording) ->
     assert [hash_of(after, question) for question in questions] == hashes
 
 
-def test_a_little_more_than_wanted_is_kept_so_that_it_is_done_seldom(recording: Recording) -> None:
+def test_retention_cleanup_is_skipped_within_the_slack_period(recording: Recording) -> None:
     before = recording.storage.sizes()
     thin_out(recording.storage, NOON + 4 * SECOND, 5 * SECOND, BaseMaker(str(recording.storage)))
     assert recording.storage.sizes() == before
 
 
-def test_a_clock_that_jumps_ahead_removes_nothing_early(recording: Recording, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_forward_clock_jump_causes_no_early_deletion(recording: Recording, monkeypatch: pytest.MonkeyPatch) -> None:
     storage, troubles = recording.storage, Troubles(PlainLog())
     work = upkeep.upkeep(storage, 60 * SECOND, BaseMaker(str(storage)), lambda: None, troubles)
     monkeypatch.setattr(upkeep, "join_small", lambda storage: None)
@@ -79,14 +79,14 @@ def test_a_clock_that_jumps_ahead_removes_nothing_early(recording: Recording, mo
     assert begin_of_the_archive(YEAR + 80, 50) == 20
 
 
-def test_a_clock_that_was_set_is_believed_in_the_end() -> None:
+def test_clock_change_is_trusted_after_one_retention_period() -> None:
     horizon = Horizon(60)
     assert horizon.at(1000, 0) == 940
     assert [horizon.at(9000 + steady, steady) for steady in (10, 60, 61)] == [950, 1000, 9001]
     assert horizon.at(1070, 70) == 1010
 
 
-def test_removal_that_was_cut_short_is_gone_on_with(recording: Recording, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_interrupted_retention_cleanup_resumes(recording: Recording, monkeypatch: pytest.MonkeyPatch) -> None:
     remove, removed = recording.storage.remove, list[str]()
 
     def remove_some(name: str) -> None:
@@ -105,7 +105,7 @@ def test_removal_that_was_cut_short_is_gone_on_with(recording: Recording, monkey
     assert stretch.since == NOON + 21 * SECOND
 
 
-def test_a_restore_begins_at_a_snapshot_made_after_many_changes(
+def test_restore_starts_from_base_snapshot_added_after_many_changes(
     recording: Recording, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(retention, "BASE_REVISIONS", 15)
@@ -117,7 +117,7 @@ def test_a_restore_begins_at_a_snapshot_made_after_many_changes(
     assert [restored(archive, revision) for revision in (5, 30)] == recording.source.states[5:31:25]
 
 
-def test_leases_come_and_go_after_a_snapshot_that_was_made(recording: Recording) -> None:
+def test_lease_grants_and_expiries_survive_retention_cleanup(recording: Recording) -> None:
     for granted, ended in (({1: 10, 2: 20}, []), ({}, []), ({}, []), ({3: 30}, [1])):
         recording.draft.leases(granted, ended)
         recording.second((b"k", b"v"))
@@ -127,7 +127,7 @@ def test_leases_come_and_go_after_a_snapshot_that_was_made(recording: Recording)
         assert [from_record(row, 0).ttl for _, row in state_of(found).rows("lease")] == [20, 30]
 
 
-def test_moments_of_a_quiet_cluster_are_kept(recording: Recording) -> None:
+def test_idle_cluster_stays_restorable_after_retention_cleanup(recording: Recording) -> None:
     for _ in range(20):
         recording.second()
     thin_out(recording.storage, NOON + 40 * SECOND, 0, BaseMaker(str(recording.storage)))

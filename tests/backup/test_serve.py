@@ -1,4 +1,4 @@
-"""``pyetcd backup serve`` is the etcd of that moment, for any client, and nothing stays of what is written there."""
+"""``pyetcd backup serve`` serves a past state to any etcd client, and discards the writes that it receives."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ def archive(tmp_path: Path) -> Path:
     return tmp_path / "archive"
 
 
-def test_an_etcd_as_it_was_takes_writes_and_forgets_them(archive: Path) -> None:
+def test_serve_accepts_writes_without_changing_the_archive(archive: Path) -> None:
     before = {path.name: path.read_bytes() for path in archive.iterdir()}
     url = f"http://127.0.0.1:{free_port()}"
     words = [*PYETCD, "backup", "serve", str(archive), "--revision=3", f"--listen-client-urls={url}"]
@@ -47,7 +47,7 @@ def test_an_etcd_as_it_was_takes_writes_and_forgets_them(archive: Path) -> None:
     assert before == {path.name: path.read_bytes() for path in archive.iterdir()}
 
 
-def test_it_ends_with_its_api_server(archive: Path) -> None:
+def test_serve_exits_when_its_api_server_exits(archive: Path) -> None:
     url = f"http://127.0.0.1:{free_port()}"
     done = backup("serve", str(archive), "--revision=3", f"--listen-client-urls={url}", "--kube-apiserver=false")
     assert done.returncode == 1 and "Error: false has ended" in done.stderr

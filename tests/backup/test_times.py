@@ -1,4 +1,4 @@
-"""Moments are read as people type them, and written so that they can be typed again."""
+"""Parsing and formatting of times and durations. A formatted time can be parsed again."""
 
 from __future__ import annotations
 
@@ -46,23 +46,23 @@ def in_vienna(monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
         ("2026-12-23 11:31:05 CEST", 0),
     ],
 )
-def test_a_moment_as_people_type_it(text: str, seconds: int) -> None:
+def test_common_time_formats_are_parsed(text: str, seconds: int) -> None:
     assert parse_moment(text, PRESENT) == PRESENT + 1000 * seconds
 
 
 @pytest.mark.parametrize("text", ["", "soon", "25:00", "2026-13-01", "10 minuets ago", "12", "1M ago", "ago", "UTC"])
-def test_what_is_no_moment_is_refused(text: str) -> None:
+def test_invalid_time_is_rejected(text: str) -> None:
     with pytest.raises(BackupError, match="is no moment: try"):
         parse_moment(text, PRESENT)
 
 
-def test_what_is_shown_can_be_typed() -> None:
+def test_formatted_time_round_trips() -> None:
     assert shown(PRESENT) == "2026-12-23 10:31:05 CET"
     assert parse_moment(shown(PRESENT), PRESENT) == PRESENT
     assert from_stamp(stamp(PRESENT + 7)) == PRESENT + 7
 
 
-def test_the_two_hours_at_the_end_of_summer_are_told_apart() -> None:
+def test_repeated_hour_at_end_of_dst_round_trips() -> None:
     first = 1_792_888_200_000
     both = [first, first + 3_600_000]
     assert [shown(each) for each in both] == ["2026-10-25 02:30:00 CEST", "2026-10-25 02:30:00 CET"]
@@ -70,23 +70,23 @@ def test_the_two_hours_at_the_end_of_summer_are_told_apart() -> None:
 
 
 @pytest.mark.parametrize(("text", "hours"), [("30d", 720), ("72h0m0s", 72), (" 2 Weeks ", 336), ("90min", 1.5)])
-def test_how_long_is_kept(text: str, hours: float) -> None:
+def test_retention_period_formats_are_parsed(text: str, hours: float) -> None:
     assert parse_retention(text) == hours * 3_600_000
 
 
 @pytest.mark.parametrize("text", ["6m", "6M", "6 m"])
-def test_months_are_not_taken_for_minutes(text: str) -> None:
+def test_ambiguous_retention_unit_m_is_rejected(text: str) -> None:
     with pytest.raises(BackupError, match="minutes or months: say 6min or 186d"):
         parse_retention(text)
 
 
 @pytest.mark.parametrize("text", ["30", "-1d", "1,5d", "2m15d", "1y6m", "6 months", "6mo", "500ms", "1d ago"])
-def test_what_is_no_length_is_refused(text: str) -> None:
+def test_invalid_retention_period_is_rejected(text: str) -> None:
     with pytest.raises(BackupError, match="no length of time"):
         parse_retention(text)
 
 
-def test_lengths_of_time() -> None:
+def test_durations_are_formatted_in_largest_unit() -> None:
     assert [shown_length(1000 * each) for each in (1, 42, 600, 7300)] == [
         "1 second",
         "42 seconds",

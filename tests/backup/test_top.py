@@ -1,4 +1,4 @@
-"""``pyetcd top`` counts what is written by place, beside official etcd."""
+"""``pyetcd top`` counts the writes to upstream etcd by key prefix."""
 
 from __future__ import annotations
 
@@ -28,11 +28,11 @@ from tests.peers import need
         (b"\xff/a/b", "\\xff/a"),
     ],
 )
-def test_the_place_of_a_key(key: bytes, place: str) -> None:
+def test_key_is_grouped_under_expected_prefix(key: bytes, place: str) -> None:
     assert place_of(key) == place
 
 
-def test_writes_deletes_and_growth_by_place() -> None:
+def test_top_reports_writes_and_deletes_by_prefix() -> None:
     with EtcdProcess(str(need("etcd")), flags=["--unsafe-no-fsync"]) as etcd:
         client, over = Client(etcd.endpoint), threading.Event()
 
@@ -58,14 +58,14 @@ def test_writes_deletes_and_growth_by_place() -> None:
     assert float(found["/registry/pods"][1]) > 0 and float(found["/registry/leases"][1]) == 0
 
 
-def test_a_cluster_that_does_not_answer_is_an_error(capsys: pytest.CaptureFixture[str]) -> None:
+def test_top_fails_when_cluster_is_unreachable(capsys: pytest.CaptureFixture[str]) -> None:
     port = free_port()
     assert main(["top", f"http://127.0.0.1:{port}", "--count=1"]) == 1
     assert f"127.0.0.1:{port}" in capsys.readouterr().err
 
 
 @pytest.mark.all
-def test_metrics_go_on_after_the_cluster_was_away() -> None:
+def test_top_metrics_resume_after_cluster_restart() -> None:
     port = free_port()
     with EtcdProcess(str(need("etcd"))) as etcd:
         words = [*PYETCD, "top", etcd.url, "--every=1", f"--metrics=:{port}"]

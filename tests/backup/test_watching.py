@@ -1,4 +1,4 @@
-"""The watch of a recorder: what a compaction has taken is never taken for the whole."""
+"""The watch of the backup process never treats a partly compacted or partly received revision as complete."""
 
 from __future__ import annotations
 
@@ -109,19 +109,19 @@ def wait_for(is_true: Callable[[], object]) -> None:
         time.sleep(0.01)
 
 
-def test_revisions_read_behind_a_compaction_are_not_taken_for_whole(watch: Callable[[Source], Watching]) -> None:
+def test_revisions_read_after_a_compaction_are_not_treated_as_complete(watch: Callable[[Source], Watching]) -> None:
     behind = Call(answer(event(2)), answer(event(3), event(4)))
     watching = watch(Source(3, behind, Call(answer(compacted=3))))
     wait_for(lambda: watching.ending)
     assert isinstance(watching.ending, Overtaken) and watching.draft.last == 2
 
 
-def test_revisions_read_late_are_taken_while_nothing_was_compacted(watch: Callable[[Source], Watching]) -> None:
+def test_revisions_read_late_are_accepted_if_nothing_was_compacted(watch: Callable[[Source], Watching]) -> None:
     watching = watch(Source(2, Call(answer(event(2)), answer(event(3), event(4)))))
     wait_for(lambda: watching.draft.last == 4)
 
 
-def test_fragments_are_taken_up_to_their_last_whole_revision(watch: Callable[[Source], Watching]) -> None:
+def test_fragments_are_accepted_up_to_their_last_complete_revision(watch: Callable[[Source], Watching]) -> None:
     parts = [
         answer(event(2), event(3, b"a"), fragment=True),
         answer(event(3, b"b"), fragment=True),
@@ -135,7 +135,7 @@ def test_fragments_are_taken_up_to_their_last_whole_revision(watch: Callable[[So
     ]  # fmt: skip
 
 
-def test_a_lost_connection_in_the_middle_of_a_revision_counts_nothing_twice(
+def test_reconnect_in_the_middle_of_a_revision_duplicates_no_events(
     watch: Callable[[Source], Watching],
 ) -> None:
     cut = Call(answer(event(2), event(3, b"a"), fragment=True))
@@ -145,7 +145,7 @@ def test_a_lost_connection_in_the_middle_of_a_revision_counts_nothing_twice(
     assert len(changes_in(watching.draft)) == 3
 
 
-def test_a_compaction_at_the_last_revision_is_no_other_history(tmp_path: Path) -> None:
+def test_compaction_at_last_revision_does_not_start_a_new_timeline(tmp_path: Path) -> None:
     with EtcdProcess(str(need("etcd"))) as source, Archiver(source.url, tmp_path / "archive") as archiver:
         client = Client(source.endpoint)
         client.put(b"z/again", b"first")

@@ -1,4 +1,4 @@
-"""A cluster that speaks TLS, asks for a certificate and knows one user can be recorded."""
+"""Backup of a cluster that requires mutual TLS and authentication."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from tests.backup.test_recorder import restore, values_in
 from tests.migrate.test_way_to_the_source import Guarded
 
 
-def test_with_certificates_and_a_login_and_not_without(tmp_path: Path) -> None:
+def test_backup_of_secured_cluster_works_only_with_credentials(tmp_path: Path) -> None:
     guarded = Guarded(tmp_path, "one")
     try:
         guarded.etcdctl("put", "k", "1")

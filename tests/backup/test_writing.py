@@ -1,4 +1,4 @@
-"""What the disk does not take is kept, and written before anything else."""
+"""Changes that cannot be written to disk are buffered, and are written before newer changes."""
 
 from __future__ import annotations
 
@@ -49,7 +49,7 @@ def test_nothing_is_lost_while_the_disk_is_full(recording: Recording, monkeypatc
     assert restored(archive, recording.source.revision) == recording.source.states[-1]
 
 
-def test_the_watch_waits_while_there_is_no_room(recording: Recording, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_watch_blocks_while_the_buffer_is_full(recording: Recording, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(drafts, "FULL_BYTES", 100)
     arrived = threading.Event()
 
@@ -66,7 +66,7 @@ def test_the_watch_waits_while_there_is_no_room(recording: Recording, monkeypatc
         recording.write()
 
 
-def test_small_files_are_joined(recording: Recording) -> None:
+def test_small_change_files_are_merged(recording: Recording) -> None:
     for number in range(2 * COUNT + 5):
         step(recording, number)
         recording.write()
@@ -80,7 +80,7 @@ def test_small_files_are_joined(recording: Recording) -> None:
         assert restored(archive, revision) == recording.source.states[revision]
 
 
-def test_the_large_seconds_of_a_busy_cluster_are_joined_once(recording: Recording) -> None:
+def test_large_change_files_are_merged_only_once(recording: Recording) -> None:
     random = Random(1)
     for _ in range(40):
         recording.second((b"a", random.randbytes(700_000)))
@@ -92,7 +92,7 @@ def test_the_large_seconds_of_a_busy_cluster_are_joined_once(recording: Recordin
 
 
 @pytest.mark.parametrize("last", [3, 4, 5, 6])
-def test_a_late_file_of_a_replaced_writer_changes_nothing(recording: Recording, last: int) -> None:
+def test_late_file_from_replaced_writer_does_not_affect_restore(recording: Recording, last: int) -> None:
     source, replaced = recording.source, drafts.Draft(1, 2, recording.draft.opening)
     for number in range(3):
         source.write([(b"b", b"%d" % number)])
@@ -109,7 +109,7 @@ def test_a_late_file_of_a_replaced_writer_changes_nothing(recording: Recording, 
     assert not archive.timeline.gaps()
 
 
-def test_a_lease_that_comes_just_after_a_file_is_not_lost(recording: Recording) -> None:
+def test_lease_reported_just_after_a_file_is_written_is_kept(recording: Recording) -> None:
     recording.second((b"a", b"1"))
     recording.draft.leases({7: 500}, ())
     recording.write()

@@ -1,4 +1,4 @@
-"""Archives in a real object store, behind a network that fails."""
+"""Archives in a real object store, accessed over an unreliable network."""
 
 from __future__ import annotations
 
@@ -52,7 +52,7 @@ def acquired(objects: Objects, writer: str) -> BucketLock:
     return lock
 
 
-def test_an_outage_and_a_kill_lose_nothing_though_the_source_compacts(
+def test_no_revision_is_lost_after_storage_outage_kill_and_compaction(
     objects: Objects, gateway: BadGateway, tmp_path: Path
 ) -> None:
     with EtcdProcess(str(need("etcd"))) as source:
@@ -75,21 +75,23 @@ def test_an_outage_and_a_kill_lose_nothing_though_the_source_compacts(
     assert backup("check", *archiver.words).returncode == 0
 
 
-def test_a_recorder_that_has_lost_the_lock_ends(objects: Objects, tmp_path: Path) -> None:
+def test_backup_process_exits_when_it_loses_the_lock(objects: Objects, tmp_path: Path) -> None:
     with EtcdProcess(str(need("etcd"))) as source, Archiver(source.url, tmp_path / "a", place=objects.url) as archiver:
         acquired(objects, json.loads(objects.get("lock")[0])["writer"])
         assert archiver.process.wait(PATIENCE) == 1
         assert "has taken it over" in archiver.log_text().splitlines()[-1]
 
 
-def test_a_living_writer_keeps_others_out(objects: Objects, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_active_writer_prevents_others_from_acquiring_the_lock(
+    objects: Objects, monkeypatch: pytest.MonkeyPatch
+) -> None:
     monkeypatch.setattr(locks, "SECONDS", 1e-6)
     first = acquired(objects, "first")
     with pytest.raises(ArchiveInUse, match="is written to by process"):
         BucketLock(objects, "second", lambda _: first.hold()).acquire()
 
 
-def test_a_silent_writer_is_replaced_and_cannot_free_the_lock(
+def test_inactive_writer_loses_the_lock_and_cannot_release_it(
     objects: Objects, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(locks, "SECONDS", 1e-6)
@@ -100,7 +102,7 @@ def test_a_silent_writer_is_replaced_and_cannot_free_the_lock(
     second.hold()
 
 
-def test_a_freed_lock_and_ones_own_are_not_waited_for(objects: Objects) -> None:
+def test_released_or_own_lock_is_acquired_without_waiting(objects: Objects) -> None:
     waits = list[str]()
     acquired(objects, "first").release()
     for _ in range(2):
@@ -109,21 +111,21 @@ def test_a_freed_lock_and_ones_own_are_not_waited_for(objects: Objects) -> None:
 
 
 @pytest.mark.parametrize("fault", ["lost answer", "lost request", "error"])
-def test_the_lock_is_taken_though_its_write_fails_once(objects: Objects, gateway: BadGateway, fault: str) -> None:
+def test_lock_is_acquired_after_one_failed_write(objects: Objects, gateway: BadGateway, fault: str) -> None:
     gateway.next_puts = [fault]
     with patch.dict(os.environ, AWS_ENDPOINT_URL=gateway.url):
         acquired(Objects(objects.url), "first")
     assert gateway.done[fault] == 1 and b'"first"' in objects.get("lock")[0]
 
 
-def test_a_store_without_conditions_is_refused(objects: Objects, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_store_without_conditional_writes_is_rejected(objects: Objects, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(objects, "swap", lambda name, data, _: not objects.put(name, data))
     with pytest.raises(BackupError, match="ignores conditional writes"):
         acquired(objects, "first")
 
 
 @pytest.mark.parametrize("name", ["letter.txt", "photos/cat.png", "lock"])
-def test_objects_of_others_are_left_alone(objects: Objects, name: str) -> None:
+def test_bucket_with_unrelated_objects_is_rejected_and_unchanged(objects: Objects, name: str) -> None:
     objects.put(name, b"mine")
     with pytest.raises(ForeignArchive, match=name.partition("/")[0]):
         Place(objects.url).refuse_other()
@@ -131,7 +133,7 @@ def test_objects_of_others_are_left_alone(objects: Objects, name: str) -> None:
     assert objects.get(name)[0] == b"mine" and len(objects.sizes()) == 1
 
 
-def test_a_large_file_goes_there_and_back(objects: Objects, tmp_path: Path) -> None:
+def test_large_file_round_trips_through_object_storage(objects: Objects, tmp_path: Path) -> None:
     data = random.randbytes(2 * PIECE_BYTES + 1)
     (tmp_path / "large").write_bytes(data)
     objects.put("large", tmp_path / "large")
@@ -145,7 +147,7 @@ def test_a_large_file_goes_there_and_back(objects: Objects, tmp_path: Path) -> N
         ({"AWS_ALLOW_HTTP": "false"}, "AWS_ALLOW_HTTP=true"),
     ],
 )
-def test_a_wrong_setting_is_named_in_one_line(objects: Objects, wrong: dict[str, str], said: str) -> None:
+def test_wrong_storage_setting_is_reported_in_one_line(objects: Objects, wrong: dict[str, str], said: str) -> None:
     with patch.dict(os.environ, wrong):
         done = backup("list", objects.url)
     (line,) = done.stderr.splitlines()

@@ -1,4 +1,4 @@
-"""With a key nothing can be read or changed unnoticed, and everything is given back."""
+"""An encrypted archive hides its contents, detects tampering and can be restored completely."""
 
 from __future__ import annotations
 
@@ -30,12 +30,12 @@ def decrypted(data: bytes, name: str = "file", cipher: Cipher = CIPHER) -> bytes
 
 
 @pytest.mark.parametrize("size", [0, 1, PIECE_BYTES - 1, PIECE_BYTES, 2 * PIECE_BYTES + 1])
-def test_any_size_comes_back_and_never_looks_the_same(size: int) -> None:
+def test_encryption_round_trips_any_size_with_different_ciphertexts(size: int) -> None:
     one, other = (b"".join(CIPHER.encrypted("file", BytesIO(bytes(size)))) for _ in range(2))
     assert one[-16:] != other[-16:] and decrypted(one) == bytes(size)
 
 
-def test_every_change_of_a_file_is_noticed(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_any_modification_of_encrypted_file_is_detected(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(ciphers, "PIECE_BYTES", 4)
     heading, first, second, last = CIPHER.encrypted("file", BytesIO(b"0123456789"))
     whole = heading + first + second + last
@@ -47,7 +47,7 @@ def test_every_change_of_a_file_is_noticed(monkeypatch: pytest.MonkeyPatch) -> N
 
 
 @pytest.mark.parametrize(("name", "archive"), [("other", "archive"), ("file", "other")])
-def test_a_file_cannot_stand_in_for_another(name: str, archive: str) -> None:
+def test_file_does_not_decrypt_under_another_name_or_archive(name: str, archive: str) -> None:
     with pytest.raises(DamagedArchive):
         decrypted(b"".join(CIPHER.encrypted("file", BytesIO(b"x"))), name, Cipher(KEY, archive))
 
@@ -56,13 +56,13 @@ def test_a_file_cannot_stand_in_for_another(name: str, archive: str) -> None:
     "saved",
     [HEX.encode(), f" {HEX.upper()}\r\n\r\n".encode("utf-8-sig"), f"{HEX}\r\n".encode("utf-16"), b64encode(KEY)],
 )
-def test_a_key_is_the_same_however_it_was_saved(saved: bytes, tmp_path: Path) -> None:
+def test_encryption_key_is_read_from_any_supported_encoding(saved: bytes, tmp_path: Path) -> None:
     (tmp_path / "key").write_bytes(saved)
     assert read_key(str(tmp_path / "key")) == KEY
 
 
 @pytest.mark.parametrize("saved", ["", "my password", HEX[:32], HEX[:-1], f"{HEX}\n{HEX}"])
-def test_what_is_no_key_is_refused(saved: str, tmp_path: Path) -> None:
+def test_invalid_encryption_key_file_is_rejected(saved: str, tmp_path: Path) -> None:
     (tmp_path / "key").write_text(saved)
     with pytest.raises(WrongKey, match="openssl rand -hex 32"):
         read_key(str(tmp_path / "key"))
@@ -73,7 +73,7 @@ def test_what_is_no_key_is_refused(saved: str, tmp_path: Path) -> None:
     ("key", "given", "said"),
     [(KEY, b"", "give its --key-file"), (KEY, bytes(32), "another key"), (b"", KEY, "not encrypted")],
 )
-def test_the_key_has_to_fit(
+def test_commands_fail_when_encryption_key_does_not_match_archive(
     verb: list[str], key: bytes, given: bytes, said: str, tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
     Recording(Source(), tmp_path / "archive", key)
@@ -81,7 +81,7 @@ def test_the_key_has_to_fit(
     assert said in capsys.readouterr().err
 
 
-def test_a_thinned_archive_has_nothing_in_the_clear(tmp_path: Path) -> None:
+def test_archive_stays_encrypted_after_retention_cleanup(tmp_path: Path) -> None:
     recording = Recording(Source(), tmp_path / "archive", KEY)
     for number in range(6):
         recording.second((b"k%d" % number, b"hush-hush"))
@@ -93,7 +93,7 @@ def test_a_thinned_archive_has_nothing_in_the_clear(tmp_path: Path) -> None:
     assert restored(archive, 7) == recording.source.states[7] and b"hush-hush" not in b"".join(files.values())
 
 
-def test_a_decrypted_snapshot_is_private_and_made_once(tmp_path: Path) -> None:
+def test_decrypted_snapshot_is_private_and_created_once(tmp_path: Path) -> None:
     storage = KeptOpen(Recording(Source(), tmp_path / "archive", KEY).storage)
     (base,) = Archive(storage).timeline.bases
     with storage.opened(base.name) as first, storage.opened(base.name) as second:

@@ -1,4 +1,4 @@
-"""Files wait on the local disk, in order and within bounds, until the archive takes them."""
+"""The spool keeps files on the local disk, in order and within a size limit, until they are uploaded."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ def spool(tmp_path: Path) -> Iterator[Spool]:
         yield made
 
 
-def test_a_moment_is_safe_when_its_changes_and_its_snapshot_have_arrived(spool: Spool, tmp_path: Path) -> None:
+def test_safe_until_advances_only_after_changes_and_snapshot_are_uploaded(spool: Spool, tmp_path: Path) -> None:
     with pytest.raises(FileNotFoundError):
         spool.send_changes()
     (tmp_path / "archive").mkdir()
@@ -44,25 +44,25 @@ def test_a_moment_is_safe_when_its_changes_and_its_snapshot_have_arrived(spool: 
     assert (spool.safe_until, spool.waiting_bytes, len(spool.inner.sizes())) == (5, 0, 4)
 
 
-def test_a_full_spool_takes_no_more(spool: Spool) -> None:
+def test_full_spool_rejects_new_files(spool: Spool) -> None:
     with pytest.raises(OSError, match="--spool-bytes=20"):
         spool.write(NAMES[2], b"x")
     assert spool.sizes().keys() == set(NAMES[:2])
 
 
-def test_the_next_run_sends_what_is_left_in_order(spool: Spool, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_next_run_uploads_remaining_files_in_order(spool: Spool, monkeypatch: pytest.MonkeyPatch) -> None:
     sent = list[str]()
     monkeypatch.setattr(spool.inner, "take", lambda _, name: sent.append(name))
     Spool(spool.inner, spool.local, 20).send_changes()
     assert sent == NAMES[:2]
 
 
-def test_files_never_go_to_another_archive(spool: Spool) -> None:
+def test_spooled_files_are_never_uploaded_to_another_archive(spool: Spool) -> None:
     with pytest.raises(ForeignArchive, match="wait for another archive"):
         spool.local.dedicate(Record(1, "second", ""))
 
 
-def test_a_folder_with_files_of_others_is_left_alone(tmp_path: Path) -> None:
+def test_spool_directory_with_unrelated_files_is_rejected_and_unchanged(tmp_path: Path) -> None:
     (tmp_path / "incoming-mail").write_text("mine")
     with pytest.raises(ForeignArchive, match="incoming-mail"), SpoolFolder(tmp_path).claimed():
         pass
@@ -72,7 +72,7 @@ def test_a_folder_with_files_of_others_is_left_alone(tmp_path: Path) -> None:
 @pytest.mark.parametrize(
     ("url", "said"), [("ftp://127.0.0.1/a", "neither a folder"), ("ftp://me:hush@127.0.0.1", "no credentials")]
 )
-def test_a_url_that_names_no_bucket_is_refused(url: str, said: str) -> None:
+def test_invalid_archive_url_is_rejected_without_showing_credentials(url: str, said: str) -> None:
     with pytest.raises(BackupError, match=said) as refusal:
         Place(url)
     assert "hush" not in str(refusal.value)
