@@ -1,4 +1,4 @@
-"""Whatever is passed to the client works, or ends in a sentence of ours: no library below it has to complain."""
+"""Every client argument either works or raises the client's own error, not an error of an underlying library."""
 
 from __future__ import annotations
 
@@ -96,14 +96,14 @@ def server(tmp_path_factory: pytest.TempPathFactory) -> Iterator[EtcdProcess]:
 
 
 @pytest.mark.parametrize("name", public(Client))
-def test_every_argument_of_every_method(server: EtcdProcess, name: str) -> None:
+def test_sync_methods_accept_or_clearly_reject_any_argument(server: EtcdProcess, name: str) -> None:
     with Client(server.endpoint) as client:
         method = getattr(client, name)
         assert complaints(method, lambda arguments: used(method(**arguments))) == []
 
 
 @pytest.mark.parametrize("name", public(AsyncClient))
-def test_every_argument_of_every_method_to_be_awaited(server: EtcdProcess, name: str) -> None:
+def test_async_methods_accept_or_clearly_reject_any_argument(server: EtcdProcess, name: str) -> None:
     with asyncio.Runner() as runner:
         client = AsyncClient(server.endpoint)
         method = getattr(client, name)
@@ -116,8 +116,8 @@ def test_every_argument_of_every_method_to_be_awaited(server: EtcdProcess, name:
 
 
 @pytest.mark.parametrize("name", [name for name in public(Client) if name != "txn"])
-def test_every_method_of_a_closed_client_says_so(server: EtcdProcess, name: str) -> None:
-    """Whether or not it was ever connected."""
+def test_every_method_of_closed_client_raises_client_closed(server: EtcdProcess, name: str) -> None:
+    """This holds whether or not the client was ever connected."""
     needed = next(cases(getattr(Client, name)), ({}, ""))[0]
     good = {argument: GOOD[argument] for argument in needed if argument in GOOD}
 
@@ -157,7 +157,7 @@ def test_every_method_of_a_closed_client_says_so(server: EtcdProcess, name: str)
         (lambda it: it.txn().when(True), TypeError, "a condition is made by .*, and not True"),
     ],
 )
-def test_what_is_meant_is_said(
+def test_common_argument_mistakes_raise_errors_with_a_hint(
     server: EtcdProcess, call: Callable[[Any], object], kind: type[Exception], sentence: str
 ) -> None:
     async def story() -> None:
@@ -171,7 +171,7 @@ def test_what_is_meant_is_said(
 
 
 @pytest.mark.parametrize("odd", ["5", float("nan"), True, object()])
-def test_the_time_to_wait_for_a_change_is_judged(server: EtcdProcess, odd: Any) -> None:
+def test_watch_next_rejects_invalid_timeout(server: EtcdProcess, odd: Any) -> None:
     async def story() -> None:
         async with AsyncClient(server.endpoint) as client, client.watch("a") as changes:
             with pytest.raises((TypeError, ValueError), match="timeout is a number of seconds, or None for no limit"):
@@ -186,7 +186,7 @@ def test_the_time_to_wait_for_a_change_is_judged(server: EtcdProcess, odd: Any) 
     asyncio.run(story())
 
 
-def test_anything_like_bytes_is_stored(server: EtcdProcess) -> None:
+def test_put_accepts_any_bytes_like_value(server: EtcdProcess) -> None:
     with Client(server.endpoint) as client:
         for value in (b"abc", bytearray(b"abc"), memoryview(b"abc"), array("B", b"abc"), memoryview(b"a-b-c")[::2]):
             client.put(bytearray(b"like"), value)
@@ -194,14 +194,14 @@ def test_anything_like_bytes_is_stored(server: EtcdProcess) -> None:
 
 
 @pytest.mark.parametrize("name", TXN)
-def test_every_argument_of_every_operation(server: EtcdProcess, name: str) -> None:
+def test_txn_operations_accept_or_clearly_reject_any_argument(server: EtcdProcess, name: str) -> None:
     operation = getattr(library, name)
     with Client(server.endpoint) as client:
         assert complaints(operation, lambda arguments: client.txn().then(operation(**arguments)).commit()) == []
 
 
 @pytest.mark.parametrize("name", FIELDS)
-def test_everything_that_is_compared(server: EtcdProcess, name: str) -> None:
+def test_txn_conditions_accept_or_clearly_reject_any_argument(server: EtcdProcess, name: str) -> None:
     field = getattr(library, name)
     with Client(server.endpoint) as client:
 
@@ -213,7 +213,9 @@ def test_everything_that_is_compared(server: EtcdProcess, name: str) -> None:
 
 
 @pytest.mark.parametrize("kind", [Client, AsyncClient])
-def test_every_argument_of_a_new_client(server: EtcdProcess, kind: type[Client] | type[AsyncClient]) -> None:
+def test_constructors_accept_or_clearly_reject_any_argument(
+    server: EtcdProcess, kind: type[Client] | type[AsyncClient]
+) -> None:
     def use(arguments: dict[str, object]) -> None:
         arguments = {"endpoints": server.endpoint, "user": "u", **arguments}
         if kind is AsyncClient:

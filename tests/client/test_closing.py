@@ -1,4 +1,4 @@
-"""Close a client while things are held, or just begin."""
+"""Closing a client while locks, leases and watches are active or starting."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ from pyetcd.launch.etcd_process import EtcdProcess
 TIMEOUT = 60
 
 
-def test_what_a_closed_client_held_is_lost(own_etcd: EtcdProcess) -> None:
+def test_closing_client_marks_its_locks_and_leases_lost(own_etcd: EtcdProcess) -> None:
     with Client(own_etcd.endpoint) as client:
         lock, lease = client.lock("jobs"), client.lease(10)
         lock.acquire()
@@ -27,7 +27,7 @@ def test_what_a_closed_client_held_is_lost(own_etcd: EtcdProcess) -> None:
     assert lease.lost.wait(TIMEOUT)
 
 
-def test_what_a_closed_client_held_is_lost_for_asyncio_too(own_etcd: EtcdProcess) -> None:
+def test_closing_async_client_marks_its_locks_and_leases_lost(own_etcd: EtcdProcess) -> None:
     async def story() -> None:
         async with AsyncClient(own_etcd.endpoint) as client:
             lock, lease = await client.lock("jobs"), await client.lease(10)
@@ -38,7 +38,7 @@ def test_what_a_closed_client_held_is_lost_for_asyncio_too(own_etcd: EtcdProcess
     asyncio.run(story())
 
 
-def test_a_lease_that_is_to_be_kept_by_a_closed_client_is_lost(own_etcd: EtcdProcess) -> None:
+def test_keep_alive_on_closed_client_marks_lease_lost(own_etcd: EtcdProcess) -> None:
     client = Client(own_etcd.endpoint)
     lease = client.lease(600)
     client.close()
@@ -55,7 +55,7 @@ def test_a_lease_that_is_to_be_kept_by_a_closed_client_is_lost(own_etcd: EtcdPro
     asyncio.run(story())
 
 
-def test_what_was_given_back_is_not_lost(own_etcd: EtcdProcess) -> None:
+def test_released_lock_is_not_marked_lost_when_client_closes(own_etcd: EtcdProcess) -> None:
     with Client(own_etcd.endpoint) as client:
         with client.lock("jobs") as lock:
             pass
@@ -64,8 +64,8 @@ def test_what_was_given_back_is_not_lost(own_etcd: EtcdProcess) -> None:
     assert not lock.lost.is_set()
 
 
-def test_threads_that_begin_at_once_share_a_connection(own_etcd: EtcdProcess, monkeypatch: pytest.MonkeyPatch) -> None:
-    """A second one would be forgotten, and with it every watch that ``close`` has to end."""
+def test_concurrent_first_requests_share_one_connection(own_etcd: EtcdProcess, monkeypatch: pytest.MonkeyPatch) -> None:
+    """``close`` would miss a second connection and the watches on it."""
     made: list[grpc.Channel] = []
     make = grpc.insecure_channel
 
@@ -84,7 +84,7 @@ def test_threads_that_begin_at_once_share_a_connection(own_etcd: EtcdProcess, mo
     assert len(made) == 1
 
 
-def test_a_watch_that_begins_while_its_client_is_closed_says_so() -> None:
+def test_watch_opened_during_close_raises_client_closed() -> None:
     transport = SyncTransport(Places("127.0.0.1:1"))
     transport._channel("127.0.0.1:1").close()
     with pytest.raises(ClientClosed):

@@ -1,4 +1,4 @@
-"""Members that are gone or frozen, logins that end, TLS, and what a client leaves behind."""
+"""Unreachable or paused members, expired tokens, TLS, and resource cleanup."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ NOWHERE = "127.0.0.1:1"
 TIMEOUT = 60
 
 
-def test_the_next_endpoint_is_asked_when_one_is_gone(etcd: EtcdProcess) -> None:
+def test_client_tries_next_endpoint_when_one_is_unreachable(etcd: EtcdProcess) -> None:
     with Client(f"http://{NOWHERE},{etcd.endpoint}") as client:
         assert client.put("a", "1") > 0
     with Client([NOWHERE, etcd.endpoint]) as client:
@@ -36,12 +36,12 @@ def test_the_next_endpoint_is_asked_when_one_is_gone(etcd: EtcdProcess) -> None:
 
 
 @pytest.mark.parametrize("spelled", ["{}", "http://{}", "HTTP://{}/", " {} ,", f"{NOWHERE}, {{}}"])
-def test_an_endpoint_may_be_written_in_many_ways(etcd: EtcdProcess, spelled: str) -> None:
+def test_client_accepts_all_endpoint_spellings(etcd: EtcdProcess, spelled: str) -> None:
     with Client(spelled.format(etcd.endpoint)) as client:
         assert client.put("a", "1") > 0
 
 
-def test_an_endpoint_may_be_a_socket_of_this_machine(etcd: EtcdProcess, tmp_path: Path) -> None:
+def test_client_connects_through_a_unix_socket(etcd: EtcdProcess, tmp_path: Path) -> None:
     async def story(url: str) -> None:
         async with AsyncClient(url) as client:
             assert (await client.get("a")).text == "1"  # type: ignore[union-attr]
@@ -79,33 +79,33 @@ def relay(path: Path, port: int) -> Iterator[str]:
     thread.join()
 
 
-def test_an_endpoint_of_another_kind_is_refused_at_once() -> None:
+def test_unsupported_endpoint_scheme_is_rejected_immediately() -> None:
     for kind in (Client, AsyncClient):
         with pytest.raises(ValueError, match=r"an etcd is reached by http://.*, not ftp://"):
             kind("ftp://127.0.0.1:2379")
 
 
-def test_a_proxy_of_the_environment_gets_no_calls(etcd: EtcdProcess, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_client_ignores_proxy_environment_variables(etcd: EtcdProcess, monkeypatch: pytest.MonkeyPatch) -> None:
     for name in ("http_proxy", "https_proxy", "grpc_proxy"):
         monkeypatch.setenv(name, f"http://{NOWHERE}")
     with Client(etcd.endpoint) as client:
         assert client.put("a", "1") > 0
 
 
-def test_nobody_there_is_said_in_plain_words() -> None:
+def test_unreachable_endpoint_raises_unavailable_with_the_cause() -> None:
     with Client(NOWHERE, timeout=0.3) as client, pytest.raises(Unavailable) as caught:
         client.put("a", "1")
     assert str(caught.value) == f"{NOWHERE} cannot be reached: Connection refused"
 
 
-def test_a_server_that_does_not_answer_is_left(own_etcd: EtcdProcess) -> None:
+def test_client_skips_unresponsive_server(own_etcd: EtcdProcess) -> None:
     with socket.create_server(("127.0.0.1", 0)) as deaf:
         endpoints = [f"127.0.0.1:{deaf.getsockname()[1]}", own_etcd.endpoint]
         with Client(endpoints, timeout=20) as client:
             assert client.put("a", "1") > 0
 
 
-def test_a_frozen_member_costs_one_read_half_its_time(own_etcd: EtcdProcess, tmp_path: Path) -> None:
+def test_read_fails_over_from_paused_member_within_its_timeout(own_etcd: EtcdProcess, tmp_path: Path) -> None:
     with (
         EtcdProcess(command_of("pyetcd"), tmp_path / "other") as other,
         Client([own_etcd.endpoint, other.endpoint], timeout=4) as client,
@@ -118,7 +118,7 @@ def test_a_frozen_member_costs_one_read_half_its_time(own_etcd: EtcdProcess, tmp
             os.kill(own_etcd.pid, signal.SIGCONT)
 
 
-def test_a_watch_does_not_wait_for_a_frozen_member(own_etcd: EtcdProcess, tmp_path: Path) -> None:
+def test_new_watch_skips_paused_member(own_etcd: EtcdProcess, tmp_path: Path) -> None:
     async def story(endpoints: list[str]) -> None:
         async with AsyncClient(endpoints, timeout=4) as client, client.watch("a") as changes:
             await client.put("a", "1")
@@ -138,8 +138,8 @@ def test_a_watch_does_not_wait_for_a_frozen_member(own_etcd: EtcdProcess, tmp_pa
                 os.kill(own_etcd.pid, signal.SIGCONT)
 
 
-def test_a_watch_leaves_a_member_that_freezes_later(own_etcd: EtcdProcess, tmp_path: Path) -> None:
-    """By itself grpcio waits a minute for the answer to a ping."""
+def test_open_watch_fails_over_when_its_member_is_paused(own_etcd: EtcdProcess, tmp_path: Path) -> None:
+    """By default, grpcio waits a minute for the response to a ping."""
     open_and_frozen = threading.Barrier(3)
 
     def wait(endpoints: list[str]) -> str:
@@ -166,7 +166,7 @@ def test_a_watch_leaves_a_member_that_freezes_later(own_etcd: EtcdProcess, tmp_p
 
 
 @pytest.mark.parametrize("kind", [Client, AsyncClient])
-def test_a_connection_that_freezes_is_lost_in_plain_words(own_etcd: EtcdProcess, kind: type[Client]) -> None:
+def test_write_to_paused_member_fails_with_connection_lost(own_etcd: EtcdProcess, kind: type[Client]) -> None:
     async def put(client: Client | AsyncClient, value: str) -> None:
         answer = client.put("a", value)
         if not isinstance(answer, int):
@@ -187,7 +187,7 @@ def test_a_connection_that_freezes_is_lost_in_plain_words(own_etcd: EtcdProcess,
     asyncio.run(story())
 
 
-def test_a_restart_is_not_noticed(own_etcd: EtcdProcess) -> None:
+def test_write_succeeds_across_server_restart(own_etcd: EtcdProcess) -> None:
     with Client(own_etcd.endpoint, timeout=60) as client:
         client.put("a", "1")
         own_etcd.kill()
@@ -215,7 +215,7 @@ def guarded(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[EtcdProc
         yield server
 
 
-def test_a_login_that_ran_out_is_renewed(guarded: EtcdProcess) -> None:
+def test_client_authenticates_again_after_restart_invalidates_token(guarded: EtcdProcess) -> None:
     with Client(guarded.endpoint, user="app", password="word", prefix="app/", timeout=60) as client:
         client.put("a", "1")
         guarded.restart()  # it has forgotten every token
@@ -223,7 +223,7 @@ def test_a_login_that_ran_out_is_renewed(guarded: EtcdProcess) -> None:
         assert client.get("a").version == 2  # type: ignore[union-attr]
 
 
-def test_what_is_not_allowed_is_said_by_the_server(guarded: EtcdProcess) -> None:
+def test_permission_and_password_errors_have_the_server_message(guarded: EtcdProcess) -> None:
     with (
         Client(guarded.endpoint, user="app", password="word") as client,
         pytest.raises(PermissionDenied, match=r"^etcdserver: permission denied$"),
@@ -236,7 +236,7 @@ def test_what_is_not_allowed_is_said_by_the_server(guarded: EtcdProcess) -> None
         client.put("app/a", "1")
 
 
-def test_a_certificate_is_a_way_in(tmp_path: Path) -> None:
+def test_client_connects_with_mutual_tls(tmp_path: Path) -> None:
     authority = Authority(tmp_path)
     own, other = authority.issue("server", ips=["127.0.0.1"]), authority.issue("client", "app")
     port = free_port()
@@ -256,14 +256,14 @@ def test_a_certificate_is_a_way_in(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("kind", [Client, AsyncClient])
-def test_a_certificate_without_its_key_is_a_sentence(tmp_path: Path, kind: type[Client]) -> None:
-    """grpcio ends the process there."""
+def test_client_certificate_without_key_raises_value_error(tmp_path: Path, kind: type[Client]) -> None:
+    """grpcio would abort the process."""
     client = Authority(tmp_path).issue("client", "app")
     with pytest.raises(ValueError, match=r"client\S*: a client certificate needs its key"):
         kind("https://127.0.0.1:2379", tls=Tls(certificate=client.cert))
 
 
-def test_files_for_tls_may_come_after_the_client(tmp_path: Path) -> None:
+def test_tls_files_can_be_created_after_the_client(tmp_path: Path) -> None:
     with Client(f"https://{NOWHERE}", tls=Tls(tmp_path / "ca.pem"), timeout=0.3) as client:
         with pytest.raises(FileNotFoundError, match=r"ca\.pem"):
             client.get("a")
@@ -272,7 +272,7 @@ def test_files_for_tls_may_come_after_the_client(tmp_path: Path) -> None:
             client.get("a")
 
 
-def test_clients_leave_no_threads_and_no_files(own_etcd: EtcdProcess) -> None:
+def test_closed_clients_leak_no_threads_or_descriptors(own_etcd: EtcdProcess) -> None:
     def use() -> None:
         with Client(own_etcd.endpoint) as client:
             client.put("a", "1")
@@ -286,7 +286,7 @@ def test_clients_leave_no_threads_and_no_files(own_etcd: EtcdProcess) -> None:
     assert len(os.listdir("/proc/self/fd")) <= files + 10
 
 
-def test_calls_after_the_end_say_so(own_etcd: EtcdProcess) -> None:
+def test_requests_after_close_fail(own_etcd: EtcdProcess) -> None:
     client = Client(own_etcd.endpoint)
     client.put("a", "1")
     client.close()
@@ -303,7 +303,7 @@ def test_calls_after_the_end_say_so(own_etcd: EtcdProcess) -> None:
     asyncio.run(story())
 
 
-def test_it_needs_nothing_of_the_server() -> None:
+def test_client_imports_no_server_modules() -> None:
     script = (
         "import sys, pyetcd.client; print([n for n in ('twisted', 'rocksdict', 'pyetcd.api.rpc') if n in sys.modules])"
     )

@@ -1,4 +1,4 @@
-"""The core on a transport without a network: endpoints, logins, and what may be repeated."""
+"""The client core on a fake transport: endpoints, authentication and retries."""
 
 from __future__ import annotations
 
@@ -79,14 +79,14 @@ def failing(*failures: CallFailed) -> Answer:
         CallFailed(9, "etcdserver: rpc not supported for learner"),
     ],
 )
-def test_a_write_that_was_not_done_goes_to_another_member(failure: CallFailed) -> None:
+def test_write_known_to_have_failed_is_retried_on_another_member(failure: CallFailed) -> None:
     keys, transport = store(failing(failure), "a", "b")
     run(keys.put("x", "1"))
     assert transport.asked == [("a", "Put"), ("b", "Put")]
 
 
 @pytest.mark.parametrize("code", [UNAVAILABLE, DEADLINE_EXCEEDED])
-def test_a_write_that_may_have_been_done_is_not_repeated(code: int) -> None:
+def test_write_with_unknown_outcome_is_not_retried(code: int) -> None:
     keys, transport = store(failing(CallFailed(code, "cut")), "a", "b")
     with pytest.raises(Unanswered, match="cut"):
         run(keys.put("x", "1"))
@@ -95,7 +95,9 @@ def test_a_write_that_may_have_been_done_is_not_repeated(code: int) -> None:
 
 
 @pytest.mark.parametrize(("first", "error"), [(CallFailed, Unanswered), (NotSent, errors.Unavailable)])
-def test_a_write_that_was_repeated_in_vain_may_have_been_done(first: type[CallFailed], error: type[Exception]) -> None:
+def test_failed_retries_report_unknown_outcome_only_if_request_was_sent(
+    first: type[CallFailed], error: type[Exception]
+) -> None:
     refused = [NotSent(UNAVAILABLE, "refused")] * 200  # more than there is time for
     _, transport = store(failing(first(UNAVAILABLE, "cut"), *refused))
     with pytest.raises(errors.Unavailable) as caught:
@@ -110,7 +112,7 @@ def test_a_write_that_was_repeated_in_vain_may_have_been_done(first: type[CallFa
         (CallFailed(DEADLINE_EXCEEDED, "cut"), ["LeaseGrant", "Put"]),  # the key may be there: it ends with its lease
     ],
 )
-def test_a_lease_goes_when_the_key_it_was_made_for_is_surely_not_there(failure: CallFailed, asked: list[str]) -> None:
+def test_put_with_ttl_revokes_its_lease_only_after_definite_failure(failure: CallFailed, asked: list[str]) -> None:
     def member(target: Target, path: str) -> bytes:
         if path == PUT.path:
             raise failure
@@ -122,14 +124,14 @@ def test_a_lease_goes_when_the_key_it_was_made_for_is_surely_not_there(failure: 
     assert [name for _, name in transport.asked] == asked
 
 
-def test_a_lease_goes_when_there_is_such_a_key_already() -> None:
+def test_put_new_with_ttl_revokes_its_lease_when_key_exists() -> None:
     granted = rpc.LeaseGrantResponse(ID=5, TTL=60).SerializeToString()
     keys, transport = store(lambda _, path: granted if path == GRANT.path else b"")
     assert not run(keys.put_new("x", "1", ttl=60))
     assert [name for _, name in transport.asked] == ["LeaseGrant", "Txn", "LeaseRevoke"]
 
 
-def test_a_read_is_repeated_until_its_time_is_over() -> None:
+def test_read_is_retried_until_its_timeout() -> None:
     def lost(target: Target, path: str) -> bytes:
         raise CallFailed(UNAVAILABLE, f"{target.endpoint} is gone")
 
@@ -140,7 +142,7 @@ def test_a_read_is_repeated_until_its_time_is_over() -> None:
     assert 4.8 <= transport.clock <= 5
 
 
-def test_without_a_timeout_a_call_waits_for_any_time() -> None:
+def test_request_without_timeout_is_retried_indefinitely() -> None:
     refused = [NotSent(UNAVAILABLE, "refused")] * 5000
     _, transport = store(failing(*refused))
     space = Space(Session(transport, ["a"], None, seconds(None, "timeout")), Names(""))
@@ -148,14 +150,14 @@ def test_without_a_timeout_a_call_waits_for_any_time() -> None:
     assert transport.clock > 400
 
 
-def test_a_refusal_is_final() -> None:
+def test_permission_error_is_not_retried() -> None:
     keys, transport = store(failing(CallFailed(7, "etcdserver: permission denied")), "a", "b")
     with pytest.raises(errors.PermissionDenied):
         run(keys.get("x"))
     assert transport.asked == [("a", "Range")]
 
 
-def test_a_login_is_renewed_when_it_has_run_out() -> None:
+def test_expired_auth_token_is_renewed() -> None:
     valid: list[str] = []
 
     def member(target: Target, path: str) -> bytes:
@@ -174,7 +176,7 @@ def test_a_login_is_renewed_when_it_has_run_out() -> None:
     assert transport.clock == 0
 
 
-def test_a_wrong_password_is_said_at_once() -> None:
+def test_wrong_password_fails_without_retry() -> None:
     text = "etcdserver: authentication failed, invalid user ID or password"
     keys, transport = store(failing(CallFailed(3, text)), login=Login("u", "p"))
     with pytest.raises(errors.AuthFailed):
@@ -182,28 +184,28 @@ def test_a_wrong_password_is_said_at_once() -> None:
     assert len(transport.asked) == 1
 
 
-def test_a_login_is_no_matter_where_none_is_needed() -> None:
+def test_credentials_are_ignored_when_auth_is_disabled() -> None:
     keys, _ = store(failing(CallFailed(9, "etcdserver: authentication is not enabled")), login=Login("u", "p"))
     assert run(keys.get("x")) is None
 
 
 @pytest.mark.parametrize(("prefix", "end"), [(b"a", b"b"), (b"a\xff", b"b"), (b"\xff", b"\0"), (b"", b"\0")])
-def test_the_end_of_a_prefix(prefix: bytes, end: bytes) -> None:
+def test_range_end_is_computed_from_prefix(prefix: bytes, end: bytes) -> None:
     assert after_all(prefix) == end
 
 
-def test_a_text_of_other_origin_has_the_class_of_its_meaning() -> None:
+def test_no_password_user_error_raises_auth_failed() -> None:
     no_password = "auth: authentication failed, password was given for no password user"
     keys, _ = store(failing(CallFailed(2, no_password)), login=Login("u", "p"))
     with pytest.raises(errors.AuthFailed, match=f"^{no_password}$"):
         run(keys.get("x"))
 
 
-def test_classes_and_texts_are_those_of_the_server() -> None:
+def test_client_error_classes_match_server_messages() -> None:
     assert {text: kind for text, kind in KNOWN.items() if wire.status(kind())[1] != text} == {}
 
 
-def test_the_core_knows_no_network_thread_or_clock() -> None:
+def test_core_imports_no_network_thread_or_clock_modules() -> None:
     imported = set()
     for path in CORE.glob("*.py"):
         for node in ast.walk(ast.parse(path.read_text())):

@@ -1,4 +1,4 @@
-"""Hold leases, and everything that stands on one, in moments that no real server can be asked for."""
+"""Leases and lease-based resources in race conditions that a real server cannot reproduce on demand."""
 
 from __future__ import annotations
 
@@ -113,13 +113,13 @@ def kept(seed: int, seconds: float) -> Renewed:
 
 
 @pytest.mark.parametrize("seed", range(20))
-def test_a_lease_lives_until_its_time_is_over_whatever_is_refused(seed: int) -> None:
+def test_lease_is_lost_only_one_ttl_after_last_renewal_despite_errors(seed: int) -> None:
     renewed = kept(seed, 100)
     assert renewed.sent[-1] > 90
     assert 9.5 < renewed.lost - renewed.sent[-1] < 10.5
 
 
-def test_a_lease_that_the_server_does_not_know_is_lost_at_once() -> None:
+def test_lease_unknown_to_server_is_lost_immediately() -> None:
     member = Member()
     lost: list[float] = []
     grant = Grant(member.space().session, lambda: lost.append(member.clock))
@@ -129,7 +129,7 @@ def test_a_lease_that_the_server_does_not_know_is_lost_at_once() -> None:
     assert member.asked == ["LeaseGrant", "LeaseKeepAlive"]
 
 
-def test_a_lock_whose_client_is_closed_while_it_is_won_is_lost() -> None:
+def test_lock_is_lost_if_client_closes_during_acquisition() -> None:
     def close(name: str) -> None:
         if name == "Txn" and member.work:
             member.closed = True
@@ -142,7 +142,7 @@ def test_a_lock_whose_client_is_closed_while_it_is_won_is_lost() -> None:
     assert lost == [True]
 
 
-def test_a_registration_is_put_again_until_that_succeeds() -> None:
+def test_service_registration_is_retried_until_it_succeeds() -> None:
     def fail(name: str) -> None:
         if name == "Put" and member.asked.count("LeaseGrant") == 2:
             raise CallFailed(UNAVAILABLE, "cut")
@@ -156,7 +156,7 @@ def test_a_registration_is_put_again_until_that_succeeds() -> None:
 
 
 @pytest.mark.parametrize("moment", ["LeaseKeepAlive", "LeaseGrant"])
-def test_a_closed_registration_does_not_come_back(moment: str) -> None:
+def test_closed_registration_is_not_registered_again(moment: str) -> None:
     def close(name: str) -> None:
         if name == moment:
             member.closed = True
@@ -171,7 +171,7 @@ def test_a_closed_registration_does_not_come_back(moment: str) -> None:
     assert member.asked[-2:] == [moment, "LeaseRevoke"]
 
 
-def test_an_election_is_followed_across_a_gap() -> None:
+def test_election_observer_continues_after_compaction() -> None:
     def leads(name: bytes, revision: int) -> rpc.RangeResponse:
         return rpc.RangeResponse(kvs=[kv.KeyValue(key=b"e/" + name, create_revision=revision, version=1)])
 
@@ -186,7 +186,7 @@ def test_an_election_is_followed_across_a_gap() -> None:
     assert member.asked == ["Range", "Watch", "Range"]
 
 
-def test_a_mapping_that_is_closed_while_it_reads_anew_watches_no_longer() -> None:
+def test_mapping_closed_during_reload_does_not_watch_again() -> None:
     def close(name: str) -> None:
         if member.closed:
             raise Over

@@ -1,4 +1,4 @@
-"""Begin a watch again, on a stream without a network."""
+"""Resuming a watch, on a fake stream."""
 
 from __future__ import annotations
 
@@ -68,27 +68,27 @@ def events(*revisions: int) -> rpc.WatchResponse:
     return rpc.WatchResponse(header=rpc.ResponseHeader(revision=90), events=[kv.Event(kv=pair) for pair in pairs])
 
 
-def test_it_begins_again_after_the_last_event_not_after_the_header() -> None:
+def test_watch_resumes_after_last_event_not_after_header_revision() -> None:
     streams = Streams([CREATED, events(8, 9)], [CREATED, events(20)])
     watch = watching(streams)
     assert [run(watch.next()).revision for _ in range(3)] == [8, 9, 20]  # type: ignore[union-attr]
     assert streams.starts == [0, 10]
 
 
-def test_before_any_event_it_begins_where_it_was_created() -> None:
+def test_watch_without_events_resumes_from_its_creation_revision() -> None:
     streams = Streams([CREATED], [CREATED, events(8)])
     assert run(watching(streams).next()).revision == 8  # type: ignore[union-attr]
     assert streams.starts == [0, 8]
 
 
-def test_progress_moves_the_place_to_begin_again() -> None:
+def test_progress_notification_advances_resume_revision() -> None:
     progress = rpc.WatchResponse(header=rpc.ResponseHeader(revision=50))
     streams = Streams([CREATED, progress], [CREATED, events(60)])
     assert run(watching(streams).next()).revision == 60  # type: ignore[union-attr]
     assert streams.starts == [0, 51]
 
 
-def test_a_refusal_may_be_an_old_login() -> None:
+def test_denied_watch_is_retried_once_with_new_token() -> None:
     refused = rpc.WatchResponse(created=True, canceled=True, watch_id=-1, cancel_reason=DENIED)
     streams = Streams([refused], [CREATED, events(8)])
     assert run(watching(streams).next()).revision == 8  # type: ignore[union-attr]
@@ -97,7 +97,7 @@ def test_a_refusal_may_be_an_old_login() -> None:
         run(watching(Streams([refused], [refused])).next())
 
 
-def test_a_gap_is_an_exception() -> None:
+def test_compacted_watch_raises_compacted() -> None:
     gone = rpc.WatchResponse(canceled=True, compact_revision=40)
     with pytest.raises(errors.Compacted) as caught:
         run(watching(Streams([CREATED, gone]), after=3).next())

@@ -14,7 +14,7 @@ from tests.pages import DOCS, blocks
 EXPECTED = re.compile(r"(?:print\(.*\)|if change\.deleted:)  # (.*)$", re.M)
 
 
-def test_the_page_lists_every_error_that_has_the_servers_text() -> None:
+def test_guide_lists_every_server_error_class() -> None:
     listed = (DOCS / "guides/python-client.md").read_text().split("- Rejected requests: ")[1].split("\n## ")[0]
     refusals, _, unavailable = listed.partition("- Subclasses of `Unavailable`: ")
     kinds = {kind.__name__: issubclass(kind, client.Unavailable) for kind in KNOWN.values()}
@@ -24,14 +24,14 @@ def test_the_page_lists_every_error_that_has_the_servers_text() -> None:
     assert [name for name in kinds if getattr(client, name).__name__ != name] == []
 
 
-def test_the_page_names_every_error_of_the_client() -> None:
+def test_guide_names_every_exported_error() -> None:
     kinds = {name: getattr(client, name) for name in client.__all__}
     errors = {name for name, kind in kinds.items() if isinstance(kind, type) and issubclass(kind, client.EtcdError)}
     section = (DOCS / "guides/python-client.md").read_text().split("\n## Errors\n")[1].split("\n## ")[0]
     assert errors <= set(re.findall(r"`(\w+)`", section))
 
 
-def test_the_page_runs_and_prints_what_it_says(own_etcd: EtcdProcess) -> None:
+def test_guide_examples_print_their_documented_output(own_etcd: EtcdProcess) -> None:
     names: dict[str, object] = {}
     for block in blocks("guides/python-client.md", "python"):
         printed = StringIO()

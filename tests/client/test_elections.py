@@ -1,4 +1,4 @@
-"""Following an election, on every kind of server."""
+"""Observing an election, on every kind of server."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ def text(leader: Item | None) -> str | None:
     return leader.text if leader else None
 
 
-def test_each_leader_is_told_once_and_in_order(client: Client) -> None:
+def test_observer_yields_each_leader_once_and_in_order(client: Client) -> None:
     with client.observe("scheduler") as leaders:
         assert next(leaders) is None
         with client.campaign("scheduler", "node-1") as first:
@@ -58,7 +58,7 @@ def changes(client: Client, seed: int) -> Iterator[str | None]:
 
 
 @pytest.mark.parametrize("seed", range(5))
-def test_what_is_told_is_what_leader_says(client: Client, seed: int) -> None:
+def test_observer_yields_the_same_leaders_as_leader_method(client: Client, seed: int) -> None:
     expected: list[str | None] = [None]
     with client.observe("e") as leaders:
         told = [text(next(leaders))]
@@ -69,7 +69,7 @@ def test_what_is_told_is_what_leader_says(client: Client, seed: int) -> None:
     assert told == expected
 
 
-def test_another_thread_ends_it(client: Client) -> None:
+def test_observer_stops_when_closed_by_another_thread(client: Client) -> None:
     leaders = client.observe("scheduler")
     assert next(leaders) is None
     with ThreadPoolExecutor(1) as pool:
@@ -78,7 +78,7 @@ def test_another_thread_ends_it(client: Client) -> None:
         assert rest.result(TIMEOUT) == []
 
 
-def test_what_was_closed_by_its_with_is_not_silent_in_the_next(client: Client) -> None:
+def test_closed_watch_or_observer_cannot_be_entered_again(client: Client) -> None:
     for held in (client.watch("a"), client.observe("a")):
         with held:
             pass
@@ -86,7 +86,7 @@ def test_what_was_closed_by_its_with_is_not_silent_in_the_next(client: Client) -
             pass
 
 
-def test_leaders_to_be_awaited(client: Client, etcd: EtcdProcess) -> None:
+def test_async_observer_yields_leaders_and_stops_when_closed(client: Client, etcd: EtcdProcess) -> None:
     async def story() -> None:
         async with AsyncClient(etcd.endpoint, prefix=client._space.names.prefix) as own:
             async with own.observe("scheduler") as leaders, asyncio.timeout(TIMEOUT):

@@ -1,4 +1,4 @@
-"""``Client`` and ``AsyncClient`` have the same names, arguments and order, and say what they do."""
+"""``Client`` and ``AsyncClient`` have the same methods and parameters, and every method has a docstring."""
 
 from __future__ import annotations
 
@@ -29,10 +29,10 @@ def bare(parameter: inspect.Parameter) -> str:
 
 
 @pytest.mark.parametrize(("one", "other"), PAIRS, ids=lambda kind: kind.__name__)
-def test_both_faces_have_the_same_methods(one: type, other: type) -> None:
+def test_sync_and_async_classes_have_the_same_methods(one: type, other: type) -> None:
     assert methods(one) == methods(other)
 
 
-def test_every_call_says_what_it_does() -> None:
+def test_every_client_method_has_a_docstring() -> None:
     assert len(PAIRS) == 9
     assert not [name for kind in (Client, AsyncClient) for name in methods(kind) if not getattr(kind, name).__doc__]

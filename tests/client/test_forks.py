@@ -1,4 +1,4 @@
-"""A forked child has copies of its parent's objects, and none of what keeps them alive."""
+"""A forked child has copies of its parent's client objects, but not their background threads."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ def in_child(work: Callable[[], object]) -> int:
         os._exit(1)
 
 
-def test_what_a_child_has_inherited_says_so_and_stays_the_parents(own_etcd: EtcdProcess) -> None:
+def test_inherited_objects_fail_in_child_and_keep_working_in_parent(own_etcd: EtcdProcess) -> None:
     with Client(own_etcd.endpoint) as client:
         with (
             client.mapping("app/") as config,

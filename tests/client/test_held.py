@@ -25,7 +25,7 @@ from tests.servers import etcdctl
 TIMEOUT = 60
 
 
-def test_a_lease_that_nobody_renews_ends(client: Client) -> None:
+def test_lease_expires_without_renewal(client: Client) -> None:
     lease = client.lease(1)
     client.put("a", "1", lease=lease)
     with client.watch("a") as changes:
@@ -35,7 +35,7 @@ def test_a_lease_that_nobody_renews_ends(client: Client) -> None:
     assert not lease.lost.is_set()  # nobody asked for it to be kept
 
 
-def test_a_lease_begins_with_the_first_key_that_is_put_with_it(client: Client) -> None:
+def test_lease_is_granted_on_first_use_in_a_put(client: Client) -> None:
     for give in (partial(client.put, "a", "1"), lambda lease: client.txn().then(put("a", "1", lease=lease)).commit()):
         lease = client.lease(60)
         give(lease=lease)
@@ -45,7 +45,7 @@ def test_a_lease_begins_with_the_first_key_that_is_put_with_it(client: Client) -
         assert client.get("a") is None
 
 
-def test_a_lease_that_has_ended_is_refused_where_it_is_given(client: Client) -> None:
+def test_put_with_closed_lease_raises_lease_lost(client: Client) -> None:
     lease = client.lease(60)
     with lease:
         client.put("a", "1", lease=lease)
@@ -56,7 +56,7 @@ def test_a_lease_that_has_ended_is_refused_where_it_is_given(client: Client) -> 
     assert lease.left == 0
 
 
-def test_a_lease_can_begin_again(client: Client) -> None:
+def test_lease_object_is_reusable_but_not_reentrant(client: Client) -> None:
     new = client.lease(60)
     for _ in range(2):
         with new as lease:
@@ -68,7 +68,7 @@ def test_a_lease_can_begin_again(client: Client) -> None:
         assert client.get("a") is None
 
 
-def test_a_lease_in_use_outlives_its_seconds(client: Client) -> None:
+def test_lease_is_kept_alive_inside_with_block(client: Client) -> None:
     with client.lease(2) as lease:
         client.put("a", "1", lease=lease)
         time.sleep(lease.ttl + 2)
@@ -77,14 +77,14 @@ def test_a_lease_in_use_outlives_its_seconds(client: Client) -> None:
     assert client.get("a") is None
 
 
-def test_a_revoked_lease_is_noticed(client: Client, etcd: EtcdProcess) -> None:
+def test_revoked_lease_is_marked_lost(client: Client, etcd: EtcdProcess) -> None:
     need("etcdctl")
     with client.lease(3) as lease:
         etcdctl(etcd.endpoint, "lease", "revoke", f"{lease.id:x}")
         assert lease.lost.wait(TIMEOUT)
 
 
-def test_a_lease_is_lost_when_no_server_answers_in_time(own_etcd: EtcdProcess) -> None:
+def test_lease_is_lost_when_no_server_responds_within_ttl(own_etcd: EtcdProcess) -> None:
     with Client(own_etcd.endpoint) as client, client.lease(2) as lease:
         os.kill(own_etcd.pid, signal.SIGSTOP)
         began = time.monotonic()
@@ -95,7 +95,7 @@ def test_a_lease_is_lost_when_no_server_answers_in_time(own_etcd: EtcdProcess) -
             os.kill(own_etcd.pid, signal.SIGCONT)
 
 
-def test_a_lock_lets_one_in_at_a_time(client: Client) -> None:
+def test_lock_is_mutually_exclusive_and_fencing_tokens_increase(client: Client) -> None:
     inside: list[int] = []
     tokens: list[int] = []
 
@@ -112,7 +112,7 @@ def test_a_lock_lets_one_in_at_a_time(client: Client) -> None:
     assert list(client.items("jobs/")) == []
 
 
-def test_who_does_not_want_to_wait_is_told(client: Client) -> None:
+def test_lock_raises_not_acquired_when_wait_time_is_exceeded(client: Client) -> None:
     with client.lock("jobs"):
         with pytest.raises(NotAcquired), client.lock("jobs", wait=0):
             pass
@@ -125,7 +125,9 @@ def test_who_does_not_want_to_wait_is_told(client: Client) -> None:
         pass
 
 
-def test_a_lock_excludes_etcdctl(client: Client, etcd: EtcdProcess, request: pytest.FixtureRequest) -> None:
+def test_lock_is_mutually_exclusive_with_etcdctl_lock(
+    client: Client, etcd: EtcdProcess, request: pytest.FixtureRequest
+) -> None:
     need("etcdctl")
     name = f"{request.node.name}/jobs"
     with client.lock("jobs"):
@@ -138,14 +140,14 @@ def test_a_lock_excludes_etcdctl(client: Client, etcd: EtcdProcess, request: pyt
     pool.shutdown()
 
 
-def test_a_write_under_a_lock_that_was_lost_is_refused(client: Client) -> None:
+def test_transaction_guarded_by_lost_lock_fails(client: Client) -> None:
     with client.lock("jobs") as lock:
         assert client.txn().when(lock.held()).then(put("result", "1")).commit()
         client.delete_all("jobs/")
         assert not client.txn().when(lock.held()).then(put("result", "2")).commit()
 
 
-def test_one_leads_and_the_next_follows(client: Client) -> None:
+def test_next_candidate_becomes_leader_when_leader_resigns(client: Client) -> None:
     assert client.leader("scheduler") is None
     first, office = client.campaign("scheduler", "node-1"), client.campaign("scheduler", "node-2")
     assert first.acquire()
@@ -164,7 +166,7 @@ def test_one_leads_and_the_next_follows(client: Client) -> None:
         office.release()
 
 
-def test_a_mapping_is_always_current(client: Client) -> None:
+def test_mapping_follows_puts_and_deletes(client: Client) -> None:
     told = []
     client.put("app/colour", '"red"')
     client.put("app/size", "1")
@@ -179,7 +181,7 @@ def test_a_mapping_is_always_current(client: Client) -> None:
         assert not config.wait_for(lambda: len(config) == 5, 0.01)
 
 
-def test_a_mapping_survives_a_gap(own_etcd: EtcdProcess) -> None:
+def test_mapping_catches_up_after_missed_changes_are_compacted(own_etcd: EtcdProcess) -> None:
     with Client(own_etcd.endpoint, timeout=TIMEOUT) as client:
         client.put("app/a", "1")
         client.put("app/b", "1")
@@ -205,7 +207,7 @@ def offline_changes(etcd: EtcdProcess) -> None:
     etcd.start()
 
 
-def test_services_are_found_and_go(client: Client) -> None:
+def test_services_view_follows_registrations_and_removals(client: Client) -> None:
     with client.services("web") as web:
         first = client.register("web", "10.0.0.1:80", metadata={"zone": "a"})
         with client.register("web", "10.0.0.2:80"):
@@ -216,7 +218,7 @@ def test_services_are_found_and_go(client: Client) -> None:
         assert web.wait_for(lambda: not web, TIMEOUT)
 
 
-def test_a_registration_comes_back_after_its_lease_was_lost(client: Client, etcd: EtcdProcess) -> None:
+def test_service_registers_again_after_its_lease_is_lost(client: Client, etcd: EtcdProcess) -> None:
     with client.services("web") as web, client.register("web", "10.0.0.1:80", ttl=2):
         assert web.wait_for(lambda: bool(web), TIMEOUT)
         [item] = client.items("web/")
@@ -225,7 +227,7 @@ def test_a_registration_comes_back_after_its_lease_was_lost(client: Client, etcd
         assert web.wait_for(lambda: bool(web), TIMEOUT)
 
 
-def test_nothing_is_left_in_the_background(own_etcd: EtcdProcess) -> None:
+def test_closing_client_stops_all_background_threads(own_etcd: EtcdProcess) -> None:
     before = threading.active_count()
     with Client(own_etcd.endpoint) as client:
         client.lease(10).keep()
@@ -237,7 +239,7 @@ def test_nothing_is_left_in_the_background(own_etcd: EtcdProcess) -> None:
     assert threading.active_count() <= before
 
 
-def test_to_be_awaited(etcd: EtcdProcess) -> None:
+def test_async_client_supports_leases_locks_elections_and_services(etcd: EtcdProcess) -> None:
     async def story() -> None:
         async with AsyncClient(etcd.endpoint, prefix="awaited and held/") as client:
             async with client.lease(3) as lease, client.mapping("app/") as config:
@@ -262,7 +264,7 @@ def test_to_be_awaited(etcd: EtcdProcess) -> None:
     asyncio.run(story())
 
 
-def test_leases_to_be_awaited(etcd: EtcdProcess) -> None:
+def test_async_lease_is_reusable_and_valid_only_while_open(etcd: EtcdProcess) -> None:
     async def story() -> None:
         async with AsyncClient(etcd.endpoint, prefix="awaited leases/") as client:
             new: Any = client.lease(60)
@@ -290,7 +292,7 @@ client.lock("jobs", ttl=600).acquire()
 """
 
 
-def test_ctrl_c_takes_a_waiting_process_out_of_the_line(own_etcd: EtcdProcess) -> None:
+def test_ctrl_c_removes_waiting_process_from_lock_queue(own_etcd: EtcdProcess) -> None:
     with Client(own_etcd.endpoint) as client, client.lock("jobs"), client.mapping("jobs/") as line:
         waiter = subprocess.Popen([sys.executable, "-c", WAITER, own_etcd.endpoint], stderr=subprocess.PIPE)
         assert line.wait_for(lambda: len(line) == 2, TIMEOUT)
@@ -299,7 +301,7 @@ def test_ctrl_c_takes_a_waiting_process_out_of_the_line(own_etcd: EtcdProcess) -
         assert line.wait_for(lambda: len(line) == 1, TIMEOUT)
 
 
-def test_mappings_and_registrations_can_begin_again(client: Client) -> None:
+def test_mappings_and_registrations_are_reusable(client: Client) -> None:
     client.put("app/a", "1")
     config, registration = client.mapping("app/"), client.register("web", "10.0.0.1:80")
     with client.services("web") as web:
@@ -314,7 +316,7 @@ def test_mappings_and_registrations_can_begin_again(client: Client) -> None:
             assert config["a"] == number  # the last state stays
 
 
-def test_mappings_and_registrations_can_be_awaited_again(etcd: EtcdProcess) -> None:
+def test_async_mappings_and_registrations_are_reusable(etcd: EtcdProcess) -> None:
     async def story() -> None:
         async with AsyncClient(etcd.endpoint, prefix="awaited again/") as client:
             config, registration = client.mapping("app/"), client.register("web", "10.0.0.1:80")
@@ -332,7 +334,7 @@ def test_mappings_and_registrations_can_be_awaited_again(etcd: EtcdProcess) -> N
 
 
 @pytest.mark.parametrize("foreign", ["no JSON", "[]", "{}", '{"Addr": 5}', "\xff"])
-def test_a_foreign_key_below_a_service_is_passed_over(client: Client, foreign: str) -> None:
+def test_services_view_ignores_invalid_entries(client: Client, foreign: str) -> None:
     client.put("web/config", foreign)
     with client.register("web", "10.0.0.1:80"), client.services("web") as web:
         assert list(web) == ["10.0.0.1:80"]
@@ -350,7 +352,7 @@ class Never:
 
 
 @pytest.mark.parametrize("callback", [never, partial(never, 1), Never()])
-def test_the_blocking_face_refuses_callbacks_that_would_never_run(client: Client, callback: Any) -> None:
+def test_sync_client_rejects_async_callbacks(client: Client, callback: Any) -> None:
     with client.mapping("app/") as config:
         for use in (
             lambda: client.mapping("app/", on_change=callback),
@@ -362,7 +364,7 @@ def test_the_blocking_face_refuses_callbacks_that_would_never_run(client: Client
                 use()
 
 
-def test_callbacks_that_are_awaited_run_in_order(etcd: EtcdProcess) -> None:
+def test_async_callbacks_run_in_order(etcd: EtcdProcess) -> None:
     told: list[tuple[str, str | None]] = []
 
     async def tell(key: str, value: str | None) -> None:

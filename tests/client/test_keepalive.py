@@ -1,4 +1,4 @@
-"""A client goes on asking whether a member lives that has nothing to tell."""
+"""A client keeps sending keepalive pings on an idle connection."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ OFTEN = {**dict(OPTIONS), "grpc.keepalive_time_ms": 100}  # grpcio: once a secon
 TIMEOUT = 30  # seconds, half of grpcio's pause after some pings in vain
 
 
-def test_an_idle_watch_goes_on_asking() -> None:
+def test_idle_watch_keeps_sending_pings() -> None:
     with (
         socket.create_server(("127.0.0.1", 0)) as listener,
         open_channel(Endpoint(f"127.0.0.1:{listener.getsockname()[1]}", False), options=OFTEN) as channel,

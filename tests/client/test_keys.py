@@ -1,4 +1,4 @@
-"""Keys, pages, transactions and safe changes, on every kind of server."""
+"""Keys, pagination, transactions and atomic updates, on every kind of server."""
 
 from __future__ import annotations
 
@@ -38,7 +38,7 @@ from pyetcd.client.core.pages import Order
 from pyetcd.launch.etcd_process import EtcdProcess
 
 
-def test_a_key_from_its_creation_to_its_end(client: Client) -> None:
+def test_key_is_created_updated_and_deleted(client: Client) -> None:
     first = client.put("colour", "red")
     second = client.put("colour", b"bl\xffue")
     item = client.get("colour")
@@ -51,19 +51,19 @@ def test_a_key_from_its_creation_to_its_end(client: Client) -> None:
     assert client.get("colour") is None
 
 
-def test_a_value_as_json(client: Client) -> None:
+def test_item_value_is_decoded_as_json(client: Client) -> None:
     client.put("sizes", "[1, 2]")
     item = client.get("sizes")
     assert item is not None and item.json() == [1, 2]
 
 
-def test_keys_that_are_no_text_come_back_as_they_were(client: Client) -> None:
+def test_non_utf8_key_round_trips(client: Client) -> None:
     client.put(b"odd/\xff\x00", "1")
     [item] = client.items("odd/")
     assert client.get(item.key) == item
 
 
-def test_many_items_come_in_pages_of_one_revision(client: Client) -> None:
+def test_paginated_items_come_from_one_revision(client: Client) -> None:
     expected = [f"{number:04}" for number in range(1000)]
     for start in range(0, 1000, 100):
         client.txn().then(*(put(key, key) for key in expected[start : start + 100])).commit()
@@ -78,8 +78,8 @@ def test_many_items_come_in_pages_of_one_revision(client: Client) -> None:
 
 
 @pytest.mark.parametrize("order", get_args(Order))
-def test_items_come_in_any_order(client: Client, order: Order) -> None:
-    """In pages of one revision, too: with many keys of one transaction, and so of one revision, at their edges."""
+def test_items_are_sorted_in_every_supported_order(client: Client, order: Order) -> None:
+    """All pages come from one revision, and page boundaries fall between keys of the same transaction."""
     random = Random(order)
     for _ in range(4):
         some = random.sample(range(300), 90)
@@ -105,7 +105,7 @@ def revision(items: list[Item]) -> int:
     return max(item.mod_revision for item in items)
 
 
-def test_keys_are_counted(client: Client) -> None:
+def test_count_works_by_prefix_by_revision_and_in_transactions(client: Client) -> None:
     client.txn().then(*(put(f"a/{number}", "") for number in range(100))).commit()
     before = client.put("b", "")
     client.delete("a/5")
@@ -115,7 +115,7 @@ def test_keys_are_counted(client: Client) -> None:
     assert [item.key for item in outcome.results[1].items] == ["b", "a/99"]
 
 
-def test_a_key_that_ends_by_itself(client: Client) -> None:
+def test_key_with_ttl_expires(client: Client) -> None:
     with client.watch("a") as changes:
         client.put("a", "1", ttl=1)
         assert client.get("a").lease != 0  # type: ignore[union-attr]
@@ -125,7 +125,7 @@ def test_a_key_that_ends_by_itself(client: Client) -> None:
     assert sorted(ends) == ["a", "ab"]
 
 
-def test_one_of_many_creates_a_key(client: Client) -> None:
+def test_exactly_one_concurrent_put_new_succeeds(client: Client) -> None:
     with ThreadPoolExecutor(8) as pool:
         answers = list(pool.map(lambda number: client.put_new("first", str(number)), range(40)))
     assert answers.count(True) == 1
@@ -133,13 +133,13 @@ def test_one_of_many_creates_a_key(client: Client) -> None:
     assert item is not None and (item.text, item.version) == (str(answers.index(True)), 1)
 
 
-def test_large_items_come_in_small_pages(client: Client) -> None:
+def test_items_returns_more_data_than_fits_in_one_message(client: Client) -> None:
     for number in range(120):
         client.put(f"large/{number:03}", b"x" * 50_000)
     assert sum(len(item.value) for item in client.items("large/")) == 6_000_000
 
 
-def test_a_transaction_takes_the_way_its_conditions_say(client: Client) -> None:
+def test_transaction_runs_the_branch_that_its_conditions_select(client: Client) -> None:
     def claim(owner: str) -> str:
         outcome = client.txn().when(version("a") == 0).then(put("a", owner), get("a")).otherwise(get("a")).commit()
         item = outcome.results[-1].item
@@ -151,7 +151,7 @@ def test_a_transaction_takes_the_way_its_conditions_say(client: Client) -> None:
     assert claim("two") == "one"
 
 
-def test_every_condition_and_operation(client: Client) -> None:
+def test_transaction_supports_every_condition_and_operation(client: Client) -> None:
     revision = client.put("b", "5")
     conditions = [
         value("b") == "5", value("b") != "6", mod_revision("b") == revision, create_revision("b") > revision - 1,
@@ -164,7 +164,7 @@ def test_every_condition_and_operation(client: Client) -> None:
     assert not client.txn().when(value("b") == "5").commit()
 
 
-def test_changes_by_many_lose_nothing(client: Client, etcd: EtcdProcess) -> None:
+def test_concurrent_change_calls_lose_no_updates(client: Client, etcd: EtcdProcess) -> None:
     def more(old: bytes | None) -> str:
         return str(int(old or 0) + 1)
 
@@ -175,7 +175,7 @@ def test_changes_by_many_lose_nothing(client: Client, etcd: EtcdProcess) -> None
     assert client.get("counter").text == "80"  # type: ignore[union-attr]
 
 
-def test_errors_have_the_servers_text_and_a_class(client: Client, etcd: EtcdProcess) -> None:
+def test_server_errors_have_specific_class_and_original_message(client: Client, etcd: EtcdProcess) -> None:
     with pytest.raises(EmptyKey, match=r"^etcdserver: key is not provided$"):
         client.get("")
     with pytest.raises(DuplicateKey, match=r"^etcdserver: duplicate key given in txn request$"):
@@ -196,7 +196,7 @@ def test_errors_have_the_servers_text_and_a_class(client: Client, etcd: EtcdProc
     assert issubclass(Compacted, EtcdError)
 
 
-def test_a_tenant_sees_nothing_but_its_own(etcd: EtcdProcess) -> None:
+def test_client_with_prefix_sees_only_its_own_keys(etcd: EtcdProcess) -> None:
     with Client(etcd.endpoint, prefix="tenants/a/") as one, Client(etcd.endpoint, prefix="tenants/b/") as other:
         one.put("x", "1")
         other.put("x", "2")
@@ -205,7 +205,7 @@ def test_a_tenant_sees_nothing_but_its_own(etcd: EtcdProcess) -> None:
         assert [item.text for item in other.items()] == ["2"]
 
 
-def test_the_same_names_to_be_awaited(etcd: EtcdProcess) -> None:
+def test_async_client_supports_all_key_operations(etcd: EtcdProcess) -> None:
     async def story() -> None:
         async with AsyncClient(etcd.endpoint, prefix="awaited/") as client:
             revision = await client.put("a", "1")

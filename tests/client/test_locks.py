@@ -1,4 +1,4 @@
-"""Lock objects: taken again and again, by several threads and tasks, and given up."""
+"""Lock objects: reuse, sharing between threads and tasks, and cancellation."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ def until(fact: Callable[[], object]) -> None:
         time.sleep(0.01)
 
 
-def test_a_lock_is_held_in_every_with(client: Client) -> None:
+def test_lock_is_acquired_again_in_each_with_block(client: Client) -> None:
     lock = client.lock("jobs")
     tokens = []
     for _ in range(3):
@@ -40,14 +40,14 @@ def test_a_lock_is_held_in_every_with(client: Client) -> None:
     assert client.lock("jobs").acquire(timeout=0)
 
 
-def test_a_lock_is_taken_when_it_is_entered(client: Client) -> None:
+def test_lock_is_acquired_on_entry_not_on_creation(client: Client) -> None:
     lock = client.lock("jobs")
     assert client.leader("jobs") is None
     with lock:
         assert client.leader("jobs") is not None
 
 
-def test_threads_have_a_lock_object_one_at_a_time(client: Client) -> None:
+def test_shared_lock_object_admits_one_thread_at_a_time(client: Client) -> None:
     lock = client.lock("jobs")
     inside: list[int] = []
 
@@ -64,7 +64,7 @@ def test_threads_have_a_lock_object_one_at_a_time(client: Client) -> None:
     assert list(client.items("jobs/")) == []
 
 
-def test_a_lock_does_what_locks_of_threading_do(client: Client) -> None:
+def test_lock_behaves_like_threading_lock(client: Client) -> None:
     lock = client.lock("jobs")
     for misuse in ({"blocking": False, "timeout": 5}, {"timeout": -2}):
         with pytest.raises(ValueError):
@@ -85,7 +85,7 @@ def test_a_lock_does_what_locks_of_threading_do(client: Client) -> None:
     assert not lock.locked()
 
 
-def test_another_thread_gives_up_the_waiting(client: Client) -> None:
+def test_closing_lock_cancels_waiting_threads(client: Client) -> None:
     lock = client.lock("jobs")
     with client.lock("jobs"), ThreadPoolExecutor(3) as pool:
         waiting = [pool.submit(lock.acquire) for _ in range(3)]
@@ -97,7 +97,7 @@ def test_another_thread_gives_up_the_waiting(client: Client) -> None:
     assert lock.acquire(timeout=TIMEOUT)
 
 
-def test_who_is_inside_keeps_other_threads_out_until_the_end(client: Client) -> None:
+def test_closed_lock_blocks_other_threads_until_with_block_ends(client: Client) -> None:
     lock = client.lock("jobs")
     with lock:
         lock.close()
@@ -107,7 +107,7 @@ def test_who_is_inside_keeps_other_threads_out_until_the_end(client: Client) -> 
     assert lock.acquire()
 
 
-def test_a_lock_that_was_lost_cannot_be_released(client: Client, etcd: EtcdProcess) -> None:
+def test_releasing_lost_lock_raises_lease_lost(client: Client, etcd: EtcdProcess) -> None:
     need("etcdctl")
     lock = client.lock("jobs", ttl=3)
     assert lock.acquire()
@@ -126,7 +126,7 @@ def end_lease(client: Client, etcd: EtcdProcess) -> None:
     assert etcdctl(etcd.endpoint, "lease", "revoke", f"{item.lease:x}").returncode == 0
 
 
-def test_giving_back_what_was_never_taken_is_told() -> None:
+def test_closing_lock_that_was_never_acquired_warns() -> None:
     with Client("127.0.0.1:1") as client:
         lock = client.lock("jobs")
         with pytest.warns(RuntimeWarning, match="never taken"):
@@ -135,7 +135,7 @@ def test_giving_back_what_was_never_taken_is_told() -> None:
             lock.held()
 
 
-def test_tasks_have_a_lock_object_one_at_a_time(client: Client, etcd: EtcdProcess) -> None:
+def test_shared_lock_object_admits_one_task_at_a_time(client: Client, etcd: EtcdProcess) -> None:
     async def story() -> None:
         async with AsyncClient(etcd.endpoint, prefix=client._space.names.prefix) as own:
             lock = own.lock("jobs")
@@ -155,7 +155,7 @@ def test_tasks_have_a_lock_object_one_at_a_time(client: Client, etcd: EtcdProces
     asyncio.run(story())
 
 
-def test_a_lock_that_was_awaited_can_be_entered(client: Client, etcd: EtcdProcess) -> None:
+def test_awaited_lock_can_be_entered_without_acquiring_again(client: Client, etcd: EtcdProcess) -> None:
     async def story() -> None:
         async with AsyncClient(etcd.endpoint, prefix=client._space.names.prefix) as own:
             lock = await own.lock("jobs")
@@ -174,7 +174,7 @@ def test_a_lock_that_was_awaited_can_be_entered(client: Client, etcd: EtcdProces
     asyncio.run(story())
 
 
-def test_cancelled_waiting_leaves_nothing_in_line(client: Client, etcd: EtcdProcess) -> None:
+def test_canceled_waiters_are_removed_from_lock_queue(client: Client, etcd: EtcdProcess) -> None:
     async def story() -> None:
         async with AsyncClient(etcd.endpoint, prefix=client._space.names.prefix) as own:
             lock = own.lock("jobs")
@@ -191,7 +191,7 @@ def test_cancelled_waiting_leaves_nothing_in_line(client: Client, etcd: EtcdProc
         asyncio.run(story())
 
 
-def test_a_body_ends_when_its_lock_is_lost(client: Client, etcd: EtcdProcess) -> None:
+def test_async_with_block_is_canceled_when_lock_is_lost(client: Client, etcd: EtcdProcess) -> None:
     need("etcdctl")
 
     async def story() -> None:
@@ -263,7 +263,9 @@ async def just_done(body: Body) -> None:
         (just_done, type(None)),
     ],
 )
-def test_what_comes_out_of_a_body_whose_lock_is_lost(work: Callable[[Body], object], kind: type) -> None:
+def test_async_with_block_raises_expected_exception_after_lock_is_lost(
+    work: Callable[[Body], object], kind: type
+) -> None:
     async def story() -> None:
         assert type(await ended(work)) is kind
 

@@ -1,4 +1,4 @@
-"""Calls that need a login at the same time wait for the same one, on a member that says when it is done."""
+"""Concurrent requests share one Authenticate request. The test controls when the fake member responds."""
 
 from __future__ import annotations
 
@@ -82,7 +82,7 @@ def options(member: Member, password: str = "secret") -> dict[str, object]:
     return {"endpoints": endpoint, "user": "u", "password": password, "timeout": TIMEOUT}
 
 
-def test_threads_share_a_login_when_the_client_is_new_and_when_it_has_run_out(member: Member) -> None:
+def test_threads_share_one_authentication_initially_and_after_expiry(member: Member) -> None:
     with Client(**options(member)) as client, ThreadPoolExecutor(MANY) as pool:  # type: ignore[arg-type]
         for logins in (1, 2):
             begun = threading.Barrier(MANY, action=member.open.set)
@@ -96,7 +96,7 @@ def test_threads_share_a_login_when_the_client_is_new_and_when_it_has_run_out(me
             member.token = "another one"
 
 
-def test_tasks_share_a_login_when_the_client_is_new_and_when_it_has_run_out(member: Member) -> None:
+def test_tasks_share_one_authentication_initially_and_after_expiry(member: Member) -> None:
     async def story() -> None:
         async with AsyncClient(**options(member)) as client:  # type: ignore[arg-type]
             for logins in (1, 2):
@@ -108,7 +108,7 @@ def test_tasks_share_a_login_when_the_client_is_new_and_when_it_has_run_out(memb
     asyncio.run(story())
 
 
-def test_watches_share_a_login_that_has_run_out(member: Member) -> None:
+def test_watches_share_one_authentication_after_token_expiry(member: Member) -> None:
     async def story() -> None:
         async with AsyncClient(**options(member)) as client:  # type: ignore[arg-type]
             await client.get("a")
@@ -121,7 +121,7 @@ def test_watches_share_a_login_that_has_run_out(member: Member) -> None:
     asyncio.run(story())
 
 
-def test_a_failed_login_is_told_to_all_who_wait_and_tried_anew_by_the_next(member: Member) -> None:
+def test_failed_authentication_fails_all_waiters_and_next_request_retries(member: Member) -> None:
     async def story() -> None:
         async with AsyncClient(**options(member, "later")) as client:  # type: ignore[arg-type]
             calls = [asyncio.create_task(client.get("a")) for _ in range(MANY)]
@@ -137,7 +137,7 @@ def test_a_failed_login_is_told_to_all_who_wait_and_tried_anew_by_the_next(membe
     asyncio.run(story())
 
 
-def test_a_cancelled_caller_does_not_take_the_login_of_the_others_with_it(member: Member) -> None:
+def test_canceled_caller_does_not_cancel_shared_authentication(member: Member) -> None:
     async def story() -> None:
         async with AsyncClient(**options(member)) as client:  # type: ignore[arg-type]
             first, *others = [asyncio.create_task(client.get("a")) for _ in range(MANY)]
@@ -152,7 +152,7 @@ def test_a_cancelled_caller_does_not_take_the_login_of_the_others_with_it(member
     asyncio.run(story())
 
 
-def test_a_login_that_is_under_way_ends_with_its_client(member: Member) -> None:
+def test_closing_client_aborts_authentication_in_progress(member: Member) -> None:
     async def story() -> None:
         client = AsyncClient(**options(member))  # type: ignore[arg-type]
         call = asyncio.create_task(client.get("a"))

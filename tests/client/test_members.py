@@ -1,4 +1,4 @@
-"""A client of three members goes on when the leader is killed, and it is the one the client talks to."""
+"""A client of a three-member cluster keeps working when it is connected to the leader and the leader is killed."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ TIMEOUT = 60
 
 
 @pytest.mark.parametrize("kinds", [pytest.param("ooo", marks=pytest.mark.all), "ppp"])
-def test_the_leader_dies_and_nothing_is_lost(kinds: str, tmp_path: Path) -> None:
+def test_writes_watches_and_locks_survive_leader_crash(kinds: str, tmp_path: Path) -> None:
     need("etcd")
     if "p" in kinds:
         need_engine()

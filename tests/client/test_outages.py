@@ -1,4 +1,4 @@
-"""While the cluster is away, its clients are quiet, and what they hold lives as long as it can."""
+"""During a cluster outage, a client limits its retries and keeps its leases for as long as possible."""
 
 from __future__ import annotations
 
@@ -15,9 +15,7 @@ TIMEOUT = 60
 MANY = 100
 
 
-def test_one_attempt_is_made_for_everything_that_is_held(
-    own_etcd: EtcdProcess, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_leases_share_retry_attempts_during_outage(own_etcd: EtcdProcess, monkeypatch: pytest.MonkeyPatch) -> None:
     attempts: list[str] = []
     call = AsyncTransport.call
 

@@ -1,4 +1,4 @@
-"""Watches: each change once and in order, also when servers go, logins end and history is compacted."""
+"""A watch delivers each change once and in order, across restarts, token expiry and compaction."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ from tests.servers import CHEAP_HASHES, etcdctl
 TIMEOUT = 60
 
 
-def test_changes_from_now_on(client: Client) -> None:
+def test_watch_yields_only_new_changes_under_its_prefix(client: Client) -> None:
     client.put("a/0", "before")
     with client.watch("a/", previous=True) as changes:
         client.put("b/1", "elsewhere")
@@ -34,7 +34,7 @@ def test_changes_from_now_on(client: Client) -> None:
     assert deleted.deleted and deleted.before == changed.item and deleted.value == b""
 
 
-def test_who_waits_for_some_time_only_loses_nothing(client: Client) -> None:
+def test_watch_next_timeouts_lose_no_events(client: Client) -> None:
     random = Random(7)
     expected = [str(number) for number in range(200)]
     seen: list[str] = []
@@ -54,7 +54,7 @@ def test_who_waits_for_some_time_only_loses_nothing(client: Client) -> None:
     assert seen == expected
 
 
-def test_a_task_that_waits_for_some_time_only_loses_nothing(etcd: EtcdProcess) -> None:
+def test_async_watch_next_timeouts_lose_no_events(etcd: EtcdProcess) -> None:
     async def story() -> list[str]:
         random = Random(7)
         seen: list[str] = []
@@ -77,7 +77,7 @@ def test_a_task_that_waits_for_some_time_only_loses_nothing(etcd: EtcdProcess) -
     assert asyncio.run(story()) == [str(number) for number in range(200)]
 
 
-def test_waiting_for_some_time_ends_with_the_client(etcd: EtcdProcess) -> None:
+def test_watch_next_raises_client_closed_when_client_closes(etcd: EtcdProcess) -> None:
     client = Client(etcd.endpoint)
     changes = client.watch("nothing/")
     threading.Timer(0.1, client.close).start()
@@ -86,7 +86,7 @@ def test_waiting_for_some_time_ends_with_the_client(etcd: EtcdProcess) -> None:
     assert list(changes) == []
 
 
-def test_changes_since_a_revision(client: Client) -> None:
+def test_watch_starts_after_given_revision(client: Client) -> None:
     revision = client.put("a", "1")
     client.put("a", "2")
     client.put("ab", "3")
@@ -97,20 +97,20 @@ def test_changes_since_a_revision(client: Client) -> None:
         assert [change.text for change in islice(changes, 4)] == ["1", "2", "3", "4"]
 
 
-def test_a_watch_ends_when_it_is_closed_elsewhere(client: Client) -> None:
+def test_watch_stops_when_closed_by_another_thread(client: Client) -> None:
     with client.watch("") as changes:
         threading.Timer(0.1, changes.close).start()
         assert list(changes) == []
 
 
-def test_a_watch_ends_with_its_client(etcd: EtcdProcess) -> None:
+def test_watch_stops_when_client_closes(etcd: EtcdProcess) -> None:
     client = Client(etcd.endpoint)
     changes = client.watch("nothing/")
     threading.Timer(0.1, client.close).start()
     assert list(changes) == []
 
 
-def test_what_was_missed_for_good_is_an_exception(client: Client, etcd: EtcdProcess) -> None:
+def test_watch_of_compacted_revision_raises_compacted(client: Client, etcd: EtcdProcess) -> None:
     need("etcdctl")
     first = client.put("a", "1")
     last = client.put("a", "2")
@@ -123,7 +123,7 @@ def test_what_was_missed_for_good_is_an_exception(client: Client, etcd: EtcdProc
         client.get("a", revision=first)
 
 
-def test_a_watch_goes_on_after_a_restart(own_etcd: EtcdProcess) -> None:
+def test_watch_resumes_after_server_restart(own_etcd: EtcdProcess) -> None:
     with Client(own_etcd.endpoint, timeout=TIMEOUT) as client, client.watch("a") as changes:
         for number in range(4):
             client.put("a", str(number))
@@ -134,7 +134,7 @@ def test_a_watch_goes_on_after_a_restart(own_etcd: EtcdProcess) -> None:
         assert [change.text for change in islice(changes, 5)] == ["0", "1", "2", "3", "4"]
 
 
-def test_a_watch_survives_the_end_of_its_login(tmp_path: Path) -> None:
+def test_watch_resumes_after_auth_token_becomes_invalid(tmp_path: Path) -> None:
     need("etcdctl")
     with EtcdProcess(command_of("pyetcd"), tmp_path, [CHEAP_HASHES]) as server:
         for words in ("user add root:secret", "user grant-role root root", "auth enable"):
@@ -148,7 +148,7 @@ def test_a_watch_survives_the_end_of_its_login(tmp_path: Path) -> None:
             assert next(changes).text == "2"
 
 
-def test_a_refused_watch_says_why(tmp_path: Path) -> None:
+def test_watch_without_permission_raises_permission_denied(tmp_path: Path) -> None:
     need("etcdctl")
     with EtcdProcess(command_of("pyetcd"), tmp_path, [CHEAP_HASHES]) as server:
         for words in ("user add root:secret", "user grant-role root root", "user add app:word", "auth enable"):
@@ -158,7 +158,7 @@ def test_a_refused_watch_says_why(tmp_path: Path) -> None:
             client.watch("a")
 
 
-def test_to_be_awaited(etcd: EtcdProcess) -> None:
+def test_async_watch_survives_timeout_and_stops_when_closed(etcd: EtcdProcess) -> None:
     async def story() -> None:
         async with AsyncClient(etcd.endpoint, prefix="watched/") as client, client.watch("") as changes:
             with pytest.raises(TimeoutError):  # which ends grpcio's stream, but not the watch
@@ -171,7 +171,7 @@ def test_to_be_awaited(etcd: EtcdProcess) -> None:
     asyncio.run(story())
 
 
-def test_many_watches_of_one_client(client: Client) -> None:
+def test_one_client_serves_many_concurrent_watches(client: Client) -> None:
     with ThreadPoolExecutor(20) as pool:
         watches = [client.watch(f"{number}/") for number in range(20)]
         seen = [pool.submit(next, watch) for watch in watches]
