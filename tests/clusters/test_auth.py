@@ -1,4 +1,4 @@
-"""Users of a cluster: a token of one member is good at the next at once, and the leader knows who asks a follower."""
+"""Authentication in a cluster: a token is valid on every member immediately, and followers forward the caller."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ def enable(cluster: Cluster) -> None:
 
 
 @pytest.mark.parametrize("kinds", ["ooo", "ppp"])
-def test_a_token_goes_from_member_to_member(kinds: str, tmp_path: Path) -> None:
+def test_simple_token_is_valid_on_every_member(kinds: str, tmp_path: Path) -> None:
     with Cluster(kinds, tmp_path) as cluster:
         enable(cluster)
         endpoints = [member.endpoint for member in cluster.members.values()]
@@ -53,8 +53,8 @@ def token_of(endpoint: str) -> tuple[tuple[str, str]]:
 
 
 @pytest.mark.parametrize("kinds", ["ooo", "opp"])
-def test_signed_tokens_are_good_everywhere_until_users_change(kinds: str, tmp_path: Path) -> None:
-    """The same key on every member, and no memory: a restarted member takes them, too."""
+def test_jwt_is_valid_on_every_member_until_users_change(kinds: str, tmp_path: Path) -> None:
+    """All members have the same key and store no tokens, so a restarted member also accepts the token."""
     with Cluster(kinds, tmp_path, [signing(tmp_path)]) as cluster:
         enable(cluster)
         endpoints = [member.endpoint for member in cluster.members.values()]
@@ -81,7 +81,7 @@ def test_signed_tokens_are_good_everywhere_until_users_change(kinds: str, tmp_pa
 
 
 @pytest.mark.parametrize("kinds", ["oo", "pp"])
-def test_a_follower_promotes_and_renews_for_its_users(kinds: str, tmp_path: Path) -> None:
+def test_follower_forwards_authenticated_promotion_and_renewal(kinds: str, tmp_path: Path) -> None:
     with Cluster(kinds, tmp_path) as cluster:
         leader = cluster.leader()
         follower = next(name for name in cluster.members if name != leader)
@@ -97,8 +97,8 @@ def test_a_follower_promotes_and_renews_for_its_users(kinds: str, tmp_path: Path
         assert b"can only promote a learner member which is in sync with leader" in refused.stderr
 
 
-def test_a_login_at_either_kind_counts_at_the_other(tmp_path: Path) -> None:
-    """A simple token names a log entry: members that count it differently would refuse each other's."""
+def test_token_is_valid_across_etcd_and_pyetcd_members(tmp_path: Path) -> None:
+    """A simple token contains a Raft log index, so both implementations must use the same index."""
     with Cluster("op", tmp_path) as cluster:
         for words in ("user add root:word", "user grant-role root root", "auth enable"):
             cluster.ask("a", *words.split())

@@ -1,4 +1,4 @@
-"""One member's data is changed behind its back: the others find out, and say which member it is."""
+"""When the data of one member is corrupted, the other members detect it and identify that member."""
 
 from __future__ import annotations
 
@@ -51,7 +51,7 @@ def refused(cluster: Cluster, name: str) -> str:
 
 @pytest.mark.parametrize("kinds", ["ooo", "ppp"])
 @pytest.mark.parametrize("flags", [(PERIODIC,), COMPACTIONS], ids=["all data", "compactions"])
-def test_the_leader_finds_the_corrupt_member(kinds: str, flags: tuple[str, ...], tmp_path: Path) -> None:
+def test_leader_raises_corrupt_alarm_for_the_corrupt_member(kinds: str, flags: tuple[str, ...], tmp_path: Path) -> None:
     with Cluster(kinds, tmp_path, flags) as cluster:
         victim = with_damaged_follower(cluster)
         cluster.members[victim].start()
@@ -67,7 +67,7 @@ def test_the_leader_finds_the_corrupt_member(kinds: str, flags: tuple[str, ...],
 
 
 @pytest.mark.parametrize("kinds", ["ooo", "ppp"])
-def test_a_corrupt_member_does_not_start(kinds: str, tmp_path: Path) -> None:
+def test_corrupt_member_fails_initial_corruption_check(kinds: str, tmp_path: Path) -> None:
     with Cluster(kinds, tmp_path, [AT_START]) as cluster:
         member = cluster.members[with_damaged_follower(cluster)]
         member.launch()

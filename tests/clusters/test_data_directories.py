@@ -1,4 +1,4 @@
-"""Data directories of members among others: taken over from official etcd, cut loose, and restored from snapshots."""
+"""Data directories in multi-node clusters: import from upstream etcd, --force-new-cluster and snapshot restore."""
 
 from __future__ import annotations
 
@@ -14,8 +14,8 @@ from tests.peers import need
 from tests.servers import OFFICIAL, NotReady, our_command
 
 
-def test_a_rolling_replacement_of_official_etcd(tmp_path: Path) -> None:
-    """Each member stops and goes on as pyetcd, on the same directory; the others serve meanwhile."""
+def test_etcd_members_are_replaced_in_place_one_at_a_time(tmp_path: Path) -> None:
+    """Each member stops and restarts as pyetcd on the same directory, while the other members keep serving."""
     with Cluster("ooo", tmp_path) as cluster:
         cluster.put_all("a", ((f"key/{number}", "value") for number in range(20)))
         before = cluster.ask("a", "member", "list")
@@ -34,7 +34,7 @@ def test_a_rolling_replacement_of_official_etcd(tmp_path: Path) -> None:
         assert eventually(cluster.in_step)
 
 
-def test_official_etcd_does_not_go_on_where_pyetcd_has_voted(tmp_path: Path) -> None:
+def test_etcd_does_not_start_on_directory_that_pyetcd_has_used(tmp_path: Path) -> None:
     with Cluster("ooo", tmp_path) as cluster:
         cluster.ask("a", "put", "key", "value")
         replaced = cluster.members["c"]
@@ -51,7 +51,7 @@ def test_official_etcd_does_not_go_on_where_pyetcd_has_voted(tmp_path: Path) -> 
 
 
 @pytest.mark.parametrize("kinds", ["ppp", "ooo"])
-def test_one_of_three_stands_alone_by_force_and_grows_again(kinds: str, tmp_path: Path) -> None:
+def test_force_new_cluster_starts_one_member_that_can_add_members(kinds: str, tmp_path: Path) -> None:
     with Cluster(kinds, tmp_path) as cluster:
         cluster.put_all("a", (("key", str(number)) for number in range(20)))
         for member in cluster.members.values():
@@ -75,8 +75,8 @@ def test_one_of_three_stands_alone_by_force_and_grows_again(kinds: str, tmp_path
 
 
 @pytest.mark.parametrize(("saved", "restored", "runs"), [("p", "p", "ppp"), ("o", "p", "ppp"), ("p", "o", "opo")])
-def test_a_new_cluster_out_of_a_snapshot(saved: str, restored: str, runs: str, tmp_path: Path) -> None:
-    """Official snapshots restored by ours, and the other way round; then members of either kind run on them."""
+def test_new_cluster_starts_from_restored_snapshot(saved: str, restored: str, runs: str, tmp_path: Path) -> None:
+    """pyetcd restores snapshots of etcd and the reverse. Members of both implementations run on the result."""
     snapshot = tmp_path / "snapshot.db"
     with Cluster(saved, tmp_path / "old") as old:
         old.put_all("a", ((f"key/{number}", "value") for number in range(20)))
@@ -93,8 +93,8 @@ def test_a_new_cluster_out_of_a_snapshot(saved: str, restored: str, runs: str, t
         assert eventually(new.in_step)
 
 
-def test_what_a_member_has_left_behind_can_be_checked(tmp_path: Path) -> None:
-    """Its log was in a directory of its own, and it was one of several: both parts are whole after the import."""
+def test_check_passes_on_imported_member_with_separate_wal_dir(tmp_path: Path) -> None:
+    """Both the imported data and the original data of etcd are intact after the import."""
     with Cluster("ooo", tmp_path) as cluster:
         moved = cluster.members["c"]
         moved.stop()

@@ -1,4 +1,4 @@
-"""Members that find each other: through an etcd they all know, and through the DNS."""
+"""Cluster bootstrap through a discovery service and through DNS."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ def unlisted(cluster: Cluster) -> None:
 
 
 @pytest.mark.parametrize(("kinds", "service"), [("ppp", "o"), ("opo", "p")])
-def test_a_discovery_service(kinds: str, service: str, tmp_path: Path) -> None:
+def test_cluster_bootstraps_through_discovery_service(kinds: str, service: str, tmp_path: Path) -> None:
     with Cluster(service, tmp_path / "service") as meeting:
         endpoint = meeting.members["a"].endpoint
         meeting.ask("a", "put", SIZE, str(len(kinds)))
@@ -68,8 +68,8 @@ def secure_service(folder: Path, authority: Authority) -> Server:
 
 @pytest.mark.all
 @pytest.mark.parametrize("checked", [True, False], ids=["checked", "unchecked"])
-def test_a_secure_discovery_service(checked: bool, tmp_path: Path) -> None:
-    """Official members and ours take the same flags; without a scheme in the endpoint these decide about TLS."""
+def test_cluster_bootstraps_through_discovery_service_with_tls_and_auth(checked: bool, tmp_path: Path) -> None:
+    """etcd and pyetcd accept the same flags. If the endpoint has no scheme, the flags determine whether TLS is used."""
     authority = Authority(tmp_path / "ca")
     own = authority.issue("own", "own")
     service = secure_service(tmp_path / "service", authority)
@@ -95,7 +95,7 @@ def test_a_secure_discovery_service(checked: bool, tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("command", [OFFICIAL, our_command()], ids=["official", "ours"])
-def test_where_discovery_fails(command: Sequence[str], tmp_path: Path) -> None:
+def test_discovery_fails_on_missing_or_invalid_size_or_full_cluster(command: Sequence[str], tmp_path: Path) -> None:
     with Cluster("o", tmp_path / "service") as meeting:
         endpoint = meeting.members["a"].endpoint
         flags = ["--discovery-token=secret", f"--discovery-endpoints={endpoint}"]
@@ -121,7 +121,7 @@ def peer_certificate(folder: Path) -> list[str]:
 @pytest.mark.all
 @pytest.mark.skipif(not can_redirect(), reason="only root may give a program another /etc/resolv.conf")
 @pytest.mark.parametrize(("kinds", "scheme"), [("ppp", "http"), ("opo", "http"), ("opp", "https")])
-def test_srv_records(kinds: str, scheme: str, tmp_path: Path) -> None:
+def test_cluster_bootstraps_through_dns_srv_records(kinds: str, scheme: str, tmp_path: Path) -> None:
     flags = peer_certificate(tmp_path) if scheme == "https" else []
     cluster = Cluster(kinds, tmp_path, ["--discovery-srv=cluster.test", *flags], scheme=scheme)
     unlisted(cluster)
@@ -137,7 +137,7 @@ def test_srv_records(kinds: str, scheme: str, tmp_path: Path) -> None:
 
 @pytest.mark.skipif(not can_redirect(), reason="only root may give a program another /etc/resolv.conf")
 @pytest.mark.parametrize("command", [OFFICIAL, our_command()], ids=["official", "ours"])
-def test_where_the_dns_has_no_answer(command: Sequence[str], tmp_path: Path) -> None:
+def test_startup_fails_when_srv_records_are_missing(command: Sequence[str], tmp_path: Path) -> None:
     with DnsServer("cluster.test", {}) as names:
         server = Unlisted(names.command(command, tmp_path), tmp_path, ["--discovery-srv=cluster.test"])
         with pytest.raises(NotReady) as refusal:

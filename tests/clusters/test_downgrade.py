@@ -1,4 +1,4 @@
-"""A downgrade is asked for at any member, and all of them follow."""
+"""A downgrade can be requested on any member and takes effect on all members."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from tests.servers import etcdctl
 
 @pytest.mark.all
 @pytest.mark.parametrize("kinds", ["ooo", "ppp"])
-def test_a_downgrade_is_enabled_and_cancelled_at_followers(kinds: str, tmp_path: Path) -> None:
+def test_downgrade_is_enabled_and_canceled_through_followers(kinds: str, tmp_path: Path) -> None:
     with Cluster(kinds, tmp_path) as cluster:
         leader = cluster.leader()
         first, second = (name for name in cluster.members if name != leader)

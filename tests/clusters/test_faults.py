@@ -1,4 +1,4 @@
-"""A short while of what ``make cluster-faults`` does for as long as it is told."""
+"""A short run of ``make cluster-faults``."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from tests.peers import ROOT
 
 
 @pytest.mark.all
-def test_nothing_acknowledged_is_lost_whatever_happens(tmp_path: Path) -> None:
+def test_no_acknowledged_write_is_lost_under_injected_faults(tmp_path: Path) -> None:
     if not possible(network=True):
         pytest.skip("this machine lets us make no networks")
     command = [sys.executable, "-m", "tests.clusters.faults", "--seconds=40", f"--folder={tmp_path}"]

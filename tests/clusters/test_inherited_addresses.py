@@ -1,4 +1,4 @@
-"""Where a member has left, another one serves its clients, until one returns to its place."""
+"""A member serves the client address of a removed member until a member with that address is added again."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from pathlib import Path
 from tests.clusters.cluster import Cluster, eventually
 
 
-def test_an_address_is_taken_over_when_its_member_has_left_and_given_back_when_it_returns(tmp_path: Path) -> None:
+def test_address_is_inherited_after_member_removal_and_released_on_return(tmp_path: Path) -> None:
     cluster = Cluster("ppp", tmp_path)
     old, heir = cluster.members["a"], cluster.members["b"]
     heir.flags += (f"--inherited-client-urls=http://{old.endpoint}", f"--inherited-from={cluster.peer_url('a')}")

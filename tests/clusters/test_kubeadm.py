@@ -1,4 +1,4 @@
-"""Control planes as kubeadm builds them: etcd's command line of its manifests, other members joined as learners."""
+"""Control planes as kubeadm builds them, with the etcd flags of its manifests and members that join as learners."""
 
 from __future__ import annotations
 
@@ -85,7 +85,7 @@ def join(nodes: list[Node], new: Node) -> None:
 
 @pytest.mark.all
 @pytest.mark.parametrize("kinds", ["ppp", "opo", "pop"])
-def test_a_control_plane_of_three(kinds: str, tmp_path: Path) -> None:
+def test_three_node_kubeadm_cluster_forms_and_survives_restarts(kinds: str, tmp_path: Path) -> None:
     pki = Authority(tmp_path / "pki")
     first, *others = (Node(kind, number, tmp_path, pki) for number, kind in enumerate(kinds, 1))
     nodes = [first]

@@ -1,4 +1,4 @@
-"""What a learner answers, and that a promoted one answers everything."""
+"""The requests that a learner serves before and after its promotion."""
 
 from __future__ import annotations
 
@@ -36,7 +36,7 @@ NOT_READY = "[-]non_learner failed: not supported for learner"
 
 
 @pytest.mark.parametrize("kinds", ["oo", "pp"])
-def test_a_learner_answers_next_to_nothing(kinds: str, tmp_path: Path) -> None:
+def test_learner_rejects_most_requests_until_promoted(kinds: str, tmp_path: Path) -> None:
     with Cluster(kinds[0], tmp_path) as cluster:
         cluster.add("b", kinds[1], learner=True)
         learner = cluster.members["b"].endpoint

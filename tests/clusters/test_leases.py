@@ -1,4 +1,4 @@
-"""Leases of three members: any of them grants, renews and answers; the leader alone ends them."""
+"""Leases in a three-member cluster: any member grants, renews and reports them, and only the leader expires them."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ def grant(cluster: Cluster, name: str, seconds: int) -> str:
 
 
 @pytest.mark.parametrize("kinds", ["ppp", "opo"])
-def test_every_member_renews_and_answers(kinds: str, tmp_path: Path) -> None:
+def test_every_member_grants_renews_and_reports_leases(kinds: str, tmp_path: Path) -> None:
     with Cluster(kinds, tmp_path) as cluster:
         for name in cluster.members:
             lease = grant(cluster, name, 100)
@@ -31,7 +31,7 @@ def test_every_member_renews_and_answers(kinds: str, tmp_path: Path) -> None:
                 assert json.loads(cluster.ask(other, "lease", "timetolive", lease, "-w", "json"))["ttl"] == -1
 
 
-def test_a_lease_ends_although_the_leader_that_counted_died(tmp_path: Path) -> None:
+def test_lease_expires_after_leader_crash(tmp_path: Path) -> None:
     with Cluster("ppp", tmp_path) as cluster:
         leader = cluster.leader()
         lease = grant(cluster, leader, 10)  # seconds, in which the leader dies

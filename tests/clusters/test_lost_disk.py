@@ -1,4 +1,4 @@
-"""A member whose disk was emptied: refused with what to do, which then works; the others serve all the while."""
+"""A member with an emptied disk fails to start and prints working recovery steps. The other members keep serving."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ from tests.servers import NotReady, Server, etcdctl
 @pytest.mark.parametrize(
     ("kinds", "state"), [("ppp", "new"), ("ppp", "existing"), ("oop", "new"), ("oop", "existing"), ("ppo", "new")]
 )
-def test_it_is_refused(kinds: str, state: str, tmp_path: Path) -> None:
+def test_member_with_emptied_disk_fails_to_start_until_added_again(kinds: str, state: str, tmp_path: Path) -> None:
     with Cluster(kinds, tmp_path) as cluster:
         cluster.ask("a", "put", "key", "value")
         emptied = cluster.members.pop("c")

@@ -1,4 +1,4 @@
-"""A member that has lost what it acknowledged: raft gives up, and its process ends."""
+"""A member that has lost acknowledged entries exits because Raft cannot continue."""
 
 from __future__ import annotations
 
@@ -11,8 +11,8 @@ from tests.clusters.cluster import Cluster, eventually
 
 
 @pytest.mark.parametrize("kinds", ["ooo", "oop"])
-def test_a_member_ends_when_raft_gives_up(kinds: str, tmp_path: Path) -> None:
-    """Its disk is an old copy.  The status is that of a panic in Go."""
+def test_member_exits_when_acknowledged_entries_are_missing(kinds: str, tmp_path: Path) -> None:
+    """The data directory is an old copy. The exit status is that of a Go panic."""
     with Cluster(kinds, tmp_path) as cluster:
         member = cluster.members["c"]
         if cluster.leader() == "c":

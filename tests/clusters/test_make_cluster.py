@@ -1,4 +1,4 @@
-"""``make cluster``: three members in one terminal, with a line each, ended together."""
+"""``make cluster`` runs three members in one terminal, prints a line for each, and stops them together."""
 
 from __future__ import annotations
 
@@ -43,7 +43,7 @@ def run_until_ready(members: list[Member], folder: Path) -> str:
 
 
 @pytest.mark.all
-def test_a_member_whose_address_is_taken_is_not_called_ready(tmp_path: Path) -> None:
+def test_member_whose_address_is_in_use_is_not_reported_ready(tmp_path: Path) -> None:
     members = new_members()
     with socket.create_server(("127.0.0.1", int(members[0].client_url.rpartition(":")[2]))):
         said = run_until_ready(members, tmp_path)
@@ -51,7 +51,7 @@ def test_a_member_whose_address_is_taken_is_not_called_ready(tmp_path: Path) -> 
     assert "infra2 is ready" in said and "infra3 is ready" in said
 
 
-def test_a_cluster_in_one_terminal(tmp_path: Path) -> None:
+def test_make_cluster_starts_and_stops_three_members(tmp_path: Path) -> None:
     members = new_members()
     said = run_until_ready(members, tmp_path)
     assert all(f"{member.name} is ready at {member.client_url}" in said for member in members)
@@ -59,7 +59,7 @@ def test_a_cluster_in_one_terminal(tmp_path: Path) -> None:
     assert etcdctl(members[0].client_url, "--dial-timeout=1s", "--command-timeout=1s", "get", "key").returncode != 0
 
 
-def test_without_the_engine_it_says_what_is_missing() -> None:
+def test_missing_raft_extension_suggests_installing_rust() -> None:
     done = subprocess.run(words([], HIDE_ENGINE), cwd=ROOT, capture_output=True, text=True)
     assert done.returncode == 1
     assert "install Rust" in done.stderr and done.stderr.count("\n") == 1

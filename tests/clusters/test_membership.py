@@ -1,4 +1,4 @@
-"""Members come and go while the cluster serves: one grows to three, of any kind, and shrinks again."""
+"""Adding and removing etcd and pyetcd members while the cluster serves requests."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ def test_one_member_grows_to_three_and_shrinks_again(kinds: str, tmp_path: Path)
 
 
 @pytest.mark.parametrize("kinds", ["pp", "po", "op"])
-def test_a_learner_is_promoted_once_it_is_in_step(kinds: str, tmp_path: Path) -> None:
+def test_learner_is_promoted_after_it_catches_up(kinds: str, tmp_path: Path) -> None:
     with Cluster(kinds[0], tmp_path) as cluster:
         cluster.put_all("a", (("key", str(number)) for number in range(20)))
         cluster.add("b", kinds[1], learner=True)
@@ -45,7 +45,7 @@ def test_a_learner_is_promoted_once_it_is_in_step(kinds: str, tmp_path: Path) ->
         assert not any(member.get("isLearner") for member in members)
 
 
-def test_a_follower_passes_a_promotion_on_with_the_callers_token(tmp_path: Path) -> None:
+def test_follower_forwards_promotion_with_the_callers_token(tmp_path: Path) -> None:
     with Cluster("pp", tmp_path) as cluster:
         follower = next(name for name in cluster.members if name != cluster.leader())
         assert eventually(cluster.in_step)
@@ -64,7 +64,7 @@ def _said(cluster: Cluster, name: str, *arguments: str) -> str:
 
 
 @pytest.mark.parametrize("kinds", ["ooo", "ppp"])
-def test_a_member_removed_while_it_was_down_ends_when_it_hears_of_it(kinds: str, tmp_path: Path) -> None:
+def test_member_removed_while_down_exits_after_restart(kinds: str, tmp_path: Path) -> None:
     with Cluster(kinds, tmp_path) as cluster:
         gone = cluster.members["c"]
         id = cluster.id_of("c")
@@ -77,10 +77,10 @@ def test_a_member_removed_while_it_was_down_ends_when_it_hears_of_it(kinds: str,
         assert "data-dir used by this member must be removed" in log
 
 
-def test_who_writes_at_a_member_that_is_removed_hears_of_it_at_once(tmp_path: Path) -> None:
-    """And not when the time for a write is over, during which the member would not end either.
+def test_writes_to_removed_member_fail_immediately(tmp_path: Path) -> None:
+    """The writes must not wait for the request timeout, which would also delay the member's exit.
 
-    Who sends the next write a moment later finds nobody there, or a connection that takes no more.
+    A write that is sent slightly later gets a refused connection or a GOAWAY frame.
     """
     with Cluster("ppp", tmp_path) as cluster:
         assert eventually(cluster.in_step)

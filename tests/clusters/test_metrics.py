@@ -1,4 +1,4 @@
-"""Each member's own part, as its metrics and variables tell it."""
+"""Metrics and debug variables report the Raft role of each member."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ def told(cluster: Cluster, name: str, *wanted: str) -> list[float]:
 
 
 @pytest.mark.parametrize("kinds", ["ooo", "ppp"])
-def test_who_leads_and_how_often_that_changed(kinds: str, tmp_path: Path) -> None:
+def test_metrics_report_leader_and_leader_changes(kinds: str, tmp_path: Path) -> None:
     with Cluster(kinds, tmp_path) as cluster:
         first = cluster.leader()
         second = next(name for name in cluster.members if name != first)

@@ -1,6 +1,6 @@
-"""A member that was the target of ``pyetcd migrate`` among others: they never see an entry of its mirror.
+"""Members that join a former target of ``pyetcd migrate`` never receive its mirror entries.
 
-Official etcd 3.7.1 ends at such an entry, and again at each start.
+etcd 3.7.1 crashes on such an entry, and again at every restart.
 """
 
 from __future__ import annotations
@@ -75,8 +75,8 @@ def cluster(tmp_path: Path) -> Iterator[Migrated]:
         yield migrated
 
 
-def test_others_join_when_the_migration_is_complete(cluster: Migrated) -> None:
-    """A new voter gets a state from behind the last entry of the mirror, also when its leader has crashed since."""
+def test_members_can_join_only_after_migration_is_complete(cluster: Migrated) -> None:
+    """A new voter gets a snapshot from after the last mirror entry, even if the leader has crashed since."""
     assert cluster.refuses_members()
     cluster.switch()
     assert cluster.refuses_members()
@@ -92,7 +92,7 @@ def test_others_join_when_the_migration_is_complete(cluster: Migrated) -> None:
     assert eventually(cluster.in_step)
 
 
-def test_a_member_with_others_mirrors_no_more(cluster: Migrated) -> None:
+def test_mirror_does_not_start_once_it_has_other_members(cluster: Migrated) -> None:
     cluster.switch()
     cluster.crash().start()
     cluster.add("b", "o", learner=True)

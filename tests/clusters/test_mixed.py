@@ -1,4 +1,4 @@
-"""The short part of ``make mixed``: official members of three releases and ours feed each other."""
+"""The short part of ``make mixed``: pyetcd and three versions of upstream etcd replicate to each other."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ from tests.peers import need
         pytest.param("3.5", "3.5", marks=pytest.mark.all),
     ],
 )
-def test_each_lives_on_the_state_it_is_sent(release: str, led_by: str, tmp_path: Path) -> None:
+def test_etcd_and_pyetcd_members_catch_up_from_each_others_snapshots(release: str, led_by: str, tmp_path: Path) -> None:
     if release != "3.7":
         need(f"etcd-{release}")
     with MixedCluster(release, led_by, tmp_path) as cluster:
@@ -29,8 +29,8 @@ def test_each_lives_on_the_state_it_is_sent(release: str, led_by: str, tmp_path:
 
 
 @pytest.mark.all  # with an earlier release
-def test_an_entry_of_an_older_release_does_not_reach_a_newer_member(tmp_path: Path) -> None:
-    """3.7.1 ends at what 3.5 has written: a new member gets the state."""
+def test_entry_of_older_version_is_not_sent_to_newer_member(tmp_path: Path) -> None:
+    """etcd 3.7.1 crashes on entries written by 3.5, so a new member gets a snapshot instead."""
     need("etcd-3.5")
     with Cluster("pp5", tmp_path) as cluster:
         cluster.remove("c")
@@ -40,8 +40,8 @@ def test_an_entry_of_an_older_release_does_not_reach_a_newer_member(tmp_path: Pa
 
 
 @pytest.mark.all  # with an earlier release
-def test_a_newer_cluster_version_does_not_reach_an_older_member(tmp_path: Path) -> None:
-    """3.6 ends at an entry that sets 3.7.0, although the cluster was taken down since."""
+def test_newer_cluster_version_is_not_sent_to_older_member(tmp_path: Path) -> None:
+    """etcd 3.6 crashes on an entry that sets version 3.7.0, even if the cluster was downgraded later."""
     need("etcd-3.6")
     with Cluster("pp", tmp_path) as cluster:
         eventually(lambda: cluster.is_done("a", "downgrade", "validate", "3.6"))

@@ -1,4 +1,4 @@
-"""Members join one that listens elsewhere than its log began with."""
+"""Joining a member whose peer URL differs from the URL at the start of its Raft log."""
 
 from __future__ import annotations
 
@@ -10,8 +10,8 @@ from tests.clusters.cluster import Cluster
 
 
 @pytest.mark.parametrize("kinds", ["pp", "po", "op"])
-def test_a_new_member_finds_one_whose_peer_url_was_updated(kinds: str, tmp_path: Path) -> None:
-    """The first entry of the log has an address where nobody listens any more, or never did."""
+def test_new_member_joins_member_whose_peer_url_was_updated(kinds: str, tmp_path: Path) -> None:
+    """The first entry of the Raft log contains an address on which nothing listens."""
     cluster = Cluster(kinds[0], tmp_path)
     first = cluster.members["a"]
     once = "http://127.0.0.1:1"

@@ -1,4 +1,4 @@
-"""What the last of three members answers: each call in its own words, and what needs nobody else as ever."""
+"""The responses of a member without quorum: an error specific to each request, or a normal local response."""
 
 from __future__ import annotations
 
@@ -54,7 +54,7 @@ SERVING = health_pb2.HealthCheckResponse(status=health_pb2.HealthCheckResponse.S
 
 
 @pytest.mark.parametrize("kinds", ["ooo", "ppp"])
-def test_a_member_without_quorum(kinds: str, tmp_path: Path) -> None:
+def test_member_without_quorum_fails_requests_with_etcd_errors(kinds: str, tmp_path: Path) -> None:
     with Cluster(kinds, tmp_path) as cluster, ThreadPoolExecutor(20) as pool:
         last = next(name for name in cluster.members if name != cluster.leader())
         endpoint = cluster.members[last].endpoint

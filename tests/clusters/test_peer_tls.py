@@ -1,4 +1,4 @@
-"""Members that speak TLS with each other: the two-member example of etcd's documentation with https peer URLs."""
+"""TLS between members, using the two-member example from etcd's documentation with HTTPS peer URLs."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ def works(cluster: Cluster) -> None:
 
 @pytest.mark.all
 @pytest.mark.parametrize("kinds", KINDS)
-def test_certificates_of_their_own_making(kinds: str, tmp_path: Path) -> None:
+def test_cluster_works_with_peer_auto_tls(kinds: str, tmp_path: Path) -> None:
     with Cluster(kinds, tmp_path, ["--peer-auto-tls"], scheme="https") as cluster:
         works(cluster)
 
@@ -42,7 +42,7 @@ def certified(authority: Authority) -> list[str]:
 
 
 @pytest.mark.parametrize("kinds", KINDS)
-def test_certificates_of_an_authority(kinds: str, tmp_path: Path) -> None:
+def test_cluster_works_with_ca_signed_peer_certificates(kinds: str, tmp_path: Path) -> None:
     flags = certified(Authority(tmp_path / "ca"))
     with Cluster(kinds, tmp_path, flags, scheme="https") as cluster:
         works(cluster)
@@ -50,8 +50,8 @@ def test_certificates_of_an_authority(kinds: str, tmp_path: Path) -> None:
         assert cluster.ask("c", "get", "key", "--print-value-only") == "b b"
 
 
-def test_a_stranger_is_not_let_in(tmp_path: Path) -> None:
-    """A member whose certificate another authority has signed joins no election; the others go on without it."""
+def test_member_signed_by_untrusted_ca_cannot_join(tmp_path: Path) -> None:
+    """That member takes part in no election, and the other members continue without it."""
     flags = certified(Authority(tmp_path / "ca"))
     with Cluster("ppp", tmp_path, flags, scheme="https") as cluster:
         cluster.ask("a", "put", "key", "first")

@@ -1,4 +1,4 @@
-"""Elections without --pre-vote: a member that hears nobody goes to the next term each time."""
+"""Elections without --pre-vote: an isolated member increments its term at each election."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ def term(data_dir: Path) -> int:
 
 
 @pytest.mark.parametrize("kind", ["o", "p"])
-def test_without_it_each_election_is_a_term(kind: str, tmp_path: Path) -> None:
+def test_isolated_member_increments_term_without_pre_vote(kind: str, tmp_path: Path) -> None:
     cluster = Cluster(kind * 3, tmp_path, FLAGS)
     alone = cluster.members["a"]
     alone.launch()

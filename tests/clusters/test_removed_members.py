@@ -1,4 +1,4 @@
-"""Members that were removed long ago, and that a database of official etcd lists again."""
+"""Members that were removed long ago but are listed again in a database of upstream etcd."""
 
 from __future__ import annotations
 
@@ -19,8 +19,8 @@ def names(cluster: Cluster, asked: str) -> list[str]:
 
 
 @pytest.mark.all  # with an earlier release
-def test_they_do_not_vote_on_a_directory_of_3_5(tmp_path: Path) -> None:
-    """A vote more, and this member could not even elect itself."""
+def test_stale_member_in_etcd_3_5_directory_is_not_a_voter(tmp_path: Path) -> None:
+    """With an extra voter, the remaining member could not elect itself."""
     with Cluster("5", tmp_path) as cluster:
         cluster.ask("a", "put", "key", "value")
         member = cluster.members["a"]
@@ -35,8 +35,8 @@ def test_they_do_not_vote_on_a_directory_of_3_5(tmp_path: Path) -> None:
 
 
 @pytest.mark.all  # with an earlier release
-def test_they_do_not_come_with_the_state_of_a_leader(tmp_path: Path) -> None:
-    """3.6 lists them and does not count them; a member that joined would, once it starts again."""
+def test_stale_member_in_leader_snapshot_is_dropped(tmp_path: Path) -> None:
+    """etcd 3.6 lists such members but does not count them. A new member would count them after a restart."""
     with Cluster("6", tmp_path, ["--strict-reconfig-check=false", "--snapshot-count=5"]) as cluster:
         cluster.put_all("a", (("key", str(number)) for number in range(50)))  # its log begins anew at the next start
         cluster.members["a"].stop()

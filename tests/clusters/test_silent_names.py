@@ -1,4 +1,4 @@
-"""Members that know each other by names, when the name server stops answering."""
+"""Members that address each other by host name, while the DNS server is unresponsive."""
 
 from __future__ import annotations
 
@@ -15,8 +15,8 @@ SECONDS = 5
 
 @pytest.mark.all
 @pytest.mark.skipif(not can_redirect(), reason="only root may give a program another /etc/resolv.conf")
-def test_a_lease_lives_that_is_renewed_at_a_follower(tmp_path: Path) -> None:
-    """The follower passes it on to the leader, with whom it is connected."""
+def test_lease_renewal_through_follower_works_during_dns_outage(tmp_path: Path) -> None:
+    """The follower forwards the renewal to the leader, to which it is already connected."""
     cluster = Cluster("ppp", tmp_path, ["--discovery-srv=cluster.test", "--initial-cluster="])
     services = {"_etcd-server": [(name, member.peer_port) for name, member in cluster.members.items()]}
     with DnsServer("cluster.test", services) as names:

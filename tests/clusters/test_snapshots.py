@@ -1,4 +1,4 @@
-"""A member that missed more than the others' logs still hold gets the whole state, and goes on."""
+"""A member that needs entries which the other members have discarded catches up from a snapshot."""
 
 from __future__ import annotations
 
@@ -67,8 +67,8 @@ def received(member: Server) -> str:
 @pytest.mark.parametrize(
     ("kinds", "slow", "form"), [("ppp", "c", r"rocks\.incoming\..*"), ("oop", "c", r".*\.snap\.db"), ("ppo", "c", "")]
 )
-def test_a_member_far_behind_gets_the_state(kinds: str, slow: str, form: str, tmp_path: Path) -> None:
-    """Members of ours send each other tables, and a database to official ones."""
+def test_lagging_member_catches_up_from_snapshot(kinds: str, slow: str, form: str, tmp_path: Path) -> None:
+    """pyetcd sends RocksDB tables to pyetcd members, and a bbolt database to etcd members."""
     with Cluster(kinds, tmp_path, (*SHORT_LOG, "--snapshot-count=100")) as cluster:
         if cluster.leader() == slow:
             cluster.move_leader("a")
@@ -94,8 +94,8 @@ def test_a_member_far_behind_gets_the_state(kinds: str, slow: str, form: str, tm
 
 
 @pytest.mark.all
-def test_watchers_live_on_in_the_received_state(tmp_path: Path) -> None:
-    """The member stands still for a while, and its clients stay connected."""
+def test_watchers_miss_no_events_when_member_installs_snapshot(tmp_path: Path) -> None:
+    """The member is paused for a while, and its clients stay connected."""
     with Cluster("ppp", tmp_path, SHORT_LOG) as cluster:
         if cluster.leader() == "c":
             cluster.move_leader("a")

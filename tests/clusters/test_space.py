@@ -1,4 +1,4 @@
-"""One member is full: it says so for itself, and all refuse to write until the alarm is taken back at any of them."""
+"""A member that exceeds its quota raises an alarm. All members reject writes until the alarm is disarmed."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ LARGE = "x" * 100_000
 
 
 @pytest.mark.parametrize("kinds", ["ooo", "ppp"])
-def test_the_quota_of_one_member_binds_all(kinds: str, tmp_path: Path) -> None:
+def test_quota_exceeded_on_one_member_blocks_writes_on_all(kinds: str, tmp_path: Path) -> None:
     cluster = Cluster(kinds, tmp_path)
     small = cluster.members["b"]
     small.flags = (*small.flags, "--quota-backend-bytes=1000000")

@@ -1,4 +1,4 @@
-"""Leaders change on purpose, by a call or by a signal, and no write is refused for it."""
+"""No write fails during a leadership transfer, whether a request or a signal triggers it."""
 
 from __future__ import annotations
 
@@ -60,7 +60,7 @@ def go_on(writers: list[Writer]) -> None:
 
 
 @pytest.mark.all
-def test_no_write_is_refused_while_leadership_moves(tmp_path: Path) -> None:
+def test_no_write_fails_during_leadership_transfer(tmp_path: Path) -> None:
     with Cluster("ppp", tmp_path) as cluster, writing(cluster, list(cluster.members)) as writers:
         for name in "abcab":
             go_on(writers)
@@ -69,7 +69,7 @@ def test_no_write_is_refused_while_leadership_moves(tmp_path: Path) -> None:
         go_on(writers)
 
 
-def test_the_others_write_on_while_the_leader_stops(tmp_path: Path) -> None:
+def test_no_write_to_followers_fails_while_the_leader_stops(tmp_path: Path) -> None:
     with Cluster("ppp", tmp_path) as cluster:
         leader = cluster.leader()
         rest = [name for name in cluster.members if name != leader]

@@ -1,4 +1,4 @@
-"""Three members: every one takes every call, and the death of one loses nothing."""
+"""In a three-member cluster, every member serves every request, and the crash of one member loses no data."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ LIMIT = 1 << 20  # bytes
 
 
 @pytest.mark.parametrize("kinds", ["ppp", "oop", "opp"])
-def test_every_member_takes_writes_and_reads(kinds: str, tmp_path: Path) -> None:
+def test_every_member_serves_writes_and_reads(kinds: str, tmp_path: Path) -> None:
     with Cluster(kinds, tmp_path) as cluster:
         for number, name in enumerate(cluster.members):
             cluster.ask(name, "put", "key", str(number))
@@ -25,7 +25,7 @@ def test_every_member_takes_writes_and_reads(kinds: str, tmp_path: Path) -> None
 
 
 @pytest.mark.parametrize("kinds", ["ppp", "oop"])
-def test_any_member_may_lead(kinds: str, tmp_path: Path) -> None:
+def test_leadership_can_be_transferred_to_any_member(kinds: str, tmp_path: Path) -> None:
     with Cluster(kinds, tmp_path) as cluster:
         for name in cluster.members:
             cluster.move_leader(name)
@@ -35,7 +35,7 @@ def test_any_member_may_lead(kinds: str, tmp_path: Path) -> None:
         assert eventually(cluster.in_step)
 
 
-def test_the_death_of_the_leader_loses_nothing(tmp_path: Path) -> None:
+def test_leader_crash_loses_no_writes(tmp_path: Path) -> None:
     with Cluster("ppp", tmp_path) as cluster:
         for _ in range(2):
             leader = cluster.leader()
@@ -51,8 +51,8 @@ def test_the_death_of_the_leader_loses_nothing(tmp_path: Path) -> None:
             assert eventually(cluster.in_step)
 
 
-def test_another_leads_long_before_an_election_timeout_when_the_process_ends(tmp_path: Path) -> None:
-    """The machine says so, in refusing connections; of one that is frozen nothing is heard."""
+def test_leader_crash_triggers_election_before_election_timeout(tmp_path: Path) -> None:
+    """Refused connections reveal the crash. A paused leader gives no such signal."""
     with Cluster("ppp", tmp_path, ["--election-timeout=40000", "--heartbeat-interval=1000"]) as cluster:
         leader = cluster.leader()
         rest = [name for name in cluster.members if name != leader]
@@ -62,7 +62,7 @@ def test_another_leads_long_before_an_election_timeout_when_the_process_ends(tmp
         assert cluster.status(rest[0])["raftTerm"] == term + 1
 
 
-def test_all_may_stop_and_come_back(tmp_path: Path) -> None:
+def test_data_survives_restart_of_all_members(tmp_path: Path) -> None:
     with Cluster("ppp", tmp_path) as cluster:
         cluster.ask("a", "put", "key", "value")
         for member in cluster.members.values():
@@ -73,8 +73,8 @@ def test_all_may_stop_and_come_back(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("kinds", ["ppp", "oop"])
-def test_a_leader_that_is_stopped_hands_over(kinds: str, tmp_path: Path) -> None:
-    """Nobody has to wait for an election, nor for connections that other members keep."""
+def test_leader_transfers_leadership_on_sigterm(kinds: str, tmp_path: Path) -> None:
+    """The shutdown waits neither for an election nor for connections that other members keep open."""
     with Cluster(kinds, tmp_path) as cluster:
         if cluster.leader() != "c":
             cluster.move_leader("c")
@@ -92,8 +92,8 @@ def test_a_leader_that_is_stopped_hands_over(kinds: str, tmp_path: Path) -> None
         assert terms() == before
 
 
-def test_a_leader_that_can_write_no_more_leaves_it_to_the_others(tmp_path: Path) -> None:
-    """What was acknowledged is with them, and it comes back when there is room."""
+def test_leader_exits_on_wal_write_error_and_cluster_continues(tmp_path: Path) -> None:
+    """The other members have all acknowledged writes, and the old leader rejoins when it can write again."""
     with Cluster("ppp", tmp_path) as cluster:
         leader = cluster.leader()
         member = cluster.members[leader]

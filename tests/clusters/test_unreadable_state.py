@@ -1,4 +1,4 @@
-"""A leader whose disk fails while it sends its state: the member that needs it is sent the next one."""
+"""If the leader's disk fails while it sends a snapshot, the leader sends another snapshot."""
 
 from __future__ import annotations
 
@@ -32,8 +32,8 @@ sys.exit(main())
 
 
 @pytest.mark.parametrize("new", ["p", "o"])
-def test_raft_is_told_that_a_state_was_not_sent(new: str, tmp_path: Path) -> None:
-    """Otherwise it would wait for the end of that for ever, and the new member with it."""
+def test_snapshot_is_sent_again_after_read_error(new: str, tmp_path: Path) -> None:
+    """Raft must be told about the failure. Otherwise Raft and the new member would wait forever."""
     cluster = Cluster("p", tmp_path)
     program = tmp_path / "fails_once.py"
     program.write_text(FAILS_ONCE)

@@ -13,11 +13,11 @@ from tests.upgrades import rolling
 
 
 @pytest.mark.all
-def test_members_are_replaced_one_after_the_other_under_load(tmp_path: Path) -> None:
+def test_rolling_upgrade_succeeds_under_load(tmp_path: Path) -> None:
     with Cluster("ppp", tmp_path) as cluster:
         assert rolling.roll(cluster, "to the same", our_command(), seconds=0.5)
 
 
-def test_the_documentation_has_the_commands_that_are_run() -> None:
+def test_upgrade_guide_shows_the_tested_commands() -> None:
     (commands,) = blocks("guides/upgrades.md", "sh", "Rolling upgrade")
     assert commands.splitlines() == [f"etcdctl {command}" for command in (rolling.HEALTH, rolling.SNAPSHOT)]

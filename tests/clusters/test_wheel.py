@@ -1,4 +1,4 @@
-"""What users install: one wheel for every Python, with which three members serve, and tests have an etcd."""
+"""The installed wheel runs a three-member cluster and the pytest fixtures on every supported Python version."""
 
 from __future__ import annotations
 
@@ -49,7 +49,9 @@ def _version_of(python: str) -> str:
     return subprocess.run([python, "-c", script], capture_output=True, text=True).stdout.strip()
 
 
-def test_three_members(python: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_installed_wheel_runs_three_member_cluster(
+    python: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
     monkeypatch.setenv("PYETCD_UNDER_TEST", str(python.with_name("pyetcd")))
     with Cluster("ppp", tmp_path) as cluster:
         cluster.ask("a", "put", "key", "value")
@@ -57,8 +59,8 @@ def test_three_members(python: Path, tmp_path: Path, monkeypatch: pytest.MonkeyP
         assert eventually(cluster.in_step)
 
 
-def test_every_recipe_for_tests(python: Path, tmp_path: Path) -> None:
-    """Every Python block of the page is a file of tests that pass."""
+def test_testing_guide_examples_pass_with_installed_wheel(python: Path, tmp_path: Path) -> None:
+    """Each Python block of the guide runs as a test file."""
     blocks = pages.blocks(PAGE, "python")
     for number, block in enumerate(blocks):
         (tmp_path / f"test_block_{number}.py").write_text(block)
