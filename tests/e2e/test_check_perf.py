@@ -1,4 +1,4 @@
-"""`etcdctl check perf`: a minute of 150 writes a second; in a file of its own so that it runs beside the others."""
+"""`etcdctl check perf` sends 150 writes per second for a minute. It has its own file so that it runs in parallel."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from tests.servers import Server, etcdctl
 
 @pytest.mark.all
 def test_check_perf_runs_without_errors(ours: Server) -> None:
-    """Every judgement line comes, and no write failed; whether the latencies pass depends on the machine."""
+    """Every result line is printed and no write fails. Whether the latencies pass depends on the machine."""
     need("etcdctl")
     done = etcdctl(ours.endpoint, "check", "perf", timeout=180)
     assert all(judged in done.stdout for judged in (b"Throughput", b"Slowest request", b"Stddev")), done

@@ -1,7 +1,7 @@
-"""kill -9 at random moments under load, and a damaged log: what was acknowledged is there, nothing is half there.
+"""After kill -9 under load or a corrupt WAL, every acknowledged write exists and no transaction is partly applied.
 
-Writers keep their own record: each transaction puts the same counter under two keys, so a torn transaction would show
-as two different values; the acknowledged revision of each is remembered and looked up again after the restart.
+Each transaction writes the same counter to two keys, so a torn transaction would leave two different values. The
+writers record each acknowledged revision, and the test reads it again after the restart.
 """
 
 from __future__ import annotations
@@ -157,7 +157,7 @@ def end_of_records(data: bytes) -> int:
     return len(data.rstrip(b"\0"))
 
 
-def test_a_torn_tail_is_repaired(written: Server) -> None:
+def test_torn_wal_tail_is_repaired(written: Server) -> None:
     path = segment(written)
     data = path.read_bytes()
     end = end_of_records(data)
@@ -169,7 +169,7 @@ def test_a_torn_tail_is_repaired(written: Server) -> None:
     written.stop()
 
 
-def test_a_corrupt_record_in_the_middle_is_refused_with_file_and_offset(written: Server) -> None:
+def test_corrupt_wal_record_fails_startup_with_file_and_offset(written: Server) -> None:
     path = segment(written)
     data = bytearray(path.read_bytes())
     data[data.index(b"k/b", end_of_records(bytes(data)) // 2)] ^= 0x55  # not in padding, which nothing covers
@@ -178,7 +178,7 @@ def test_a_corrupt_record_in_the_middle_is_refused_with_file_and_offset(written:
         written.start()
 
 
-def test_a_second_server_on_the_same_directory_says_so_and_exits(tmp_path: Path) -> None:
+def test_second_server_on_same_data_directory_exits_with_error(tmp_path: Path) -> None:
     first = Server(our_command(), tmp_path)
     first.start()
     second = Server(our_command(), tmp_path)
@@ -188,8 +188,8 @@ def test_a_second_server_on_the_same_directory_says_so_and_exits(tmp_path: Path)
     first.stop()
 
 
-def test_a_second_server_on_the_same_log_leaves_it_alone(tmp_path: Path) -> None:
-    """Another data directory, but the same --wal-dir, while the newest record looks torn: it is being written."""
+def test_second_server_on_same_wal_directory_does_not_modify_it(tmp_path: Path) -> None:
+    """The servers share only --wal-dir. The newest record looks torn, as it does while it is being written."""
     log = f"--wal-dir={tmp_path / 'wal'}"
     first = Server(our_command(), tmp_path / "1", (log,))
     first.start()
@@ -215,7 +215,7 @@ def test_a_second_server_on_the_same_log_leaves_it_alone(tmp_path: Path) -> None
     first.stop()
 
 
-def test_a_clean_restart_replays_nothing_and_costs_one_term(tmp_path: Path) -> None:
+def test_clean_restart_replays_nothing_and_advances_term_by_one(tmp_path: Path) -> None:
     server = Server(our_command(), tmp_path)
     for term in (2, 3, 4):
         server.start()
@@ -226,8 +226,8 @@ def test_a_clean_restart_replays_nothing_and_costs_one_term(tmp_path: Path) -> N
         assert server.stop() == -15
 
 
-def test_a_start_that_was_cut_short_is_begun_again(tmp_path: Path) -> None:
-    """Killed while it makes its directory, at many moments: the next start works and has the same identity."""
+def test_interrupted_first_start_succeeds_on_retry(tmp_path: Path) -> None:
+    """The server is killed at various points while it creates its directory. The next start has the same identity."""
     for delay in (0.05, 0.15, 0.25, 0.3, 0.35, 0.4, 0.5):
         server = Server(our_command(), tmp_path / str(delay))
         server.launch()
@@ -242,7 +242,7 @@ def test_a_start_that_was_cut_short_is_begun_again(tmp_path: Path) -> None:
         server.stop()
 
 
-def test_a_state_without_its_log_is_refused(tmp_path: Path) -> None:
+def test_database_without_wal_fails_startup(tmp_path: Path) -> None:
     server = Server(our_command(), tmp_path)
     server.start()
     server.stop()

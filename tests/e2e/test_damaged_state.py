@@ -1,4 +1,4 @@
-"""A table that goes bad under a running server: whoever needs it hears so, everybody else is served."""
+"""When a RocksDB table is corrupted in a running server, only the requests that read that table fail."""
 
 from __future__ import annotations
 
@@ -79,7 +79,7 @@ def channel(server: Server) -> Iterator[grpc.Channel]:
         yield channel
 
 
-def test_what_needs_the_table_is_refused(channel: grpc.Channel) -> None:
+def test_requests_that_read_corrupt_table_fail(channel: grpc.Channel) -> None:
     old = rpc.RangeRequest(key=b"k", revision=3)
     refused(channel, KV + "Range", old)
     refused(channel, MAINTENANCE + "HashKV", rpc.HashKVRequest())
@@ -89,7 +89,7 @@ def test_what_needs_the_table_is_refused(channel: grpc.Channel) -> None:
     assert error.value.details() == DAMAGED
 
 
-def test_a_transaction_that_reads_it_changes_nothing(channel: grpc.Channel) -> None:
+def test_transaction_that_reads_corrupt_table_changes_nothing(channel: grpc.Channel) -> None:
     put = rpc.RequestOp(request_put=rpc.PutRequest(key=b"never", value=b"v"))
     old = rpc.RequestOp(request_range=rpc.RangeRequest(key=b"k", revision=3))
     refused(channel, KV + "Txn", rpc.TxnRequest(success=[put, old]))
@@ -97,7 +97,7 @@ def test_a_transaction_that_reads_it_changes_nothing(channel: grpc.Channel) -> N
     assert (found.count, found.header.revision) == (0, KEYS + 1)
 
 
-def test_a_watch_of_the_past_is_ended_with_the_reason_and_one_of_the_present_is_not(channel: grpc.Channel) -> None:
+def test_corrupt_table_cancels_historical_watch_but_not_current_watch(channel: grpc.Channel) -> None:
     past = rpc.WatchRequest(create_request=rpc.WatchCreateRequest(key=b"k", start_revision=2, watch_id=7))
     present = rpc.WatchRequest(create_request=rpc.WatchCreateRequest(key=b"other", watch_id=8))
     requests = iter([past.SerializeToString(), present.SerializeToString()])
@@ -112,13 +112,13 @@ def test_a_watch_of_the_past_is_ended_with_the_reason_and_one_of_the_present_is_
     answers.cancel()
 
 
-def test_newest_values_and_writes_go_on(channel: grpc.Channel) -> None:
+def test_current_reads_and_writes_succeed_despite_corrupt_table(channel: grpc.Channel) -> None:
     found = rpc.RangeResponse.FromString(call(channel, KV + "Range", rpc.RangeRequest(key=b"k")))
     assert found.kvs[0].value == bytes((KEYS - 1,)) * VALUE
     call(channel, KV + "Put", rpc.PutRequest(key=b"new", value=b"v"))
 
 
-def test_a_compaction_is_logical_only(channel: grpc.Channel) -> None:
+def test_only_physical_compaction_fails_on_corrupt_table(channel: grpc.Channel) -> None:
     call(channel, KV + "Compact", rpc.CompactionRequest(revision=KEYS - 1))
     refused(channel, KV + "Compact", rpc.CompactionRequest(revision=KEYS, physical=True))
     with pytest.raises(grpc.RpcError, match="required revision has been compacted"):
@@ -126,7 +126,7 @@ def test_a_compaction_is_logical_only(channel: grpc.Channel) -> None:
     call(channel, KV + "Put", rpc.PutRequest(key=b"new", value=b"w"))
 
 
-def test_it_ends_when_told_and_does_not_start_again(server: Server) -> None:
+def test_server_with_corrupt_table_stops_and_fails_to_restart(server: Server) -> None:
     server.stop()
     text = server.log.read_text()
     assert "the state on disk is damaged; restore this member from a snapshot" in text and ".sst offset" in text

@@ -1,4 +1,4 @@
-"""What operators switch on to look inside, on one server: profiles, Go's header log, defragmentation at the start."""
+"""Debugging options on a single server: profiles, Go's HTTP/2 header log and defragmentation at startup."""
 
 from __future__ import annotations
 
@@ -36,23 +36,23 @@ def get(server: Server, path: str) -> tuple[int, str]:
         return error.code, error.read().decode()
 
 
-def test_index_names_every_profile(server: Server) -> None:
+def test_pprof_index_lists_every_profile(server: Server) -> None:
     status, page = get(server, "")
     assert status == 200 and all(f"<a href='{name}'>" in page for name in ("cmdline", "goroutine", "profile"))
 
 
-def test_command_line_and_threads(server: Server) -> None:
+def test_pprof_shows_command_line_and_threads(server: Server) -> None:
     assert get(server, "cmdline")[1].split("\0")[1:] == server.arguments()[len(server.command) :]
     assert "MainThread" in get(server, "goroutine")[1]
 
 
-def test_profile_of_the_event_loop(server: Server) -> None:
+def test_pprof_profile_returns_event_loop_statistics(server: Server) -> None:
     status, text = get(server, "profile?seconds=0.5")
     assert status == 200 and "function calls" in text
 
 
-def test_one_profile_at_a_time() -> None:
-    """The second hears what Go says; when the first has ended there may be another."""
+def test_concurrent_cpu_profile_is_rejected() -> None:
+    """The second request gets Go's error message. A new profile can start after the first has finished."""
     answers: list[Response] = []
     ends: list[tuple[float, Callable[[], object]]] = []
     profiler = Profiler(lambda seconds, end: ends.append((seconds, end)))
@@ -67,7 +67,7 @@ def test_one_profile_at_a_time() -> None:
     assert [a.code for a in answers] == [500, 200, 200] and [seconds for seconds, _ in ends] == [7.0, 30.0]
 
 
-def test_profiles_are_off_unless_asked_for(tmp_path: Path) -> None:
+def test_pprof_is_disabled_by_default(tmp_path: Path) -> None:
     plain = Server(our_command(), tmp_path)
     plain.start()
     try:
@@ -76,14 +76,14 @@ def test_profiles_are_off_unless_asked_for(tmp_path: Path) -> None:
         plain.stop()
 
 
-def test_header_log_has_gos_form(server: Server) -> None:
+def test_http2_header_log_matches_go_format(server: Server) -> None:
     need("etcdctl")
     assert etcdctl(server.endpoint, "get", "a").returncode == 0
     line = f'http2: decoded hpack field header field ":authority" = "{server.endpoint}"\n'
     assert line in server.log.read_text()
 
 
-def test_defragmentation_is_skipped_with_official_fields(server: Server, tmp_path: Path) -> None:
+def test_skipped_bootstrap_defrag_logs_same_fields_as_etcd(server: Server, tmp_path: Path) -> None:
     official = Server([str(need("etcd"))], tmp_path, ["--bootstrap-defrag-threshold-megabytes=1000"])
     official.start()
     official.stop()
@@ -99,8 +99,8 @@ def skipped(server: Server) -> dict[str, object]:
     return found
 
 
-def test_start_on_a_store_whose_compaction_is_not_finished(tmp_path: Path) -> None:
-    """As a restore with --mark-compacted leaves it."""
+def test_server_starts_on_database_with_unfinished_compaction(tmp_path: Path) -> None:
+    """A restore with --mark-compacted leaves the database in this state."""
     first = Server(our_command(), tmp_path / "first")
     first.start()
     snapshot, restored = tmp_path / "snapshot", Server(our_command(), tmp_path / "second")

@@ -1,6 +1,6 @@
-"""Unmodified etcdctl 3.7.1 against official etcd and against pyetcd: the same calls, the same output.
+"""Unmodified etcdctl 3.7.1 prints the same output for upstream etcd and for pyetcd.
 
-The calls of a section run in lockstep on both servers, so revisions, raft indexes and ids are compared as they are.
+Each command runs on both servers in the same order, so revisions, Raft indexes and IDs are compared directly.
 """
 
 from __future__ import annotations
@@ -36,7 +36,7 @@ def revision_of(pair: Pair) -> int:
 FORMATS = ("simple", "json", "fields", "protobuf")
 
 
-def test_put_and_get_in_every_format(pair: Pair) -> None:
+def test_put_and_get_match_etcd_in_every_format(pair: Pair) -> None:
     assert pair.same("put", "foo", "bar") == "OK\n"
     pair.same("put", "foo", "bar2", "--prev-kv", "-w", "json")
     pair.same("put", "foo1", "one")
@@ -49,7 +49,7 @@ def test_put_and_get_in_every_format(pair: Pair) -> None:
     pair.same("get", "foo", "--prefix", "-w", "table", status=4)
 
 
-def test_get_options(pair: Pair) -> None:
+def test_get_options_match_etcd(pair: Pair) -> None:
     for key in ("opt/a", "opt/b", "opt/c", "opt/d"):
         pair.same("put", key, key.upper())
     pair.same("put", "opt/a", "again")
@@ -74,14 +74,14 @@ def test_get_options(pair: Pair) -> None:
     pair.same("get", "foo", "--rev=4000", status=1)
 
 
-def test_put_errors(pair: Pair) -> None:
+def test_put_errors_match_etcd(pair: Pair) -> None:
     pair.same("put", "new", "--ignore-value", "--lease=1234", status=1)
     pair.same("put", "new", "value", "--lease=1234", status=1)
     pair.same("put", "never-there", "value", "--ignore-lease", status=1)
     pair.same("put", "", "value", status=1)
 
 
-def test_del(pair: Pair) -> None:
+def test_del_matches_etcd(pair: Pair) -> None:
     for key in ("del/a", "del/b", "del/c"):
         pair.same("put", key, "x")
     assert pair.same("del", "del/a") == "1\n"
@@ -91,7 +91,7 @@ def test_del(pair: Pair) -> None:
     pair.same("del", "del/d", "--prev-kv")
 
 
-def test_txn_interactive(pair: Pair) -> None:
+def test_interactive_txn_matches_etcd(pair: Pair) -> None:
     pair.same("put", "txn/a", "1")
     script = 'value("txn/a") = "1"\nversion("txn/b") = "0"\n\nput txn/b "made here"\nget txn/a\n\nput txn/c no\n\n'
     pair.same("txn", "-i", stdin=script)
@@ -119,7 +119,7 @@ def watched(pair: Pair, lines: int, *arguments: str, then: list[str] | None = No
     return expected
 
 
-def test_watch_with_history(new_pair: Pair) -> None:
+def test_watch_with_history_matches_etcd(new_pair: Pair) -> None:
     """The watch starts at revision 1, so this test needs servers that no other test has compacted."""
     pair = new_pair
     pair.same("put", "hist/a", "1")
@@ -147,13 +147,13 @@ def test_watch_of_a_compacted_revision_is_cancelled(pair: Pair) -> None:
     pair.same("get", "compacted", f"--rev={revision + 1}", "-w", "json")
 
 
-def test_member_list(pair: Pair) -> None:
+def test_member_list_matches_etcd(pair: Pair) -> None:
     for form in ("simple", "table", "json", "fields", "protobuf"):
         pair.same("member", "list", "-w", form)
     pair.same("member", "list", "--hex", "-w", "json")
 
 
-def test_endpoint(new_pair: Pair) -> None:
+def test_endpoint_status_and_health_match_etcd(new_pair: Pair) -> None:
     """A contended lock leaves a varying number of log entries, so this test needs new servers."""
     pair = new_pair
     pair.same("put", "key", "value")
@@ -163,7 +163,7 @@ def test_endpoint(new_pair: Pair) -> None:
     pair.same("endpoint", "health", "-w", "json")
 
 
-def test_hash_of_history(new_pair: Pair) -> None:
+def test_endpoint_hashkv_matches_etcd(new_pair: Pair) -> None:
     """Lease IDs are random and are hashed with their keys, so this test needs new servers."""
     pair = new_pair
     pair.same("put", "deleted", "1")
@@ -175,7 +175,7 @@ def test_hash_of_history(new_pair: Pair) -> None:
     pair.same("endpoint", "hashkv", f"--rev={revision_of(pair) - 1}", "-w", "json")
 
 
-def test_lease_life(pair: Pair) -> None:
+def test_lease_commands_match_etcd(pair: Pair) -> None:
     pair.grant("one", 300)
     pair.grant("two", 1000)
     pair.same("put", "leased/a", "x", "--lease={one}")
@@ -196,7 +196,7 @@ def test_lease_life(pair: Pair) -> None:
     pair.same("lease", "revoke", "{two}", "-w", "json")
 
 
-def test_lease_keep_alive_until_interrupted(pair: Pair) -> None:
+def test_continuous_lease_keep_alive_matches_etcd(pair: Pair) -> None:
     pair.grant("alive", 12)
 
     def keep(side: Side) -> list[str]:
@@ -219,7 +219,7 @@ def test_an_expired_lease_deletes_its_keys_in_one_revision(pair: Pair) -> None:
     pair.same("get", "short/", "--prefix", "-w", "json")
 
 
-def test_lock(pair: Pair) -> None:
+def test_lock_matches_etcd(pair: Pair) -> None:
     pair.same("lock", "mylock", "echo", "held")
     assert "mylock/LEASE" in pair.same("lock", "mylock", "printenv", "ETCD_LOCK_KEY")
 
@@ -236,7 +236,7 @@ def test_lock(pair: Pair) -> None:
     assert expected[0] == expected[1] == ["contended/LEASE\n"]
 
 
-def test_elect(pair: Pair) -> None:
+def test_elect_matches_etcd(pair: Pair) -> None:
     def campaign(side: Side) -> tuple[list[str], list[str], int]:
         with Background(side, "elect", "myelection", "proposal one") as leader:
             won = leader.wait_for(2)
@@ -250,7 +250,7 @@ def test_elect(pair: Pair) -> None:
     assert expected[0] == ["myelection/LEASE\n", "proposal one\n"]
 
 
-def test_maintenance(pair: Pair) -> None:
+def test_alarm_list_and_defrag_match_etcd(pair: Pair) -> None:
     pair.same("alarm", "list")
     pair.same("alarm", "list", "-w", "json")
     pair.same("defrag")

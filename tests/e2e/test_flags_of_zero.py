@@ -1,4 +1,4 @@
-"""0 where it means "no limit" or "the default": the server serves, as official etcd does."""
+"""Like upstream etcd, the server accepts 0 for flags where it means "no limit" or "the default"."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ ZERO = (
 
 
 @pytest.mark.parametrize("command", [OFFICIAL, our_command()], ids=["official", "ours"])
-def test_a_server_whose_limits_are_all_zero_serves(command: tuple[str, ...], tmp_path: Path) -> None:
+def test_server_serves_when_all_limits_are_zero(command: tuple[str, ...], tmp_path: Path) -> None:
     need("etcdctl"), need("etcd")
     with Server(command, tmp_path, [f"--{name}=0" for name in ZERO]) as server:
         assert etcdctl(server.endpoint, "put", "a", "b").stdout == b"OK\n"

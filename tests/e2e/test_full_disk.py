@@ -1,4 +1,4 @@
-"""A disk that takes no more: clients get an error, reads go on, and a restart has all that was acknowledged."""
+"""On a full disk, writes fail, reads continue, and every acknowledged write exists after a restart."""
 
 from __future__ import annotations
 
@@ -36,7 +36,7 @@ def health(server: Server, path: str) -> int:
         return refused.code
 
 
-def test_what_cannot_be_stored_is_refused_and_what_was_acknowledged_stays(tmp_path: Path) -> None:
+def test_full_disk_fails_new_writes_and_keeps_acknowledged_writes(tmp_path: Path) -> None:
     server = Server(our_command(), tmp_path)
     server.start()
     resource.prlimit(server.pid, resource.RLIMIT_FSIZE, (LIMIT, LIMIT))

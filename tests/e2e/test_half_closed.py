@@ -1,4 +1,4 @@
-"""Clients of the JSON gateway that end their side behind their request, as ``nc -N`` does, and go on listening."""
+"""JSON gateway clients that half-close the connection after their request, as ``nc -N`` does, and keep reading."""
 
 from __future__ import annotations
 
@@ -36,14 +36,14 @@ def ask(server: Server, *requests: bytes) -> list[bytes]:
 
 
 @pytest.mark.parametrize("count", [1, 3])
-def test_what_waits_for_the_log_is_answered(server: Server, count: int) -> None:
-    """Official etcd answers, too, mostly that it was cancelled."""
+def test_write_gets_response_after_half_close(server: Server, count: int) -> None:
+    """Upstream etcd also responds, but usually with a cancellation error."""
     answers = ask(server, *[request(*PUT)] * count)
     assert len(answers) == count and all(answer.startswith(b"200 OK") and b'"revision"' in answer for answer in answers)
 
 
-def test_who_may_wait_for_ever_waits_no_longer(server: Server) -> None:
-    """They may have gone away for good, which looks the same."""
+def test_lock_and_watch_are_canceled_after_half_close(server: Server) -> None:
+    """The server cannot distinguish a half-closed connection from a client that has disconnected."""
     hold = request("/v3/lock/lock", {"name": "bA=="})
     with socket.create_connection(("127.0.0.1", server.client_port)) as holder:
         holder.sendall(hold)

@@ -1,4 +1,4 @@
-"""HashKV after kill -9: what the next run answers, and the one after that, is what official etcd answers then."""
+"""After kill -9, HashKV returns the same results as upstream etcd in the next two runs."""
 
 from __future__ import annotations
 
@@ -86,7 +86,7 @@ def next_run(client: Client) -> list[Hashes]:
     return [found, client.hashes()]
 
 
-def test_hashes_after_kills(servers: list[Server]) -> None:
+def test_hashkv_matches_etcd_after_repeated_crashes(servers: list[Server]) -> None:
     for run in (first_run, next_run, next_run):
         official, ours = (run(Client(server)) for server in servers)
         assert ours == official

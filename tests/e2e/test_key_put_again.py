@@ -1,4 +1,4 @@
-"""A key that official etcd 3.7.1 loses, so that no recording can have it (docs/reference/differences.md#requests)."""
+"""etcd 3.7.1 loses this key, so no recorded case can cover it (docs/reference/differences.md#requests)."""
 
 from pathlib import Path
 
@@ -6,7 +6,7 @@ from tests.peers import need
 from tests.servers import Server, etcdctl, our_command
 
 
-def test_a_key_put_behind_an_open_ended_delete_survives_compaction_and_crash(tmp_path: Path) -> None:
+def test_key_put_after_open_ended_delete_survives_compaction_and_crash(tmp_path: Path) -> None:
     need("etcdctl")
     server = Server(our_command(), tmp_path)
 

@@ -1,4 +1,4 @@
-"""A request about very many keys holds nobody up: renewals and reads are answered while it is carried out."""
+"""A request for very many keys blocks no other client: renewals and reads are served while it runs."""
 
 from __future__ import annotations
 
@@ -58,8 +58,8 @@ def fill(client: Client, lease: int) -> None:
 
 
 @pytest.mark.all
-def test_a_lease_lives_on_while_another_is_revoked(ours: Server) -> None:
-    """Renewals are answered between the slices; the machine may be so slow that one try shows none."""
+def test_renewals_are_served_while_large_lease_is_revoked(ours: Server) -> None:
+    """Renewals are served between time slices. On a slow machine, a single attempt may observe none."""
     busy, quiet = Client(ours), Client(ours)
     quiet.call("Lease/LeaseGrant", rpc.LeaseGrantRequest(ID=ALIVE, TTL=600), rpc.LeaseGrantResponse)
     quiet.call("KV/Put", rpc.PutRequest(key=b"alive", lease=ALIVE), rpc.PutResponse)
@@ -85,8 +85,8 @@ def test_a_lease_lives_on_while_another_is_revoked(ours: Server) -> None:
     assert [kv.key for kv in found.kvs] == [b"alive"]
 
 
-def test_a_large_delete_is_one_revision_for_its_watcher(ours: Server) -> None:
-    """With what was there, in the answer and in the events."""
+def test_large_delete_reaches_watcher_as_one_revision(ours: Server) -> None:
+    """Both the response and the events contain the previous values."""
     client = Client(ours)
     fill(client, 200)
     watch = client.channel.stream_stream(
@@ -105,8 +105,8 @@ def test_a_large_delete_is_one_revision_for_its_watcher(ours: Server) -> None:
     assert {event.kv.mod_revision for event in response.events} == {answer.header.revision}
 
 
-def test_a_compaction_waits_for_no_read_that_was_given_up(ours: Server) -> None:
-    """It keeps what reads of the past still need; their clients went away at any moment in between."""
+def test_compaction_does_not_wait_for_canceled_reads(ours: Server) -> None:
+    """A compaction keeps the data that running reads need. Here the clients cancel those reads at various points."""
     client = Client(ours)
     fill(client, 300)
     everything = rpc.RangeRequest(key=b"\0", range_end=b"\0", sort_target=rpc.RangeRequest.VALUE, limit=KEYS)

@@ -1,7 +1,7 @@
-"""Official etcd and ours under the same traffic: the same families, help texts, labels, bounds, and the same counts.
+"""Under the same traffic, etcd and pyetcd export the same metric families, help texts, labels, buckets and counts.
 
-And the stock dashboard: every query of etcd's own Grafana dashboard and alerts that a single official member can
-answer finds its samples here, with the labels it asks for.
+Every query of etcd's Grafana dashboard and alerts that returns samples for a single etcd member must also return
+samples for pyetcd.
 """
 
 from __future__ import annotations
@@ -153,15 +153,15 @@ def pages(tmp_path_factory: pytest.TempPathFactory) -> Iterator[tuple[Page, Page
     yield found[0], found[1]
 
 
-def test_families_types_and_help_texts(pages: tuple[Page, Page]) -> None:
+def test_metric_families_types_and_help_texts_match_etcd(pages: tuple[Page, Page]) -> None:
     official, ours = ([line for line in page.comments if " go_" not in line] for page in pages)
     assert ours == official
     kinds = [[line for line in page.comments if line.startswith("# TYPE go_")] for page in pages]
     assert kinds[0] == kinds[1] and kinds[0]
 
 
-def test_samples_and_labels(pages: tuple[Page, Page]) -> None:
-    """Every series with its labels and bounds, but for the few whose labels are a version."""
+def test_metric_series_and_labels_match_etcd(pages: tuple[Page, Page]) -> None:
+    """Series whose labels contain a version are excluded."""
     official, ours = ({key for key in page.samples if not _of_version(key[0])} for page in pages)
     assert ours - official == set()
     assert official - ours == set()
@@ -171,7 +171,7 @@ def _of_version(name: str) -> bool:
     return name in ("go_info", "etcd_server_go_version", "etcd_server_feature_enabled")
 
 
-def test_counts(pages: tuple[Page, Page]) -> None:
+def test_metric_values_match_etcd(pages: tuple[Page, Page]) -> None:
     official, ours = (
         {key: value for key, value in page.samples.items() if not DIFFERENT_VALUES.match(key[0])} for page in pages
     )
@@ -179,7 +179,7 @@ def test_counts(pages: tuple[Page, Page]) -> None:
     assert len(official) > 500
 
 
-def test_the_stock_dashboard_has_data(pages: tuple[Page, Page]) -> None:
+def test_etcd_grafana_dashboard_queries_return_data(pages: tuple[Page, Page]) -> None:
     official, ours = pages
     for selector in DASHBOARD:
         assert official.select(selector), selector
@@ -217,7 +217,7 @@ def story_of_members(command: tuple[str, ...], folder: Path) -> Iterator[dict[An
         yield old_store(server)
 
 
-def test_what_official_etcd_counts_every_hundred_entries(tmp_path: Path) -> None:
+def test_metrics_sampled_every_hundred_entries_match_etcd(tmp_path: Path) -> None:
     official, ours = (
         list(story_of_members(command, tmp_path / name))
         for name, command in (("official", OFFICIAL), ("ours", our_command()))

@@ -1,6 +1,6 @@
-"""Official etcd and ours after the same calls, most of them refused: the same families of metrics, at every moment.
+"""After each of a series of mostly rejected requests, etcd and pyetcd export the same metric families.
 
-Many families are there only once something has happened.
+Many families appear only after the first relevant event.
 """
 
 from __future__ import annotations
@@ -138,7 +138,7 @@ def counts(client: Client, page: Page) -> dict[Any, str]:
     }
 
 
-def test_families_appear_as_with_official_etcd(clients: tuple[Client, Client]) -> None:
+def test_metric_families_appear_at_the_same_step_as_in_etcd(clients: tuple[Client, Client]) -> None:
     for step in STEPS:
         for client in clients:
             step(client)

@@ -1,4 +1,4 @@
-"""A server starts, keeps what it acknowledged and starts again where calls of Linux are missing."""
+"""The server starts, keeps acknowledged writes and restarts on systems that lack some Linux system calls."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from tests.servers import Server, etcdctl
 
 @pytest.mark.all
 @pytest.mark.parametrize("system", ["gvisor", "macos"])
-def test_a_server_without_the_calls_of_a_new_linux(system: str, tmp_path: Path) -> None:
+def test_server_works_without_recent_linux_system_calls(system: str, tmp_path: Path) -> None:
     need("etcdctl")
     with Server((sys.executable, "-m", "tests.e2e.without_linux", system), tmp_path) as server:
         assert etcdctl(server.endpoint, "put", "a", "b").stdout == b"OK\n"

@@ -1,4 +1,4 @@
-"""Official etcd's two proxies in front of official etcd and of ours: clients see the same through them."""
+"""Through either of etcd's two proxies, clients get the same responses from upstream etcd and from pyetcd."""
 
 from __future__ import annotations
 
@@ -40,7 +40,7 @@ def pair(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactor
         yield Pair(*(stack.enter_context(Proxy(request.param, each, folder / each.folder.name)) for each in servers))
 
 
-def test_keys_and_transactions(pair: Pair) -> None:
+def test_keys_and_transactions_through_proxy_match_etcd(pair: Pair) -> None:
     pair.same("put", "a", "1", "-w", "json")
     pair.same("get", "a", "-w", "json")
     pair.same("get", "", "--prefix", "--consistency=s", "-w", "json")
@@ -49,7 +49,7 @@ def test_keys_and_transactions(pair: Pair) -> None:
     pair.same("get", "a", "--rev=100000", status=1)
 
 
-def test_leases_and_locks(pair: Pair) -> None:
+def test_leases_and_locks_through_proxy_match_etcd(pair: Pair) -> None:
     pair.grant("session", 600)
     pair.same("put", "leased", "1", "--lease={session}")
     pair.same("lease", "keep-alive", "--once", "{session}")
@@ -59,8 +59,8 @@ def test_leases_and_locks(pair: Pair) -> None:
     assert pair.same("lock", "jobs", "echo", "held") == "held\n"
 
 
-def test_watches(pair: Pair) -> None:
-    """Two of one key, which the gRPC proxy makes one of once they have caught up."""
+def test_watches_through_proxy_match_etcd(pair: Pair) -> None:
+    """The gRPC proxy merges two watches of one key after they have caught up."""
     pair.same("put", "watched", "1")
 
     def watch(side: Side) -> list[list[str]]:
@@ -75,7 +75,7 @@ def test_watches(pair: Pair) -> None:
     pair.same("del", "watched")
 
 
-def test_maintenance(pair: Pair) -> None:
+def test_maintenance_commands_through_proxy_match_etcd(pair: Pair) -> None:
     pair.same("endpoint", "health")
     pair.same("endpoint", "status", "-w", "json")
     pair.same("alarm", "list")

@@ -1,4 +1,4 @@
-"""Log lines about requests, official etcd and ours side by side: everything is slow when a nanosecond is too long."""
+"""Request log lines of upstream etcd and pyetcd. A threshold of one nanosecond makes every request slow."""
 
 from __future__ import annotations
 
@@ -77,13 +77,13 @@ def stats(lines: Lines, level: str) -> Lines:
     return found
 
 
-def test_slow_calls(slow: tuple[Lines, Lines]) -> None:
+def test_slow_request_warnings_match_etcd(slow: tuple[Lines, Lines]) -> None:
     official, ours = (stats(lines, "warn") for lines in slow)
     assert len(official) >= 17
     assert ours == official
 
 
-def test_every_call_while_debugging(debugged: tuple[Lines, Lines]) -> None:
+def test_debug_request_log_lines_match_etcd(debugged: tuple[Lines, Lines]) -> None:
     official, ours = (stats(lines, "debug") for lines in debugged)
     assert len(official) >= 17
     assert ours == official
@@ -102,25 +102,25 @@ def applied(lines: Lines, text: str) -> list[tuple[Any, ...]]:
     return found
 
 
-def test_slow_entries_and_reads(slow: tuple[Lines, Lines]) -> None:
+def test_slow_apply_warnings_match_etcd(slow: tuple[Lines, Lines]) -> None:
     official, ours = (applied(lines, "apply request took too long") for lines in slow)
     own = [row for row in official if "cluster_" not in row[4]]
     assert len(own) >= 12
     assert [row for row in ours if "cluster_" not in row[4]] == own
 
 
-def test_failed_entries(slow: tuple[Lines, Lines]) -> None:
+def test_failed_apply_warnings_match_etcd(slow: tuple[Lines, Lines]) -> None:
     official, ours = (applied(lines, "failed to apply request") for lines in slow)
     assert len(official) == 1
     assert ours == official
 
 
-def test_no_value_and_no_password_is_shown(slow: tuple[Lines, Lines]) -> None:
+def test_request_logs_contain_no_values_or_passwords(slow: tuple[Lines, Lines]) -> None:
     _, ours = slow
     assert [line for line in ours if "secret" in json.dumps(line)] == []
 
 
-def test_a_normal_life_has_no_error_lines(slow: tuple[Lines, Lines], debugged: tuple[Lines, Lines]) -> None:
+def test_normal_run_logs_no_errors(slow: tuple[Lines, Lines], debugged: tuple[Lines, Lines]) -> None:
     for lines in (slow[1], debugged[1]):
         assert [line for line in lines if line["level"] not in ("debug", "info", "warn")] == []
         assert lines[-1]["msg"] == "closed etcd server"

@@ -1,6 +1,6 @@
-"""From official etcd to ours and back, by snapshots and by the data directory itself: nothing may change on the way.
+"""Data is unchanged after moving from upstream etcd to pyetcd and back, by snapshot or by data directory.
 
-PYETCD_ROUND_TRIP_KEYS says how many keys travel; `make round-trip` sends the 200,000 of the requirement.
+PYETCD_ROUND_TRIP_KEYS sets the number of keys. `make round-trip` uses the required 200,000 keys.
 """
 
 from __future__ import annotations
@@ -61,7 +61,7 @@ def told_by(server: Server) -> dict[str, Any]:
 
 
 @pytest.mark.all
-def test_round_trip(tmp_path: Path, servers: list[Server]) -> None:
+def test_data_is_unchanged_after_round_trip_between_etcd_and_pyetcd(tmp_path: Path, servers: list[Server]) -> None:
     etcdutl = need("etcdutl")
     need("etcd")
     official = on(servers, OFFICIAL, tmp_path / "official")

@@ -1,4 +1,4 @@
-"""No password and no token is where it does not belong: the log at its chattiest, debug pages, the data directory."""
+"""Passwords and tokens do not leak into the debug log, the debug endpoints or the data directory."""
 
 from __future__ import annotations
 
@@ -35,8 +35,8 @@ def page(server: Server, path: str) -> str:
         return text
 
 
-def test_no_password_and_no_token_is_shown(tmp_path: Path) -> None:
-    """CVE-2021-28235 (debug pages), GHSA-528j-9r78-wffx (the log of entries)."""
+def test_passwords_and_tokens_do_not_leak(tmp_path: Path) -> None:
+    """See CVE-2021-28235 (debug endpoints) and GHSA-528j-9r78-wffx (the WAL)."""
     server = Server(our_command(), tmp_path, FLAGS, environment={"GODEBUG": "http2debug=2"})
     server.start()
     try:

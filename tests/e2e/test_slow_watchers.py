@@ -1,6 +1,6 @@
-"""Many watch streams of one connection whose client stops reading: bounded memory, no cut, nothing lost.
+"""A client stops reading many watch streams. Memory stays bounded, the connection stays open and no event is lost.
 
-An HTTP/2 connection by hand (the h2 library), because a client library would go on reading.
+The test drives HTTP/2 directly with the h2 library, because a gRPC library would keep reading.
 """
 
 from __future__ import annotations
@@ -75,7 +75,7 @@ def resident(server: Server) -> int:
 
 
 @pytest.mark.all
-def test_a_client_that_stops_reading_sixty_streams_misses_nothing(ours: Server) -> None:
+def test_slow_client_with_sixty_watch_streams_misses_no_events(ours: Server) -> None:
     client = SlowClient(ours.endpoint)
     for _ in range(STREAMS):
         client.watch(ours.endpoint)

@@ -1,4 +1,4 @@
-"""Spans as a collector gets them, from official etcd and from ours."""
+"""The spans that a trace collector receives from upstream etcd and from pyetcd."""
 
 from __future__ import annotations
 
@@ -106,7 +106,7 @@ def described(span: Any) -> tuple[str, str]:
     return span.name, str(sorted(shown.items()))
 
 
-def test_spans_of_operations(collectors: tuple[Collector, Collector]) -> None:
+def test_operation_spans_match_etcd(collectors: tuple[Collector, Collector]) -> None:
     official, ours = (
         Counter(described(span) for span in collector.spans() if span.name in OF_OPERATIONS) for collector in collectors
     )
@@ -114,7 +114,7 @@ def test_spans_of_operations(collectors: tuple[Collector, Collector]) -> None:
     assert ours == official
 
 
-def test_spans_of_calls(collectors: tuple[Collector, Collector]) -> None:
+def test_grpc_spans_match_etcd(collectors: tuple[Collector, Collector]) -> None:
     official, ours = (
         Counter((span.name, span.kind) for span in collector.spans() if span.name.startswith("etcdserverpb."))
         for collector in collectors
@@ -122,7 +122,7 @@ def test_spans_of_calls(collectors: tuple[Collector, Collector]) -> None:
     assert ours == official and len(official) >= 7
 
 
-def test_traces_go_on_from_their_callers(collectors: tuple[Collector, Collector]) -> None:
+def test_spans_continue_the_callers_trace(collectors: tuple[Collector, Collector]) -> None:
     for collector in collectors:
         traced = [span for span in collector.spans() if span.trace_id.hex() == TRACE]
         call = next(span for span in traced if span.name == "etcdserverpb.KV/Range")
@@ -131,19 +131,19 @@ def test_traces_go_on_from_their_callers(collectors: tuple[Collector, Collector]
         assert 0 < call.start_time_unix_nano <= call.end_time_unix_nano
 
 
-def test_service_and_instance(collectors: tuple[Collector, Collector]) -> None:
+def test_spans_carry_service_name_and_instance_id(collectors: tuple[Collector, Collector]) -> None:
     for collector in collectors:
         resource = collector.requests[0].resource_spans[0].resource
         named = {each.key: each.value.string_value for each in resource.attributes}
         assert (named["service.name"], named["service.instance.id"]) == ("etcd", "one")
 
 
-def test_without_a_rate_only_the_callers_traces_are_kept(tmp_path: Path) -> None:
+def test_only_caller_traces_are_exported_without_sampling_rate(tmp_path: Path) -> None:
     collector = run(tmp_path, our_command())
     assert {span.trace_id.hex() for span in collector.spans()} == {TRACE}
 
 
-def test_a_collector_that_is_not_there_holds_nobody_up(tmp_path: Path) -> None:
+def test_unreachable_collector_blocks_neither_requests_nor_shutdown(tmp_path: Path) -> None:
     flags = ("--enable-distributed-tracing", "--distributed-tracing-address=127.0.0.1:1")
     server = Server(our_command(), tmp_path, (*flags, "--distributed-tracing-sampling-rate=1000000"))
     server.start()
@@ -154,7 +154,7 @@ def test_a_collector_that_is_not_there_holds_nobody_up(tmp_path: Path) -> None:
     assert '"msg":"closed etcd server"' in "".join(lines)
 
 
-def test_without_the_packages_one_sentence_says_what_is_missing(tmp_path: Path) -> None:
+def test_missing_tracing_packages_are_reported_with_install_hint(tmp_path: Path) -> None:
     code = (
         "import sys; sys.modules['opentelemetry'] = None; from pyetcd.cli.main import main; "
         f"sys.exit(main(['--data-dir={tmp_path / 'd'}', '--enable-distributed-tracing']))"
