@@ -1,4 +1,4 @@
-"""A difference counts unless the machine stood still; then the case is played again."""
+"""A case with a difference is run again only if the machine stalled during the case."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ CASE = Case(Path("c"), "c", "", {}, [], [])
         (["a difference"] * 9, 3.0, runner.TRIES),
     ],
 )
-def test_only_what_nobody_could_judge_is_played_again(
+def test_failed_case_is_rerun_only_after_machine_stall(
     monkeypatch: pytest.MonkeyPatch, outcomes: list[str], late: float, played: int
 ) -> None:
     results = [CaseResult(CASE, broken=broken) for broken in outcomes]

@@ -1,4 +1,4 @@
-"""The judgement by the log, against the search through all orders."""
+"""The log-based linearizability check, compared with an exhaustive search of all orders."""
 
 from __future__ import annotations
 
@@ -44,7 +44,7 @@ def test_what_it_allows_is_linearizable(history: list[Operation], data: st.DataO
         assert check(mixed, State(1)).good
 
 
-def test_an_acknowledged_write_the_log_lacks_is_found() -> None:
+def test_acknowledged_write_missing_from_log_is_detected() -> None:
     history = [Operation(0, 0, 1, "put", b"a", b"1", 0, (2,)), Operation(0, 2, 3, "put", b"a", b"2", 0, (3,))]
     log = log_of(history)
     del log[3]

@@ -1,4 +1,4 @@
-"""Count outcomes as equal: bytes, but for shifted numbers, captured values and the declared list."""
+"""Outcomes are compared byte for byte, except for shifted numbers, captured values and declared differences."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ def places(
     return [item.where for item in compare(left, right, kind, numbers or NumberMapping(), False).differences]
 
 
-def test_equal_bytes_are_equal() -> None:
+def test_identical_responses_have_no_differences() -> None:
     answer = rpc_pb2.RangeResponse(header=HEADER, count=3)
     assert places(outcome(answer), outcome(answer)) == []
 
@@ -50,7 +50,7 @@ def test_a_field_that_differs_is_named(other: rpc_pb2.RangeResponse, where: list
     assert found == (where or ["header.cluster_id", "header.revision"])
 
 
-def test_the_same_message_in_other_bytes_differs() -> None:
+def test_same_message_with_different_encoding_is_a_difference() -> None:
     answer = rpc_pb2.RangeResponse(header=HEADER, count=3)
     other = (
         rpc_pb2.RangeResponse(count=3).SerializeToString() + rpc_pb2.RangeResponse(header=HEADER).SerializeToString()
@@ -58,12 +58,12 @@ def test_the_same_message_in_other_bytes_differs() -> None:
     assert places(outcome(answer), outcome(other)) == ["encoding"]
 
 
-def test_an_unknown_field_differs() -> None:
+def test_unknown_field_is_a_difference() -> None:
     answer = rpc_pb2.RangeResponse(header=HEADER)
     assert "encoding" in places(outcome(answer), outcome(answer.SerializeToString() + b"\x78\x01"))
 
 
-def test_missing_and_surplus_messages_differ() -> None:
+def test_missing_or_extra_message_is_a_difference() -> None:
     answer = rpc_pb2.RangeResponse(header=HEADER)
     assert places(outcome(answer), outcome()) == ["messages"]
     assert places(outcome(), outcome(answer)) == ["messages"]
@@ -72,7 +72,7 @@ def test_missing_and_surplus_messages_differ() -> None:
 @pytest.mark.parametrize(
     "status", [None, Status("OK", ""), Status("NotFound", "etcdserver: x"), Status("InvalidArgument", "etcdserver: y")]
 )
-def test_status_counts_to_the_letter(status: Status | None) -> None:
+def test_status_code_and_message_must_match_exactly(status: Status | None) -> None:
     recorded = outcome(status=Status("InvalidArgument", "etcdserver: x"))
     assert places(recorded, outcome(status=status)) == ["status"]
     assert places(recorded, recorded) == []
@@ -85,7 +85,7 @@ def test_large_messages_are_compared_by_digest() -> None:
     assert places(recorded, outcome(body + b"\x20\x01")) == ["bytes"]
 
 
-def test_a_shifted_store_is_rebased() -> None:
+def test_shifted_ids_and_revisions_are_mapped_before_comparison() -> None:
     shifted = NumberMapping(cluster_id=11, member_id=12, revision=100, raft_term=3, raft_index=50)
     there = rpc_pb2.RangeResponse(
         header={"cluster_id": 11, "member_id": 12, "revision": 105, "raft_term": 5},
@@ -100,7 +100,7 @@ def test_a_shifted_store_is_rebased() -> None:
     assert request == rpc_pb2.RangeRequest(revision=104, max_mod_revision=-1)
 
 
-def test_captured_values_are_replaced_wherever_they_stand() -> None:
+def test_captured_values_are_substituted_in_every_field() -> None:
     numbers = NumberMapping(variables={"L": Variable(recorded=0x1234567890, actual=0x9876543210)})
     here = lock_pb2.LockResponse(key=b"name/1234567890")
     there = lock_pb2.LockResponse(key=b"name/9876543210")
@@ -122,14 +122,14 @@ def test_declared_fields_may_differ_and_are_counted() -> None:
 @pytest.mark.parametrize(
     ("applied", "differs"), [(7, []), (6, []), (5, ["raftAppliedIndex"]), (8, ["raftAppliedIndex"])]
 )
-def test_the_last_entry_may_be_counted_as_applied_a_moment_later(applied: int, differs: list[str]) -> None:
+def test_applied_index_may_lag_by_one_entry(applied: int, differs: list[str]) -> None:
     recorded, answer = (
         rpc_pb2.StatusResponse(header=HEADER, raftIndex=7, raftAppliedIndex=each) for each in (7, applied)
     )
     assert places(outcome(recorded), outcome(answer), rpc_pb2.StatusResponse) == differs
 
 
-def test_order_is_free_only_where_declared() -> None:
+def test_order_is_ignored_only_for_declared_fields() -> None:
     def keys(*names: bytes) -> Outcome:
         return outcome(rpc_pb2.LeaseTimeToLiveResponse(header=HEADER, keys=names))
 
@@ -139,15 +139,15 @@ def test_order_is_free_only_where_declared() -> None:
     assert len(places(outcome(left), outcome(right), rpc_pb2.LeaseLeasesResponse)) == 2
 
 
-def test_messages_of_watchers_are_sorted_by_id() -> None:
+def test_watch_responses_are_sorted_by_watch_id() -> None:
     one, two = (rpc_pb2.WatchResponse(header=HEADER, watch_id=number) for number in (1, 2))
     found = compare(outcome(one, two), outcome(two, one), rpc_pb2.WatchResponse, NumberMapping(), True)
     assert found.same
     assert places(outcome(one, two), outcome(two, one), rpc_pb2.WatchResponse) != []
 
 
-def test_tables_name_fields_that_exist() -> None:
-    """The table of numbers and the declared list are full names of fields; a typing error would silently do nothing."""
+def test_comparison_tables_name_existing_fields() -> None:
+    """Both tables contain full field names, and a misspelled name would be ignored silently."""
     known: set[str] = set()
 
     def walk(descriptor: object) -> None:

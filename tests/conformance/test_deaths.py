@@ -1,4 +1,4 @@
-"""Kill a member in a recorded case that several play."""
+"""Choosing when to kill a member while a cluster runs a recorded case."""
 
 from __future__ import annotations
 
@@ -9,8 +9,8 @@ from pyetcd.conformance.case_files import load_all
 from pyetcd.conformance.duel.deaths import spread
 
 
-def test_a_member_comes_back_and_no_stream_notices() -> None:
-    """Over all cases of a member alone; most of them give one of several the chance to die."""
+def test_killed_member_is_restarted_and_has_no_open_streams() -> None:
+    """This covers all single-node cases. Most of them allow at least one kill."""
     cases = [case for case in load_all() if case.members == 1]
     deaths = sum(_deaths(case, Random(seed)) for case in cases for seed in range(5))
     assert deaths > 3 * len(cases)

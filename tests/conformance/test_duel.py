@@ -1,4 +1,4 @@
-"""Duels: official against itself agrees; a planted difference is found, shrunk and saved as a case."""
+"""Differential testing: etcd matches itself, and an injected difference is found, minimized and saved as a case."""
 
 from __future__ import annotations
 
@@ -39,8 +39,8 @@ def two() -> Iterator[tuple[str, str]]:
     ("group", "members"),
     [(group, members) for group in GROUPS for members in (1, 3) if (group, members) != ("members", 1)],
 )
-def test_every_move_of_the_grammar_is_a_step(group: str, members: int) -> None:
-    """All lines parse, and all request texts are messages (but for variables that only a run knows)."""
+def test_every_generated_step_parses(group: str, members: int) -> None:
+    """Every request must also parse as a message, with placeholders for the variables that a run would set."""
     grammar = Grammar(Random(7), [group], members)
     grammar.opening()
     variables = {"cluster": 1, "member": 2, "ROOT": "r", "USER": "u"} | {f"L{number}": number for number in range(200)}
@@ -52,20 +52,20 @@ def test_every_move_of_the_grammar_is_a_step(group: str, members: int) -> None:
                     parse(step.request, rpc_for(step.method).request, variables)
 
 
-def test_a_seed_is_a_script() -> None:
+def test_same_seed_generates_same_script() -> None:
     first, second = ([Grammar(Random(3), list(GROUPS)).next() for _ in range(50)] for _ in range(2))
     assert first == second
 
 
 @pytest.mark.all
-def test_official_agrees_with_itself(capsys: pytest.CaptureFixture[str]) -> None:
+def test_duel_of_etcd_against_itself_finds_no_difference(capsys: pytest.CaptureFixture[str]) -> None:
     assert main(["duel", "--reference", command(), "--endpoint", command(), "--seed", "77", "--steps", "700"]) == 0
     assert "no difference" in capsys.readouterr().err
 
 
 @pytest.mark.all
-def test_a_rare_difference_is_found_and_shrunk(two: tuple[str, str], tmp_path: Path) -> None:
-    """The doctor makes version 2 a version 3: shows only where a key was put twice and is then read."""
+def test_rare_difference_is_found_and_minimized(two: tuple[str, str], tmp_path: Path) -> None:
+    """The proxy changes version 2 to 3, which is visible only when a key is written twice and then read."""
 
     def wrong(body: bytes) -> bytes:
         answer = rpc_pb2.RangeResponse.FromString(body)
@@ -82,6 +82,6 @@ def test_a_rare_difference_is_found_and_shrunk(two: tuple[str, str], tmp_path: P
     assert case.steps[-1].method == "KV.Range"
 
 
-def test_an_unknown_group(capsys: pytest.CaptureFixture[str]) -> None:
+def test_unknown_group_is_rejected(capsys: pytest.CaptureFixture[str]) -> None:
     assert main(["duel", "--reference", "http://a:1", "--endpoint", "http://b:1", "--only", "nothing"]) == 2
     assert "no group is called nothing" in capsys.readouterr().err

@@ -1,4 +1,4 @@
-"""One endpoint that somebody else runs: every case can be played there, and it is left as it was found."""
+"""Every case can run against an existing server, and the server is left unchanged."""
 
 from __future__ import annotations
 
@@ -53,8 +53,10 @@ def is_guarded(server: EtcdProcess) -> bool:
 
 
 @pytest.mark.parametrize("one_in", [10, pytest.param(1, marks=pytest.mark.all)])
-def test_every_case_on_one_endpoint(one_in: int, server: EtcdProcess, capsys: pytest.CaptureFixture[str]) -> None:
-    """Their numbers are shifted; test_ours.py plays all with those of a new member."""
+def test_cases_pass_on_existing_server_and_leave_it_unchanged(
+    one_in: int, server: EtcdProcess, capsys: pytest.CaptureFixture[str]
+) -> None:
+    """Revisions and IDs are shifted here. test_ours.py runs all cases on new members."""
     before = standing(server)
     only = [word for case in load_all()[::one_in] for word in ("--only", case.name)]
     assert main(["run", "--endpoint", f"http://{server.endpoint}", *only]) == 0, capsys.readouterr().err
@@ -70,7 +72,7 @@ def test_every_case_on_one_endpoint(one_in: int, server: EtcdProcess, capsys: py
 def test_an_interrupted_run_leaves_the_server_as_it_was(
     server: EtcdProcess, number: signal.Signals, times: int
 ) -> None:
-    """However often somebody presses Ctrl-C."""
+    """This holds however often the user presses Ctrl-C."""
     before = standing(server)
     words = [*our_command(), "conformance", "run", "--endpoint", f"http://{server.endpoint}", "--only", "auth"]
     running = subprocess.Popen(words, stderr=subprocess.PIPE, text=True)
@@ -87,7 +89,7 @@ def test_an_interrupted_run_leaves_the_server_as_it_was(
 
 
 @pytest.mark.parametrize("emptying", [0, 1, 2], ids=["before the first case", "after it", "before the second"])
-def test_ctrl_c_while_the_store_is_emptied_leaves_nothing(
+def test_ctrl_c_during_store_cleanup_leaves_no_keys(
     emptying: int, server: EtcdProcess, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
     def interrupted(channel: Any, path: str, *more: Any, **named: Any) -> Any:

@@ -1,4 +1,4 @@
-"""The command ``hunt``: a server that forgets what it has acknowledged is found out, one that keeps it is not."""
+"""``hunt`` reports a server that loses acknowledged writes, and passes a server that keeps them."""
 
 from __future__ import annotations
 
@@ -40,7 +40,7 @@ def hunt(*words: str, server: str = "", folder: Path | None = None) -> subproces
 
 
 @pytest.mark.all
-def test_what_was_acknowledged_and_not_synced_is_missed(power_cuts: None) -> None:
+def test_hunt_detects_writes_lost_without_fsync(power_cuts: None) -> None:
     forgetful = f"{shlex.join(our_command())} --unsafe-no-fsync"
     done = hunt("--only=power_cut", "--again=0", "--json=-", server=forgetful)
     assert done.returncode == 1, done.stderr
@@ -51,16 +51,14 @@ def test_what_was_acknowledged_and_not_synced_is_missed(power_cuts: None) -> Non
 
 
 @pytest.mark.all
-def test_a_server_that_syncs_keeps_its_promises_and_nothing_is_left_of_the_hunt(
-    power_cuts: None, tmp_path: Path
-) -> None:
+def test_hunt_passes_server_that_syncs_and_leaves_no_files(power_cuts: None, tmp_path: Path) -> None:
     done = hunt("--only=power_cut", folder=tmp_path)
     assert (done.returncode, done.stderr.splitlines()[-1]) == (0, "no violations in 1 round"), done.stderr
     assert list(tmp_path.glob("hunt-*")) == []
 
 
 @pytest.mark.all
-def test_one_transaction_parts_the_members_of_official_3_6(tmp_path: Path) -> None:
+def test_hunt_detects_inconsistency_bug_of_etcd_3_6(tmp_path: Path) -> None:
     only = ["--members=3", "--only=compacted_read_in_transaction", "--clients=2", "--keys=2"]
     done = hunt(*only, "--again=1", "--json=-", f"--keep={tmp_path}", server=str(need("etcd-3.6")))
     (find,) = json.loads(done.stdout)
@@ -69,7 +67,7 @@ def test_one_transaction_parts_the_members_of_official_3_6(tmp_path: Path) -> No
 
 
 @pytest.mark.all
-def test_a_script_with_flags_of_its_own_is_killed_with_its_child() -> None:
+def test_hunt_kills_wrapper_script_together_with_its_child() -> None:
     script = shlex.join(["sh", "-c", f"{with_own_flags()}; true"])
     done = hunt("--only=kill", "--only=mute", "--kubernetes", server=script)
     assert done.returncode == 0, done.stderr
@@ -77,7 +75,7 @@ def test_a_script_with_flags_of_its_own_is_killed_with_its_child() -> None:
 
 
 @pytest.mark.all
-def test_a_hunt_that_is_told_to_end_reports_and_leaves_nothing(tmp_path: Path) -> None:
+def test_hunt_reports_and_cleans_up_on_sigterm(tmp_path: Path) -> None:
     command = [*HUNT, "--server", shlex.join(our_command()), "--only=none", "--load=always", "--seconds=600"]
     with subprocess.Popen(command, env={**os.environ, "TMPDIR": str(tmp_path)}, stderr=subprocess.PIPE) as hunting:
         assert hunting.stderr is not None and any(b": none" in line for line in hunting.stderr)
@@ -98,7 +96,7 @@ def test_a_hunt_that_is_told_to_end_reports_and_leaves_nothing(tmp_path: Path) -
         (["x 'y"], "No closing quotation"),
     ],
 )
-def test_what_cannot_be_hunted_is_named(
+def test_invalid_hunt_options_are_named_in_error(
     words: list[str], said: str, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.delattr(os, "execvpe")  # a hunt that began would take the place of this process
@@ -106,7 +104,7 @@ def test_what_cannot_be_hunted_is_named(
     assert said in capsys.readouterr().err
 
 
-def test_an_inherited_mark_gives_no_right_to_the_machines_network(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_inherited_namespace_marker_does_not_grant_host_access(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv(MARK, "mounts network")
     monkeypatch.setattr(os, "getpid", lambda: 2)
     assert not has_own("network") and not has_own("mounts")

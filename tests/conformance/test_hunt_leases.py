@@ -92,7 +92,9 @@ def test_leader_change_may_shorten_a_lease_by_two_ticks_and_the_lag(
         pytest.param(4.5, 2, 2, ["lease_revoked"], id="leader was replaced long ago"),
     ],
 )
-def test_renewal_after_a_revoke(start: float, term: int, revision: int, expected: list[str]) -> None:
+def test_renewal_after_revoke_is_a_violation_unless_member_may_lag(
+    start: float, term: int, revision: int, expected: list[str]
+) -> None:
     revoke = call(Action.REVOKE, 1.0, True, term=3, revision=3)
     assert violated(revoke, call(Action.RENEW, start, True, term=term, revision=revision)) == expected
 
@@ -127,7 +129,9 @@ def test_pause_excuses_only_renewals_by_that_member_right_after_it(member: str, 
         pytest.param(Action.TIME_TO_LIVE, 1.0, 2, 3, [], id="time to live during a leader change"),
     ],
 )
-def test_lease_reported_missing(action: Action, start: float, term: int, later_term: int, expected: list[str]) -> None:
+def test_existing_lease_reported_missing_is_a_violation_unless_excused(
+    action: Action, start: float, term: int, later_term: int, expected: list[str]
+) -> None:
     later = call(Action.READ, start + 1, True, term=later_term)
     assert violated(call(action, start, False, term=term), later) == expected
 
@@ -146,7 +150,7 @@ def test_early_expiry_is_not_also_reported_as_a_missing_lease() -> None:
         pytest.param(Action.READ, 250, 0.1, 250, [], id="during faults"),
     ],
 )
-def test_unrenewed_lease_that_still_exists(
+def test_unrenewed_lease_is_a_violation_only_when_clearly_overdue(
     action: Action, count: int, interval: float, polls_per_term: int, expected: list[str]
 ) -> None:
     polls = (call(action, 1 + number * interval, True, term=2 + number // polls_per_term) for number in range(count))
@@ -163,7 +167,7 @@ def test_unrenewed_lease_that_still_exists(
         pytest.param([call(Action.REVOKE, 1.9, None)], 2.0, "x", [], id="release without a response"),
     ],
 )
-def test_second_client_acquires_a_lock(
+def test_second_lock_holder_is_a_violation_only_while_first_holds_it(
     first_holder: list[LeaseCall], start: float, lock: str, expected: list[str]
 ) -> None:
     second = (call(Action.GRANT, start - 0.2, True, lease=2), call(Action.LOCK, start, True, lease=2, lock=lock))

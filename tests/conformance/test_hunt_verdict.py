@@ -1,4 +1,4 @@
-"""What a hunt draws, shrinks and reports, with rounds whose outcome is known beforehand."""
+"""How a hunt plans rounds, minimizes violations and reports them, using rounds with scripted outcomes."""
 
 from __future__ import annotations
 
@@ -58,7 +58,7 @@ def hunted(plan: Plan, breaks: Callable[[Plan], bool], known: str = "") -> Verdi
     return verdict
 
 
-def test_each_fault_comes_alone_with_and_without_load_and_among_others() -> None:
+def test_plan_runs_each_fault_with_and_without_load_and_combined() -> None:
     plan = replace(PLAN, load="sometimes")
     rounds = list(islice(plan.rounds(), 8))
     assert len({(each.faults, each.load) for each in rounds if len(each.faults) == 1}) == 6
@@ -75,23 +75,23 @@ def test_each_fault_comes_alone_with_and_without_load_and_among_others() -> None
         (lambda plan: False, "--members 3 --load always --only kill --only mute --only pause"),
     ],
 )
-def test_the_shortest_command_keeps_what_the_find_needs(shows: Callable[[Plan], bool], flags: str) -> None:
+def test_minimized_command_keeps_only_flags_needed_to_reproduce(shows: Callable[[Plan], bool], flags: str) -> None:
     assert shortest(PLAN, shows).command() == f"pyetcd conformance hunt --server 'my etcd' {flags}"
 
 
-def test_chance_is_counted_without_the_round_that_found_it() -> None:
+def test_reproduction_rate_excludes_the_first_failing_round() -> None:
     outcomes = iter([True] * 4)
     verdict = hunted(SMALL, lambda plan: "kill" in plan.faults and next(outcomes, False))
     assert verdict.finds["durable"].certainty() == "a matter of chance: reproduced in 3 of 10 attempts"
 
 
-def test_a_kind_is_said_once_and_its_other_faults_are_listed(capsys: pytest.CaptureFixture[str]) -> None:
+def test_violation_is_reported_once_and_lists_its_other_faults(capsys: pytest.CaptureFixture[str]) -> None:
     find = hunted(PLAN, lambda plan: bool({"kill", "pause"} & set(plan.faults))).finds["durable"]
     assert sorted([*find.faults, *find.also]) == ["kill", "pause"]
     assert capsys.readouterr().err.count("VIOLATED") == 1
 
 
-def test_all_reports_have_the_find_and_its_command() -> None:
+def test_every_report_format_has_the_violation_and_its_command() -> None:
     verdict = hunted(SMALL, lambda plan: "kill" in plan.faults)
     assert json.loads(as_json(verdict))[0]["command"] == SMALL.command()
     suite = ElementTree.fromstring(as_junit(verdict))
@@ -99,7 +99,7 @@ def test_all_reports_have_the_find_and_its_command() -> None:
     assert "after kill: revision 7 is &lt;gone&gt;" in as_html(verdict) and SMALL.command() in as_html(verdict)
 
 
-def test_a_known_find_is_no_failure_and_is_not_hidden(tmp_path: Path) -> None:
+def test_known_violation_is_reported_but_does_not_fail(tmp_path: Path) -> None:
     (tmp_path / "known").write_text("durable kill")
     verdict = hunted(SMALL, lambda plan: True, str(tmp_path / "known"))
     assert verdict.summary() == "no violations in 30 rounds, apart from known violations (durable)"
@@ -129,7 +129,7 @@ def test_reproduction_command_keeps_strict_leases() -> None:
 
 
 @pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16", "cp1252"])
-def test_known_finds_are_accepted_behind_any_fault_or_behind_one(tmp_path: Path, encoding: str) -> None:
+def test_known_violation_matches_any_fault_or_the_named_fault(tmp_path: Path, encoding: str) -> None:
     (tmp_path / "known").write_text("Bookmarkable  # corrigé\r\n\r\nreliable\tcompact\r\n", encoding)
     known = Known(str(tmp_path / "known"))
     assert known.has("bookmarkable", "kill") and known.has("reliable", "compact")
@@ -139,13 +139,13 @@ def test_known_finds_are_accepted_behind_any_fault_or_behind_one(tmp_path: Path,
 @pytest.mark.parametrize(
     ("line", "said"), [("durabel", "unknown guarantee"), ("durable kil", "expected at most one fault")]
 )
-def test_a_mistyped_known_find_is_named(tmp_path: Path, line: str, said: str) -> None:
+def test_typo_in_known_violations_file_is_reported_with_line_number(tmp_path: Path, line: str, said: str) -> None:
     (tmp_path / "known").write_text(f"# accepted\n{line}\n")
     with pytest.raises(CannotJudge, match=f"known:2: {line}: {said}"):
         Known(str(tmp_path / "known"))
 
 
-def test_the_manual_names_every_fault_and_guarantee() -> None:
+def test_guide_names_every_fault_and_guarantee() -> None:
     manual = (ROOT / "docs/guides/conformance/fault-injection.md").read_text("utf-8")
     assert [name for name in [*FAULTS, *MEANINGS] if f"`{name}`" not in manual] == []
 
@@ -162,12 +162,12 @@ def test_the_manual_names_every_fault_and_guarantee() -> None:
         ("Killed\n", "Killed\n"),
     ],
 )
-def test_a_member_that_has_ended_is_quoted_by_its_last_words(log: str, said: str) -> None:
+def test_exit_reason_is_extracted_from_member_log(log: str, said: str) -> None:
     assert last_words(log) == said
 
 
 @pytest.mark.parametrize(("load", "seconds"), [(0, 120), (10, 120), (80, 960)])
-def test_a_silent_member_has_more_time_on_an_overloaded_machine(
+def test_unresponsive_member_gets_more_time_on_overloaded_machine(
     load: int, seconds: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(cluster, "time", SimpleNamespace(monotonic=count().__next__, sleep=bool))

@@ -1,4 +1,4 @@
-"""Servers that are made for Kubernetes alone: flags of their own, few calls, and only the fields that it reads."""
+"""Servers built only for Kubernetes have their own flags, few RPCs and only the fields that Kubernetes reads."""
 
 from __future__ import annotations
 
@@ -59,14 +59,14 @@ def limited() -> Iterator[Limited]:
         server.stop(None).wait()
 
 
-def test_fields_that_are_not_read_do_not_count(limited: Limited, capsys: pytest.CaptureFixture[str]) -> None:
+def test_fields_that_kubernetes_does_not_read_are_ignored(limited: Limited, capsys: pytest.CaptureFixture[str]) -> None:
     status = main(["run", "--endpoint", limited.url, "--only=txn", "--only=kubernetes/list_pages"])
     said = capsys.readouterr().err
     assert status == 0 and "the store holds nothing" in said, said
     assert "left out, because Kubernetes does not make these calls" in said
 
 
-def test_a_difference_comes_with_its_effect_and_its_command(limited: Limited, tmp_path: Path) -> None:
+def test_report_shows_effect_of_difference_and_command_to_reproduce(limited: Limited, tmp_path: Path) -> None:
     limited.dropped.add("more")
     assert main(["run", "--endpoint", limited.url, "--only=kubernetes/list_pages", f"--html={tmp_path}/page"]) == 1
     page = (tmp_path / "page").read_text("utf-8")
@@ -74,6 +74,6 @@ def test_a_difference_comes_with_its_effect_and_its_command(limited: Limited, tm
 
 
 @pytest.mark.all
-def test_a_server_with_flags_of_its_own_is_started_again(capsys: pytest.CaptureFixture[str]) -> None:
+def test_server_with_custom_flags_runs_restart_case_and_skips_flag_case(capsys: pytest.CaptureFixture[str]) -> None:
     assert main(["run", "--server", with_own_flags(), "--only=kubernetes/restart", "--only=kv/quota"]) == 0
     assert "it needs a server that takes etcd's flags: 1 cases" in capsys.readouterr().err

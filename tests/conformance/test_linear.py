@@ -1,4 +1,4 @@
-"""The linearizability checker, against histories that are good by construction and against trying every order."""
+"""The linearizability checker, tested on known-valid histories and against an exhaustive search."""
 
 from __future__ import annotations
 
@@ -74,7 +74,7 @@ def test_lost_answers_are_allowed(history: list[Operation], data: st.DataObject)
     assert check(known, State(1)).good
 
 
-def test_a_stale_read_is_found() -> None:
+def test_checker_detects_stale_read() -> None:
     pair = Pair(b"1", 2, 2, 1)
     history = [
         Operation(0, 0, 1, "put", b"a", b"1", 0, (2,)),
@@ -87,7 +87,7 @@ def test_a_stale_read_is_found() -> None:
     assert verdict.after == State(2, ((b"a", pair),))
 
 
-def test_a_lost_write_is_found() -> None:
+def test_checker_detects_lost_write() -> None:
     history = [
         Operation(0, 0, 1, "put", b"a", b"1", 0, (2,)),
         Operation(0, 2, 3, "put", b"a", b"2", 0, (2,)),

@@ -1,4 +1,4 @@
-"""Clusters that others own are judged, and are afterwards what they were."""
+"""The conformance suite tests existing clusters and leaves them unchanged."""
 
 from __future__ import annotations
 
@@ -47,7 +47,9 @@ def three(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFacto
         yield cluster
 
 
-def test_no_member_of_three_is_removed(three: Living, tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+def test_run_removes_no_member_of_three_member_cluster(
+    three: Living, tmp_path: Path, capsys: pytest.CaptureFixture[str]
+) -> None:
     before, found, xml = three.standing(), tmp_path / "result.json", tmp_path / "units.xml"
     reports = ["--json", str(found), "--junit", str(xml)]
     code = main(["run", "--endpoint", three.url, *only(*RELIES_ON_REFUSALS), *reports])
@@ -64,8 +66,10 @@ def test_no_member_of_three_is_removed(three: Living, tmp_path: Path, capsys: py
 
 
 @pytest.mark.all
-def test_a_duel_with_urls_changes_no_cluster(three: Living, tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
-    """Groups that remove members, begin downgrades, and switch authentication on."""
+def test_duel_leaves_existing_clusters_unchanged(
+    three: Living, tmp_path: Path, capsys: pytest.CaptureFixture[str]
+) -> None:
+    """The selected groups would remove members, start downgrades and enable authentication."""
     before = three.standing()
     groups = only("cluster", "maintenance", "auth", "kv", "lease")
     with Living("o", tmp_path) as alone:
@@ -76,7 +80,7 @@ def test_a_duel_with_urls_changes_no_cluster(three: Living, tmp_path: Path, caps
     assert three.standing() == before
 
 
-def test_stress_at_all_members_leaves_nothing(three: Living, capsys: pytest.CaptureFixture[str]) -> None:
+def test_stress_on_all_members_leaves_cluster_unchanged(three: Living, capsys: pytest.CaptureFixture[str]) -> None:
     before = three.standing()
     urls = ", ".join(f"http://{member.endpoint}" for member in three.members.values())
     assert main(["stress", "--endpoint", urls, "--seconds", "1", "--clients", "3"]) == 0, capsys.readouterr().err
@@ -90,8 +94,8 @@ def alone(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[Living]:
         yield cluster
 
 
-def test_a_member_that_may_remove_itself_stays(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
-    """Without --strict-reconfig-check a member alone refuses neither its removal nor voters that do not exist."""
+def test_run_keeps_membership_without_strict_reconfig_check(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+    """Without --strict-reconfig-check, a single member accepts its own removal and voters that do not exist."""
     with Living("o", tmp_path, "--strict-reconfig-check=false") as cluster:
         before = cluster.standing()
         assert main(["run", "--endpoint", cluster.url, *only(*RELIES_ON_REFUSALS)]) == 0, capsys.readouterr().err
@@ -99,8 +103,10 @@ def test_a_member_that_may_remove_itself_stays(tmp_path: Path, capsys: pytest.Ca
 
 
 @pytest.mark.parametrize("kinds", [pytest.param("ooo", marks=pytest.mark.all), "p"])
-def test_a_guarded_cluster_is_judged_as_root(kinds: str, tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
-    """By password or by certificate: its users stay, and so does authentication."""
+def test_cluster_with_auth_is_tested_as_root_and_left_unchanged(
+    kinds: str, tmp_path: Path, capsys: pytest.CaptureFixture[str]
+) -> None:
+    """Root authenticates by password or certificate. The users remain, and authentication stays enabled."""
     with Living(kinds, tmp_path, tls=True) as cluster:
         root = cluster.guard()
         before = cluster.standing(*root)
@@ -113,7 +119,7 @@ def test_a_guarded_cluster_is_judged_as_root(kinds: str, tmp_path: Path, capsys:
 
 
 @pytest.mark.all
-def test_who_may_judge_a_guarded_member(
+def test_run_requires_root_credentials_when_auth_is_enabled(
     alone: Living, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     root = alone.guard()
@@ -136,7 +142,7 @@ def test_who_may_judge_a_guarded_member(
     assert alone.standing(*root) == before
 
 
-def test_users_and_roles_stay_when_the_store_may_be_emptied(alone: Living, capsys: pytest.CaptureFixture[str]) -> None:
+def test_allow_dirty_keeps_users_and_roles(alone: Living, capsys: pytest.CaptureFixture[str]) -> None:
     for words in ("role add app", "user add bystander:b", "user grant-role bystander app"):
         alone.ctl(*words.split())
     before = alone.standing()
@@ -149,7 +155,7 @@ def test_users_and_roles_stay_when_the_store_may_be_emptied(alone: Living, capsy
     assert alone.standing() == before
 
 
-def test_an_alarm_is_the_owners(alone: Living, capsys: pytest.CaptureFixture[str]) -> None:
+def test_run_rejects_cluster_with_alarm_and_keeps_the_alarm(alone: Living, capsys: pytest.CaptureFixture[str]) -> None:
     id = alone.id_of("a")
     with connect(alone.members["a"].endpoint) as channel:
         alarm = rpc.AlarmRequest(action=rpc.AlarmRequest.ACTIVATE, memberID=int(id, 16), alarm=rpc.NOSPACE)
@@ -170,8 +176,8 @@ def target(alone: Living) -> RemoteTarget:
     return target
 
 
-def test_keys_that_others_write_meanwhile_stay(alone: Living, target: RemoteTarget) -> None:
-    """During a case, and between two."""
+def test_keys_written_by_other_clients_are_not_deleted(alone: Living, target: RemoteTarget) -> None:
+    """The keys are kept both during a case and between two cases."""
     session = target.session(CASE)
     session.before(parse_step('KV.Put key: "a"'), "a")
     alone.ctl("put", "a", "ours")
@@ -185,7 +191,7 @@ def test_keys_that_others_write_meanwhile_stay(alone: Living, target: RemoteTarg
 
 
 @pytest.mark.all
-def test_a_server_that_is_started_again_is_given_back(alone: Living, target: RemoteTarget) -> None:
+def test_cleanup_succeeds_after_server_restart(alone: Living, target: RemoteTarget) -> None:
     session = target.session(CASE)
     session.before(parse_step('KV.Put key: "a"'), "a")
     alone.ctl("put", "a", "ours")
@@ -199,7 +205,7 @@ def test_a_server_that_is_started_again_is_given_back(alone: Living, target: Rem
     assert alone.ctl("get", "--from-key", "!", "--keys-only") == ""
 
 
-def test_what_is_not_as_it_was_is_named(alone: Living, target: RemoteTarget) -> None:
+def test_cleanup_reports_unexpected_cluster_change(alone: Living, target: RemoteTarget) -> None:
     target.session(CASE).close()
     alone.ctl("role", "add", "surprise")
     assert target.borrowed is not None
@@ -207,8 +213,8 @@ def test_what_is_not_as_it_was_is_named(alone: Living, target: RemoteTarget) -> 
         target.borrowed.give_back()
 
 
-def test_no_step_gets_past_the_survey(target: RemoteTarget) -> None:
-    """Whoever plays it: the last look is at what is about to be sent."""
+def test_unsafe_steps_are_blocked_before_they_are_sent(target: RemoteTarget) -> None:
+    """The check applies to the outgoing request, whichever command runs the step."""
     with closing(target.session(CASE)) as session:
         for line in (
             "Cluster.MemberRemove ID: $member",
@@ -224,8 +230,8 @@ def test_no_step_gets_past_the_survey(target: RemoteTarget) -> None:
                 session.before(parse_step(line), "a")
 
 
-def test_killed_while_authentication_is_on(alone: Living) -> None:
-    """It has said before how authentication is switched off again."""
+def test_printed_recovery_command_disables_auth_after_run_is_killed(alone: Living) -> None:
+    """The run prints this command before it enables authentication."""
     words = [*our_command(), "conformance", "run", "--endpoint", alone.url, *only("auth")]
     with subprocess.Popen(words, stderr=subprocess.PIPE, text=True) as running:
         assert running.stderr is not None
@@ -243,8 +249,8 @@ def is_guarded(cluster: Living) -> bool:
         return ask(channel, "Auth/AuthStatus", rpc.AuthStatusRequest(), rpc.AuthStatusResponse).enabled
 
 
-def test_every_call_is_in_the_table() -> None:
-    """A new one fails here until it is decided who may get it."""
+def test_every_rpc_has_a_safety_classification() -> None:
+    """A new RPC fails this test until the table says which servers may receive it."""
     assert [name for name in RPCS if (TABLE.get(name) or TABLE[name.split(".")[0]]) is undecided] == []
 
 
@@ -257,8 +263,10 @@ def with_tls(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Living]:
         yield cluster
 
 
-def test_a_certificate_of_root_adds_no_voter(with_tls: Living, capsys: pytest.CaptureFixture[str]) -> None:
-    """Where the cases switch authentication on, such a caller may do what theirs are refused."""
+def test_cases_that_root_certificate_makes_unsafe_are_skipped(
+    with_tls: Living, capsys: pytest.CaptureFixture[str]
+) -> None:
+    """When a case enables authentication, requests that should be denied would succeed with a root certificate."""
     before = with_tls.standing()
     run = [
         "run",
@@ -272,8 +280,8 @@ def test_a_certificate_of_root_adds_no_voter(with_tls: Living, capsys: pytest.Ca
     assert with_tls.standing() == before
 
 
-def test_endpoints_are_written_as_for_etcdctl(with_tls: Living, capsys: pytest.CaptureFixture[str]) -> None:
-    """``HTTPS://``, and HOST:PORT with --cacert; a certificate without its key is a sentence."""
+def test_endpoints_are_parsed_as_etcdctl_parses_them(with_tls: Living, capsys: pytest.CaptureFixture[str]) -> None:
+    """``HTTPS://`` works, as does HOST:PORT with --cacert. A certificate without its key gives a clear error."""
     (a,) = with_tls.members.values()
     ca, certificate, _ = with_tls.tls
     for endpoint in (f"HTTPS://{a.endpoint}", a.endpoint):
@@ -283,7 +291,7 @@ def test_endpoints_are_written_as_for_etcdctl(with_tls: Living, capsys: pytest.C
         assert "a client certificate needs its key" in capsys.readouterr().err
 
 
-def test_a_unix_socket_is_judged(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+def test_run_works_over_unix_socket(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     cluster, path = Living("o", tmp_path), tmp_path / "client"
     (a,) = cluster.members.values()
     a.flags += (f"--listen-client-urls=http://{a.endpoint},unix://{path}",)

@@ -1,6 +1,6 @@
-"""Three members under the judge: official's and ours in lock-step, calls to any of them, members killed alike.
+"""Three-member clusters of etcd and pyetcd get the same requests on any member, and the same member kills.
 
-``pyetcd conformance duel --members 3`` does the same for longer.
+``pyetcd conformance duel --members 3`` runs a longer version.
 """
 
 from __future__ import annotations
@@ -37,12 +37,12 @@ def against_official(*arguments: str) -> int:
         ('KV.Range key: "k"', False),
     ],
 )
-def test_a_member_catches_up_before_what_it_answers_alone(line: str, alone: bool) -> None:
+def test_requests_served_from_local_state_are_recognized(line: str, alone: bool) -> None:
     assert answers_alone(*parse_lines([line])) is alone
 
 
 @pytest.mark.all  # test_ours.py has them on one member
-def test_random_calls(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+def test_random_requests_match_etcd_on_three_members(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     code = against_official("--seed", "1", "--steps", "500", "--shrink", "10", "--save", str(tmp_path))
     assert code == 0, "\n".join([capsys.readouterr().err, *(each.read_text() for each in tmp_path.iterdir())])
 
@@ -54,13 +54,13 @@ def test_random_calls(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> Non
         pytest.param("txn/shapes lock/lock_waiting election/election traps/07*", marks=pytest.mark.all),
     ],
 )
-def test_recorded_cases_at_members_at_random(names: str, capsys: pytest.CaptureFixture[str]) -> None:
-    """Some that a member alone was recorded with; ``make duel`` plays all."""
+def test_recorded_cases_match_etcd_on_random_members(names: str, capsys: pytest.CaptureFixture[str]) -> None:
+    """These are some of the single-node cases. ``make duel`` runs all of them."""
     code = against_official(*(word for name in names.split() for word in ("--cases", name)))
     assert code == 0, capsys.readouterr().err
 
 
-def test_members_that_do_not_start_are_no_agreement(capsys: pytest.CaptureFixture[str]) -> None:
+def test_duel_fails_when_members_do_not_start(capsys: pytest.CaptureFixture[str]) -> None:
     official, case = f"{need('etcd')} --log-level=error", ("--cases", "kv/compact")
     assert main(["duel", "--reference", official, "--endpoint", "false", "--members", "3", *case]) == 2
     assert "members that did not come up, or have no leader: kv/compact" in capsys.readouterr().err

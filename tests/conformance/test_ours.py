@@ -1,6 +1,6 @@
-"""pyetcd under its own judge: every recorded case, and random calls in lock-step with official etcd.
+"""The conformance suite on pyetcd: every recorded case, and random requests compared with upstream etcd.
 
-``make duel`` does the latter with 200,000 steps.
+``make duel`` runs 200,000 random steps.
 """
 
 from __future__ import annotations
@@ -19,8 +19,8 @@ def ours() -> str:
     return shlex.join([*our_command(), "--log-level=error", "--unsafe-no-fsync", CHEAP_HASHES])
 
 
-def test_every_recorded_case(capsys: pytest.CaptureFixture[str]) -> None:
-    """Those of several members where the engine is compiled; CI has it."""
+def test_pyetcd_passes_every_recorded_case(capsys: pytest.CaptureFixture[str]) -> None:
+    """Multi-node cases run only if the Raft extension is built, as it is in CI."""
     alone = not has_engine() and not are_tools_required()
     skipped = ["--skip", "members"] if alone else []
     assert main(["run", "--server", ours(), *skipped]) == 0, capsys.readouterr().err
@@ -28,7 +28,7 @@ def test_every_recorded_case(capsys: pytest.CaptureFixture[str]) -> None:
 
 
 @pytest.mark.parametrize("seed", [100, *(pytest.param(seed, marks=pytest.mark.all) for seed in (101, 102))])
-def test_random_calls(seed: int, tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+def test_random_requests_match_etcd(seed: int, tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     official = f"{need('etcd')} --log-level=error --unsafe-no-fsync"
     arguments = ["--seed", str(seed), "--seeds", "1", "--steps", "1500", "--save", str(tmp_path)]
     code = main(["duel", "--reference", official, "--endpoint", ours(), *arguments])

@@ -1,4 +1,4 @@
-"""Case text to steps and back."""
+"""Parsing and rendering of case files."""
 
 from __future__ import annotations
 
@@ -47,7 +47,7 @@ def read(text: str) -> list[str]:
     return parse_case(text, Path("x.txt"), "x").steps  # type: ignore[return-value]
 
 
-def test_the_parts_of_a_story() -> None:
+def test_every_kind_of_step_is_parsed() -> None:
     case = parse_case(STORY, Path("x.txt"), "kv/x")
     put, refused, opened, expect, quiet, cancel, end, fill, http, sleep, restart = case.steps
     assert (case.title, case.group, case.flags) == ("A title", "kv", ["--max-txn-ops=3"])
@@ -82,29 +82,29 @@ def test_the_parts_of_a_story() -> None:
         ("http NOWHERE", "write it as: http"),
     ],
 )
-def test_a_bad_line_is_named(line: str, sentence: str) -> None:
+def test_invalid_line_is_reported_with_file_and_line_number(line: str, sentence: str) -> None:
     with pytest.raises(CaseError, match=f"x.txt:2: .*{sentence}"):
         read("# title\n" + line)
 
 
-def test_all_cases_read_and_are_recorded() -> None:
+def test_all_cases_parse_and_have_recorded_responses() -> None:
     cases = load_all()
     assert sum(1 for case in cases for step in case.steps if step.outcome is not None) >= 600
     assert [case.name for case in cases if not case.recorded] == []
 
 
-def test_every_trap_has_a_case() -> None:
+def test_every_numbered_pitfall_has_a_case() -> None:
     found = {path.name[:2] for path in (CASES / "traps").glob("*.txt")}
     assert {f"{number:02}" for number in range(1, 31)} <= found
 
 
 @pytest.mark.parametrize("case", load_all(), ids=lambda case: case.name)
-def test_text_and_bytes_say_the_same(case) -> None:  # type: ignore[no-untyped-def]
-    """Writing a case again gives the same file, so the decoded text beside the bytes is theirs."""
+def test_rendering_a_case_reproduces_its_file(case) -> None:  # type: ignore[no-untyped-def]
+    """This shows that the decoded text in the file matches the recorded bytes."""
     assert render(case) == case.path.read_text(encoding="utf-8")
 
 
-def test_decoded_text_reads_back_to_the_bytes() -> None:
+def test_decoded_text_encodes_to_the_recorded_bytes() -> None:
     opened: dict[str, str] = {}
     for case in load_all(only=["kv"]):
         for step in case.steps:

@@ -1,4 +1,4 @@
-"""The command against real servers: official etcd is judged the same, every planted difference is found."""
+"""``conformance run`` against real servers: upstream etcd passes, and every injected difference is detected."""
 
 from __future__ import annotations
 
@@ -24,8 +24,8 @@ def official() -> Iterator[EtcdProcess]:
 
 
 @pytest.mark.all
-def test_official_is_the_same_as_its_recordings(capsys: pytest.CaptureFixture[str]) -> None:
-    """All cases, each on a fresh member."""
+def test_etcd_matches_its_recorded_responses(capsys: pytest.CaptureFixture[str]) -> None:
+    """Every case runs on a new member."""
     assert main(["run", "--server", f"{need('etcd')} --log-level=error --unsafe-no-fsync"]) == 0, (
         capsys.readouterr().err
     )
@@ -33,10 +33,10 @@ def test_official_is_the_same_as_its_recordings(capsys: pytest.CaptureFixture[st
 
 
 @pytest.mark.all  # official etcd against its recordings; test_endpoint.py does it with ours
-def test_a_running_endpoint_is_judged_with_shifted_numbers(
+def test_existing_server_passes_with_shifted_numbers(
     official: EtcdProcess, tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    """One member for many cases: revisions, terms and log indexes are its own."""
+    """One member runs many cases, so its revisions, terms and log indexes differ from the recordings."""
     found = tmp_path / "result.json"
     only = [
         part
@@ -87,7 +87,7 @@ def bare_deletes(body: bytes) -> bytes:
         ("KV.Txn", lambda body: body + b"\x78\x01", "traps/07*", "encoding"),
     ],
 )
-def test_a_planted_difference_is_found(
+def test_injected_difference_is_detected(
     official: EtcdProcess, tmp_path: Path, method: str, change: Callable[[bytes], bytes], case: str, path: str
 ) -> None:
     found = tmp_path / "result.json"
@@ -98,7 +98,7 @@ def test_a_planted_difference_is_found(
     assert any(path in where["path"] for item in differences for where in item["where"])
 
 
-def test_one_letter_of_an_error_is_found(official: EtcdProcess, tmp_path: Path) -> None:
+def test_one_letter_difference_in_error_message_is_detected(official: EtcdProcess, tmp_path: Path) -> None:
     found = tmp_path / "result.json"
     with doctored(
         official.endpoint, texts={"etcdserver: key is not provided": "etcdserver: key is not provide"}
@@ -108,7 +108,7 @@ def test_one_letter_of_an_error_is_found(official: EtcdProcess, tmp_path: Path) 
     assert [item["where"][0]["path"] for item in case["differences"]] == ["status"]
 
 
-def test_reports_show_the_difference(official: EtcdProcess, tmp_path: Path) -> None:
+def test_html_and_junit_reports_show_the_difference(official: EtcdProcess, tmp_path: Path) -> None:
     page, xml = tmp_path / "page.html", tmp_path / "units.xml"
     with doctored(official.endpoint, {"KV.Range": more_count}) as url:
         assert main(["run", "--endpoint", url, "--only", "traps/0*", "--html", str(page), "--junit", str(xml)]) == 1
@@ -129,23 +129,25 @@ def sentence(capsys: pytest.CaptureFixture[str]) -> str:
     return lines[0]
 
 
-def test_nobody_there(capsys: pytest.CaptureFixture[str]) -> None:
+def test_run_fails_when_endpoint_is_unreachable(capsys: pytest.CaptureFixture[str]) -> None:
     assert main(["run", "--endpoint", "http://127.0.0.1:9"]) == 2
     assert "cannot be reached" in sentence(capsys)
 
 
 @pytest.mark.parametrize("url", ["nowhere", "ftp://127.0.0.1:2379", "http://nowhere"])
-def test_no_url(url: str, capsys: pytest.CaptureFixture[str]) -> None:
+def test_run_rejects_invalid_endpoint_url(url: str, capsys: pytest.CaptureFixture[str]) -> None:
     assert main(["run", "--endpoint", url]) == 2
     assert "not an endpoint URL" in sentence(capsys)
 
 
-def test_tls_against_a_plain_port(official: EtcdProcess, capsys: pytest.CaptureFixture[str]) -> None:
+def test_https_url_for_plaintext_port_suggests_http(official: EtcdProcess, capsys: pytest.CaptureFixture[str]) -> None:
     assert main(["run", "--endpoint", f"https://{official.endpoint}"]) == 2
     assert sentence(capsys).endswith("; it speaks no TLS: use http://")
 
 
-def test_a_store_that_holds_something_is_left_alone(official: EtcdProcess, capsys: pytest.CaptureFixture[str]) -> None:
+def test_nonempty_store_is_rejected_and_left_unchanged(
+    official: EtcdProcess, capsys: pytest.CaptureFixture[str]
+) -> None:
     with grpc.insecure_channel(official.endpoint) as channel:
         put = channel.unary_unary("/etcdserverpb.KV/Put")
         put(rpc_pb2.PutRequest(key=b"precious", value=b"1").SerializeToString(), timeout=10)
@@ -163,7 +165,9 @@ def test_a_store_that_holds_something_is_left_alone(official: EtcdProcess, capsy
         assert main(["run", "--endpoint", f"http://{official.endpoint}", "--allow-dirty", "--only", "traps/01*"]) == 0
 
 
-def test_another_release(official: EtcdProcess, capsys: pytest.CaptureFixture[str]) -> None:
+def test_other_etcd_version_requires_any_release_flag(
+    official: EtcdProcess, capsys: pytest.CaptureFixture[str]
+) -> None:
     def older(body: bytes) -> bytes:
         answer = rpc_pb2.StatusResponse.FromString(body)
         answer.version = "3.4.30"
@@ -175,12 +179,12 @@ def test_another_release(official: EtcdProcess, capsys: pytest.CaptureFixture[st
         assert main(["run", "--endpoint", url, "--only", "traps/01*", "--any-release"]) == 0
 
 
-def test_recording_from_another_server_is_refused(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+def test_record_fails_when_server_binary_is_missing(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     assert main(["record", "--server", "/no/such/program"]) == 2
     assert "cannot be started" in sentence(capsys)
 
 
-def test_a_selection_of_nothing(capsys: pytest.CaptureFixture[str]) -> None:
+def test_empty_case_selection_is_rejected(capsys: pytest.CaptureFixture[str]) -> None:
     assert main(["run", "--endpoint", "http://127.0.0.1:9", "--only", "nothing/*"]) == 2
     assert "no case is called nothing/*" in sentence(capsys)
     assert main(["run", "--endpoint", "http://127.0.0.1:9", "--cases", "/no/such/folder"]) == 2

@@ -1,4 +1,4 @@
-"""Shrinking: what stays is what the difference needs."""
+"""Minimization keeps only the steps that are needed to reproduce a difference."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ def test_the_needed_moves_remain(count: int, data: st.DataObject) -> None:
     assert shrink(script, differs, 5000) == [[line] for line in wanted]
 
 
-def test_moves_after_the_difference_go_at_once() -> None:
+def test_steps_after_the_difference_are_removed() -> None:
     replays = []
 
     def differs(blocks: Blocks) -> int | None:
@@ -32,7 +32,7 @@ def test_moves_after_the_difference_go_at_once() -> None:
     assert shrink(script, differs, 100) == [["bad"]]
 
 
-def test_attempts_are_bounded() -> None:
+def test_minimization_stops_at_attempt_limit() -> None:
     calls = 0
 
     def differs(blocks: Blocks) -> int | None:
@@ -44,7 +44,7 @@ def test_attempts_are_bounded() -> None:
     assert calls == 7
 
 
-def test_captures_stay_with_their_call() -> None:
+def test_captures_stay_in_the_block_of_their_request() -> None:
     assert split(["Lease.LeaseGrant", "  capture L = ID", "KV.Put"]) == [
         ["Lease.LeaseGrant", "  capture L = ID"],
         ["KV.Put"],

@@ -1,4 +1,4 @@
-"""The command ``stress``: official etcd keeps its promises, a server that does not is found out."""
+"""``stress`` passes upstream etcd and detects servers that violate its guarantees."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ def official() -> Iterator[EtcdProcess]:
 
 
 @pytest.mark.all
-def test_official_keeps_its_promises(official: EtcdProcess, capsys: pytest.CaptureFixture[str]) -> None:
+def test_stress_finds_no_violation_in_etcd(official: EtcdProcess, capsys: pytest.CaptureFixture[str]) -> None:
     assert main(["stress", "--endpoint", f"http://{official.endpoint}", "--seconds", "3", "--clients", "6"]) == 0
     said = capsys.readouterr().err
     assert "linearizable: yes" in said and "prev_kv: yes" in said
@@ -31,8 +31,8 @@ def test_official_keeps_its_promises(official: EtcdProcess, capsys: pytest.Captu
             assert not thread.is_alive()
 
 
-def test_stale_reads_are_found(official: EtcdProcess, capsys: pytest.CaptureFixture[str]) -> None:
-    """Every read of one key is answered with the one before."""
+def test_stress_detects_stale_reads(official: EtcdProcess, capsys: pytest.CaptureFixture[str]) -> None:
+    """The proxy answers each read with the response to an earlier read."""
     kept: list[bytes] = []
     lock = threading.Lock()
 
@@ -48,8 +48,8 @@ def test_stale_reads_are_found(official: EtcdProcess, capsys: pytest.CaptureFixt
     assert "linearizable: NO" in capsys.readouterr().err
 
 
-def test_lost_events_are_found(official: EtcdProcess, capsys: pytest.CaptureFixture[str]) -> None:
-    """Of every answer with a revision that ends in 7, the events are gone."""
+def test_stress_detects_lost_events(official: EtcdProcess, capsys: pytest.CaptureFixture[str]) -> None:
+    """The proxy replaces the events of every response whose revision ends in 7."""
 
     def lossy(body: bytes) -> bytes:
         answer = rpc_pb2.WatchResponse.FromString(body)

@@ -1,4 +1,4 @@
-"""Messages as text: what is written can be read again, and stands for the same bytes."""
+"""The text format of messages round-trips to the same bytes."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from pyetcd.conformance.text import CLUSTER_ID, MEMBER_ID, TextError, expand, pa
 from pyetcd.pb import rpc_pb2
 
 
-def test_variables_stand_for_values() -> None:
+def test_variables_are_expanded() -> None:
     assert expand('lease: $l key: "a/${l:x}" name: "$l"', {"l": 255}) == 'lease: 255 key: "a/ff" name: "$l"'
 
 
@@ -19,7 +19,7 @@ def test_negative_numbers_in_hexadecimal_are_unsigned() -> None:
     assert expand('"${l:x}"', {"l": -1}) == '"ffffffffffffffff"'
 
 
-def test_strings_repeat() -> None:
+def test_string_repetition_syntax_is_expanded() -> None:
     put = parse('key: "ab"*3 value: "x\\"y"*2', rpc_pb2.PutRequest)
     assert put == rpc_pb2.PutRequest(key=b"ababab", value=b'x"yx"y')
 
@@ -29,12 +29,12 @@ def test_unknown_variable_is_named() -> None:
         expand("lease: $nobody", {})
 
 
-def test_bad_text_names_the_message() -> None:
+def test_parse_error_names_the_message_type() -> None:
     with pytest.raises(TextError, match="PutRequest"):
         parse("kee: 5", rpc_pb2.PutRequest)
 
 
-def test_ids_are_shown_by_name() -> None:
+def test_default_cluster_and_member_ids_are_shown_as_variable() -> None:
     header = rpc_pb2.ResponseHeader(cluster_id=CLUSTER_ID, member_id=MEMBER_ID, revision=7, raft_term=2)
     assert show(rpc_pb2.PutResponse(header=header)) == "header { $ids revision: 7 raft_term: 2 }"
 
@@ -61,6 +61,6 @@ def test_shown_text_is_the_message(message: rpc_pb2.RangeResponse) -> None:
     assert parse(show(message).replace("\n", " "), rpc_pb2.RangeResponse) == message
 
 
-def test_every_service_is_known() -> None:
+def test_rpc_table_covers_every_service() -> None:
     services = {name.split(".")[0] for name in RPCS}
     assert services == {"KV", "Watch", "Lease", "Cluster", "Maintenance", "Auth", "Lock", "Election", "Health"}

@@ -1,4 +1,4 @@
-"""What a watcher of ``stress`` makes of a progress answer that says more than has come."""
+"""How the watchers of ``stress`` handle a progress notification that is ahead of the delivered events."""
 
 from __future__ import annotations
 
@@ -49,8 +49,8 @@ def answer(revision: int, *keys: bytes, created: bool = False) -> bytes:
     return rpc_pb2.WatchResponse(header={"revision": revision}, created=created, events=events).SerializeToString()
 
 
-def test_progress_before_a_watch_is_announced_promises_nothing() -> None:
-    """Official etcd holds back the events of a new watch, but not the progress of its stream."""
+def test_progress_before_watch_creation_is_ignored() -> None:
+    """Upstream etcd delays the events of a new watch, but not the progress notifications of its stream."""
     watched = Watched("everything", LOAD.prefix, LOAD.end, 5, prev_kv=False)
     answers = [answer(7), answer(7, created=True), answer(6, LOAD.prefix + b"1"), answer(7)]
     stop = threading.Event()
@@ -62,7 +62,7 @@ def test_progress_before_a_watch_is_announced_promises_nothing() -> None:
     assert judge(watched, log, 7) == {}
 
 
-def test_events_behind_a_hasty_progress_answer_are_late_and_not_lost(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_events_after_premature_progress_count_as_late_not_lost(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("pyetcd.conformance.stress.traffic.OWED_SECONDS", float("inf"))
     watched, put = Watched("everything", LOAD.prefix, LOAD.end, 5, prev_kv=False), answer(6, LOAD.prefix + b"1")
     log, stop = read_log(Played([put, answer(MARK, LOAD.mark)]), LOAD, 5, MARK), threading.Event()
@@ -73,14 +73,14 @@ def test_events_behind_a_hasty_progress_answer_are_late_and_not_lost(monkeypatch
     assert list(judge(watched, log, 7)) == ["bookmarkable"]
 
 
-def test_a_lost_call_that_lands_behind_the_mark_is_not_invented() -> None:
+def test_unacknowledged_write_after_end_marker_is_not_a_violation() -> None:
     late = Seen(MARK + 1, LOAD.prefix + b"1", True, None, None)
     watched = Watched("everything", LOAD.prefix, LOAD.end, 5, False, reports=[WatchReport(MARK + 1, (late,))])
     assert judge(watched, {}, MARK) == {}
     assert list(judge(watched, {}, MARK + 1)) == ["reliable"]
 
 
-def test_the_history_is_read_up_to_its_mark_whatever_progress_says() -> None:
+def test_history_is_read_to_end_marker_regardless_of_progress() -> None:
     keys = [LOAD.prefix + b"%d" % number for number in (5, 6, 7)]
     first = [answer(MARK), answer(5, keys[0]), answer(MARK)]
     second = [answer(MARK), answer(6, keys[1]), answer(7, keys[2]), answer(MARK, LOAD.mark)]

@@ -1,4 +1,4 @@
-"""The nine watch guarantees: a true account breaks none, and each kind of lie breaks its own."""
+"""The nine watch guarantees: a correct event stream violates none, and each kind of error violates its own."""
 
 from __future__ import annotations
 
@@ -33,13 +33,13 @@ def truth() -> list[WatchReport]:
     return [*reports[:3], WatchReport(4), reports[3]]
 
 
-def test_a_true_account_breaks_nothing() -> None:
+def test_correct_event_stream_has_no_violations() -> None:
     assert judge(watcher(truth()), LOG, 6) == {}
     caught_up = [WatchReport(5, LOG[2] + LOG[3] + LOG[4] + LOG[5])]
     assert judge(watcher(caught_up), LOG, 6) == {}
 
 
-def test_what_was_not_asked_for_need_not_come() -> None:
+def test_filtered_events_and_unrequested_prev_kv_may_be_absent() -> None:
     puts = [WatchReport(revision, LOG[revision]) for revision in (2, 3, 5)]
     assert judge(watcher(puts, deletes=False), LOG, 6) == {}
     bare = [WatchReport(one.revision, tuple(replace(event, before=None) for event in one.events)) for one in truth()]
@@ -64,25 +64,25 @@ LIES: list[tuple[str, Lie]] = [
 
 
 @pytest.mark.parametrize(("guarantee", "lie"), LIES)
-def test_a_lie_breaks_its_guarantee(guarantee: str, lie: Lie) -> None:
+def test_each_stream_error_violates_its_guarantee(guarantee: str, lie: Lie) -> None:
     assert guarantee in judge(watcher(lie(truth())), LOG, 6)
 
 
-def test_a_gap_after_a_resumption() -> None:
+def test_gap_after_resume_violates_resumable() -> None:
     assert set(judge(watcher([truth()[0], *truth()[2:]], resumed=1), LOG, 6)) == {"resumable"}
 
 
-def test_a_creation_that_is_none() -> None:
-    """The log says the key was there before, the pair says it is new."""
+def test_create_event_for_existing_key_violates_is_create() -> None:
+    """The log shows that the key existed, but its create revision says that it is new."""
     false = {**LOG, 3: (Seen(3, b"a", False, replace(A2, create=3), A1), LOG[3][1])}
     assert "is_create" in judge(watcher([WatchReport(3, false[3])], start=3), false, 3)
 
 
-def test_every_guarantee_has_a_name() -> None:
+def test_every_watch_guarantee_is_tested() -> None:
     assert {name for name, _ in LIES} | {"resumable", "is_create"} == set(GUARANTEES)
 
 
-def test_the_log_must_be_possible() -> None:
+def test_replay_detects_inconsistent_event_log() -> None:
     assert replay(LOG, {}) == ""
     assert "instead of" in replay({**LOG, 2: (Seen(2, b"a", False, replace(A1, version=2), None),)}, {})
     assert "the pair before" in replay({**LOG, 5: (Seen(5, b"a", False, A4, A2),)}, {})
