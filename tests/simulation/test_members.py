@@ -1,4 +1,4 @@
-"""Clusters of whole members hold what they must, whatever happens to them and between them."""
+"""Simulated clusters of complete members keep their invariants under member and network faults."""
 
 from __future__ import annotations
 
@@ -15,12 +15,12 @@ from tests.simulation.seeds import first_failure
 
 
 @pytest.mark.parametrize("seeds", [range(1, 21), pytest.param(range(21, 71), marks=pytest.mark.all)], ids=str)
-def test_worlds_of_members(seeds: range) -> None:
+def test_random_cluster_simulations_keep_invariants(seeds: range) -> None:
     assert not first_failure(members_script, seeds)
 
 
 @pytest.mark.parametrize("seeds", [range(1, 11), pytest.param(range(11, 31), marks=pytest.mark.all)], ids=str)
-def test_worlds_with_alarms_users_and_checkpoints(seeds: range) -> None:
+def test_simulations_with_alarms_users_and_checkpoints_keep_invariants(seeds: range) -> None:
     assert not first_failure(guarded_script, seeds)
 
 
@@ -30,14 +30,14 @@ def test_clusters_under_load_keep_all_guarantees_during_failovers(seeds: range) 
 
 
 @pytest.mark.all
-def test_a_member_that_has_lost_a_part_of_its_log_stays_down() -> None:
-    """It may have promised the others what it does not know any more."""
+def test_member_that_lost_part_of_its_wal_stays_down() -> None:
+    """The member may have acknowledged entries that it no longer has."""
     assert not first_failure(damaged_script, range(1, 21))
 
 
 @pytest.mark.parametrize("seed", range(1, 21))
-def test_writers_hear_of_a_dead_leader_as_soon_as_there_is_another(seed: int, tmp_path: Path) -> None:
-    """Those whose write was on its way to it, and those who come before its end is known."""
+def test_pending_writes_finish_as_soon_as_new_leader_is_elected(seed: int, tmp_path: Path) -> None:
+    """This covers writes in flight to the crashed leader, and writes sent before the crash is detected."""
     world = Members(tmp_path, seed, 3)
     leader = next(node for node in world.nodes.values() if node.member.is_leader)
     clients = [client for client in world.clients.values() if client.node is not leader]

@@ -1,4 +1,4 @@
-"""Planted bugs that need other scripts than the mutations of mutations.py."""
+"""Injected bugs that need different scripts than the mutations in mutations.py."""
 
 from __future__ import annotations
 
@@ -12,8 +12,8 @@ from tests.simulation.planted import first_violation
 from tests.simulation.seeds import violation
 
 
-def test_a_state_from_the_leader_that_watchers_do_not_hear_of(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Random worlds find it, too, but only after many."""
+def test_simulation_detects_snapshot_not_announced_to_watchers(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Random simulations also find this bug, but only after many seeds."""
     writes = [f"put a {number} on={1 + number % 2}" for number in range(30)]
     script = [
         "members 3",
@@ -32,6 +32,6 @@ def test_a_state_from_the_leader_that_watchers_do_not_hear_of(monkeypatch: pytes
     assert "a watcher" in str(violation(script))
 
 
-def test_alarms_that_a_start_forgets(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_simulation_detects_alarms_lost_on_restart(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(Alarms, "load", lambda alarms: None)
     assert first_violation(guarded_script, range(1, 201))

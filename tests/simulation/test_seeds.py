@@ -1,4 +1,4 @@
-"""Worlds by seed hold what they must; and with a bug planted in the member they say so."""
+"""Seeded simulations keep their invariants, and they detect bugs that are injected into the member."""
 
 from __future__ import annotations
 
@@ -22,11 +22,11 @@ SEEDS = range(1, 101)
 
 
 @pytest.mark.parametrize("seeds", [SEEDS[:40], pytest.param(SEEDS[40:], marks=pytest.mark.all)], ids=str)
-def test_a_hundred_worlds(seeds: range) -> None:
+def test_random_single_node_simulations_keep_invariants(seeds: range) -> None:
     assert not first_failure(script, seeds)
 
 
-def test_a_script_gives_the_same_world_again(tmp_path: Path) -> None:
+def test_same_script_gives_same_simulation(tmp_path: Path) -> None:
     for seed in (1, 2, 3):
         text = "\n".join(script(seed))
         one, other = (play(text, tmp_path / f"{seed}-{time}") for time in (1, 2))
@@ -34,7 +34,7 @@ def test_a_script_gives_the_same_world_again(tmp_path: Path) -> None:
         assert one.nodes["m"].disk.operations == other.nodes["m"].disk.operations
 
 
-def test_what_a_failure_does_not_need_is_left_out(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_shrink_removes_steps_that_failure_does_not_need(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(seeds, "violation", lambda steps: {"watch b", "crash"} <= set(steps))
     assert shrink(["put a 1", "watch b", "wait 1", "put c 2", "put b 3", "crash", "start"]) == ["watch b", "crash"]
 
@@ -42,12 +42,12 @@ def test_what_a_failure_does_not_need_is_left_out(monkeypatch: pytest.MonkeyPatc
 # -- planted bugs -------------------------------------------------------------------------------------------------
 
 
-def test_an_answer_before_the_write_is_found(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_simulation_detects_response_sent_before_write(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(WitnessedLog, "save", answer_before_the_write)
     assert first_violation(script, SEEDS)
 
 
-def test_a_write_without_its_sync_is_found(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_simulation_detects_write_without_fsync(monkeypatch: pytest.MonkeyPatch) -> None:
     write = Disk.write
 
     def unsynced(disk: Disk, *arguments: Any) -> None:
@@ -59,23 +59,23 @@ def test_a_write_without_its_sync_is_found(monkeypatch: pytest.MonkeyPatch) -> N
     assert first_violation(script, SEEDS)
 
 
-def test_a_log_that_is_cut_before_the_state_is_on_disk_is_found(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_simulation_detects_wal_truncated_before_database_flush(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(MemoryBackend, "flush", MemoryBackend.commit)
     assert first_violation(script, SEEDS)
 
 
-def test_a_start_that_trusts_what_only_the_memory_has_is_found(monkeypatch: pytest.MonkeyPatch) -> None:
-    """After kill -9 the last record may be read, and be gone after a power cut."""
+def test_simulation_detects_startup_that_trusts_unsynced_wal(monkeypatch: pytest.MonkeyPatch) -> None:
+    """After kill -9, the last record can still be read, but a later power loss can remove it."""
     monkeypatch.setattr(SegmentWriter, "continue_at", lambda tail, offset: None)
     assert first_violation(script, SEEDS)
 
 
-def test_a_lost_event_is_found(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_simulation_detects_lost_watch_event(monkeypatch: pytest.MonkeyPatch) -> None:
     notify = WatchHub.notify
     monkeypatch.setattr(WatchHub, "notify", lambda hub, revision, *rest: revision % 10 and notify(hub, revision, *rest))
     assert first_violation(script, SEEDS)
 
 
-def test_a_lease_that_ends_in_spite_of_its_renewal_is_found(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_simulation_detects_expiry_of_renewed_lease(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(Lessor, "renew_if_running", lambda lessor, lease, now: 5)
     assert first_violation(script, SEEDS)

@@ -1,4 +1,4 @@
-"""Raft's promises in worlds of three and five cores; a bug planted around a core breaks them."""
+"""Raft's guarantees hold in simulations of three and five voters, and injected bugs violate them."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from tests.simulation.voter_seeds import voters_script
 SEEDS = 30
 
 
-def test_thirty_worlds() -> None:
+def test_random_raft_simulations_keep_invariants() -> None:
     assert not first_failure(voters_script, range(1, SEEDS + 1))
 
 
@@ -25,7 +25,7 @@ def is_found(text: str = "") -> bool:
     return any(each is not None and text in str(each) for each in found)
 
 
-def test_an_acknowledgement_before_the_write_is_found(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_simulation_detects_acknowledgment_before_write(monkeypatch: pytest.MonkeyPatch) -> None:
     save = WriteAheadLog.save
 
     def early(log: WriteAheadLog, ready: Ready, done: Any) -> bool:
@@ -36,7 +36,7 @@ def test_an_acknowledgement_before_the_write_is_found(monkeypatch: pytest.Monkey
     assert is_found()
 
 
-def test_a_forgotten_vote_is_found(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_simulation_detects_unpersisted_vote(monkeypatch: pytest.MonkeyPatch) -> None:
     save = WriteAheadLog.save
 
     def without_vote(log: WriteAheadLog, ready: Ready, done: Any) -> bool:
@@ -47,7 +47,7 @@ def test_a_forgotten_vote_is_found(monkeypatch: pytest.MonkeyPatch) -> None:
     assert is_found("lost its vote")
 
 
-def test_a_state_without_its_last_entry_is_found(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_simulation_detects_skipped_entry(monkeypatch: pytest.MonkeyPatch) -> None:
     apply = Voter._apply
     monkeypatch.setattr(Voter, "_apply", lambda voter, first, last: apply(voter, min(first + 1, last), last))
     assert is_found()

@@ -1,4 +1,4 @@
-"""A cluster inside the process of its tests: it survives what real clusters survive."""
+"""An in-process cluster survives the same failures as a real cluster."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ need_engine()
 HOUR = 3600
 
 
-def test_a_member_less() -> None:
+def test_cluster_survives_leader_stop_and_full_restart() -> None:
     with EtcdCluster(3) as cluster:
         client, leader = cluster.client(), cluster.leader
         client.put("a", "1")
@@ -29,8 +29,8 @@ def test_a_member_less() -> None:
         assert client.get("a").text == "2"
 
 
-def test_clients_of_single_members_are_closed_with_it() -> None:
-    """One that goes on could register a service in the etcd that has the port next."""
+def test_member_clients_are_closed_with_the_cluster() -> None:
+    """A client that stayed open could register a service in the next server that uses the port."""
     with EtcdCluster(3) as cluster:
         clients = [member.client() for member in (cluster, *cluster.members)]
     for client in clients:
@@ -38,7 +38,7 @@ def test_clients_of_single_members_are_closed_with_it() -> None:
             client.get("a")
 
 
-def test_time_is_the_same_for_all() -> None:
+def test_advance_moves_the_clock_of_all_members() -> None:
     with EtcdCluster(3) as cluster:
         client = cluster.client()
         client.put("a", "1", lease=client.lease(HOUR))
@@ -48,7 +48,7 @@ def test_time_is_the_same_for_all() -> None:
         assert client.get("a") is None
 
 
-def test_another_leads() -> None:
+def test_change_leader_transfers_leadership() -> None:
     with EtcdCluster(3) as cluster:
         before = cluster.leader
         before.faults.change_leader()
@@ -57,7 +57,7 @@ def test_another_leads() -> None:
             before.faults.change_leader()
 
 
-def test_a_member_is_cut_off() -> None:
+def test_no_leader_fault_partitions_one_member() -> None:
     with EtcdCluster(3) as cluster, Raw(cluster.leader.endpoint) as lonely:
         cut_off = cluster.leader
         with cut_off.faults.no_leader():
@@ -70,7 +70,7 @@ def test_a_member_is_cut_off() -> None:
         assert cut_off.client().get("a").text == "2"
 
 
-def test_certificates_and_a_password() -> None:
+def test_cluster_supports_tls_and_root_password() -> None:
     with EtcdCluster(3, tls=True, password="secret") as cluster:
         cluster.client().put("a", "1")
         for member in cluster.members:
@@ -81,7 +81,7 @@ def test_certificates_and_a_password() -> None:
             stranger.get("a")
 
 
-def test_one_of_three_is_no_majority(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_member_without_quorum_fails_to_start(monkeypatch: pytest.MonkeyPatch) -> None:
     with EtcdCluster(3) as cluster:
         cluster.stop()
         monkeypatch.setattr(embedded_member, "READY_SECONDS", 0.1)

@@ -1,4 +1,4 @@
-"""Files of keys as people and programs write them: each value is stored as it stands there."""
+"""Loading keys from YAML and JSON files stores each value exactly as it is written."""
 
 from __future__ import annotations
 
@@ -20,11 +20,11 @@ def contents(folder: Path, text: str | bytes) -> dict[str, str]:
     "value",
     ["red", "8080", "12:30", "2024-01-01", "yes", "0123", "1e3", "1.10", "1_000", "null", "~", "true", "Ä \U0001f600"],
 )
-def test_a_word_is_stored_as_it_is_written(tmp_path: Path, value: str) -> None:
+def test_yaml_scalar_is_stored_as_written(tmp_path: Path, value: str) -> None:
     assert contents(tmp_path, f"/a: {value}\n{value}: b\n") == {"/a": value, value: "b"}
 
 
-def test_nothing_is_an_empty_value(tmp_path: Path) -> None:
+def test_missing_yaml_value_is_stored_as_empty(tmp_path: Path) -> None:
     assert contents(tmp_path, "/a:\n/b: ''\n") == {"/a": "", "/b": ""}
 
 
@@ -36,21 +36,21 @@ def test_lists_and_mappings_are_stored_as_json(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("indent", [None, 2, "\t"])
-def test_json_is_read_as_json(tmp_path: Path, indent: int | str | None) -> None:
+def test_json_file_is_parsed_as_json(tmp_path: Path, indent: int | str | None) -> None:
     written = {"/a": "\U0001f600", "/b": 12, "/c": True, "/d": None, "/e": {"x": [1.5, "ä"]}, "/f": "a/b\t"}
     stored = {key: value if isinstance(value, str) else json.dumps(value) for key, value in written.items()}
     assert contents(tmp_path, json.dumps(written, indent=indent).replace("/", "\\/")) == stored
 
 
-def test_numbers_of_json_stay_as_they_are_written(tmp_path: Path) -> None:
+def test_json_numbers_are_stored_as_written(tmp_path: Path) -> None:
     assert contents(tmp_path, '{"/a": 1e3, "/b": [1.10]}') == {"/a": "1e3", "/b": "[1.10]"}
 
 
-def test_every_document_counts(tmp_path: Path) -> None:
+def test_all_yaml_documents_are_loaded(tmp_path: Path) -> None:
     assert contents(tmp_path, "---\n/a: 1\n---\n/b: 2\n---\n") == {"/a": "1", "/b": "2"}
 
 
-def test_binary_values_are_their_bytes(tmp_path: Path) -> None:
+def test_yaml_binary_values_are_decoded(tmp_path: Path) -> None:
     assert contents(tmp_path, "/a: !!binary aGk=\n") == {"/a": "hi"}
 
 
@@ -63,6 +63,6 @@ def test_binary_values_are_their_bytes(tmp_path: Path) -> None:
         ("a: [!!binary aGk=]\n", "binary data"),
     ],
 )
-def test_what_cannot_be_stored_is_refused_with_the_reason(tmp_path: Path, text: str, complaint: str) -> None:
+def test_invalid_file_is_rejected_with_the_reason(tmp_path: Path, text: str, complaint: str) -> None:
     with pytest.raises(ValueError, match=complaint):
         contents(tmp_path, text)

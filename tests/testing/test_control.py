@@ -1,4 +1,4 @@
-"""``python -m pyetcd.testing`` as the tests of another language use it."""
+"""``python -m pyetcd.testing`` as used by tests in other languages."""
 
 from __future__ import annotations
 
@@ -48,7 +48,7 @@ def etcd() -> Iterator[Controlled]:
     assert etcd.process.returncode == 0
 
 
-def test_everything_can_happen(etcd: Controlled) -> None:
+def test_control_api_advances_time_injects_faults_and_resets(etcd: Controlled) -> None:
     with Client(etcd.url) as client:
         client.put("a", "1", lease=client.lease(3600))
         etcd.ask("POST", "/advance", "seconds=3601")
@@ -64,7 +64,7 @@ def test_everything_can_happen(etcd: Controlled) -> None:
     assert etcd.ask("GET", "/") == {"url": etcd.url, "running": True, "waiting_calls": 0, "faults": []}
 
 
-def test_mistakes_are_explained(etcd: Controlled) -> None:
+def test_control_api_explains_invalid_requests(etcd: Controlled) -> None:
     code, text = etcd.refusal("/faults/earthquake")
     assert code == 404 and "/faults/full_disk" in text
     assert etcd.refusal("/advance") == (400, "missing a required argument: 'seconds'")
@@ -82,7 +82,7 @@ def test_mistakes_are_explained(etcd: Controlled) -> None:
         {"Origin": "http://other.example", "Host": "other.example"},
     ],
 )
-def test_a_page_of_another_site_changes_nothing_and_reads_no_file(
+def test_cross_site_request_changes_nothing_and_reads_no_file(
     etcd: Controlled, tmp_path: Path, headers: dict[str, str]
 ) -> None:
     (tmp_path / "private.yaml").write_text("token: my-own")
@@ -94,8 +94,8 @@ def test_a_page_of_another_site_changes_nothing_and_reads_no_file(
         assert (client.get("token"), client.get("mine") is None) == (None, False)
 
 
-def test_a_link_or_an_image_changes_nothing(etcd: Controlled) -> None:
-    """Older browsers do not say where they come from when they get something."""
+def test_get_request_changes_nothing(etcd: Controlled) -> None:
+    """Older browsers send no origin headers with the GET request for a link or an image."""
     with Client(etcd.url) as client:
         client.put("mine", "1")
         etcd.ask("GET", "/reset")
@@ -110,7 +110,7 @@ def test_a_link_or_an_image_changes_nothing(etcd: Controlled) -> None:
         {"Host": ""},
     ],
 )
-def test_programs_of_every_kind_may_ask(etcd: Controlled, headers: dict[str, str]) -> None:
+def test_control_api_accepts_non_browser_clients(etcd: Controlled, headers: dict[str, str]) -> None:
     assert etcd.ask("POST", "/advance", "seconds=1", **headers)["running"]
 
 
@@ -121,14 +121,14 @@ def allowed_origin(etcd: Controlled, **headers: str) -> str:
         return str(answer.headers["Access-Control-Allow-Origin"])
 
 
-def test_no_other_site_reads_what_is_in_the_etcd(etcd: Controlled) -> None:
+def test_etcd_port_rejects_other_sites_by_default(etcd: Controlled) -> None:
     assert allowed_origin(etcd) == "None"
     with pytest.raises(urllib.error.HTTPError) as refused:
         allowed_origin(etcd, Host="other.example")
     assert refused.value.code == 421
 
 
-def test_the_flags_of_etcd_let_pages_in() -> None:
+def test_cors_and_host_whitelist_flags_allow_other_sites() -> None:
     etcd = Controlled("--cors=*", "--host-whitelist=*")
     try:
         assert allowed_origin(etcd, Host="other.example") == "*"
@@ -138,7 +138,7 @@ def test_the_flags_of_etcd_let_pages_in() -> None:
         etcd.process.wait(PATIENCE)
 
 
-def test_flags_that_etcd_refuses() -> None:
+def test_invalid_etcd_flag_fails_without_traceback() -> None:
     run = subprocess.run([*COMMAND, "--election-timeout=1"], capture_output=True, text=True, timeout=PATIENCE)
     assert run.returncode == 1
     assert "--election-timeout" in run.stderr and "Traceback" not in run.stderr

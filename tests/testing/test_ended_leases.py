@@ -1,4 +1,4 @@
-"""Whose lease ends because a test moves the time hears of it at once, not when the next renewal is due."""
+"""When advancing the clock expires a lease, its holder is notified immediately, not at the next renewal."""
 
 from __future__ import annotations
 
@@ -53,7 +53,7 @@ def grant(raw: Raw, id: int, ttl: int = HOUR) -> None:
     raw.start("Lease/LeaseGrant", rpc.LeaseGrantRequest(ID=id, TTL=ttl), rpc.LeaseGrantResponse).result()
 
 
-def test_a_client_of_ours_hears_at_once() -> None:
+def test_sync_client_notices_expiry_immediately() -> None:
     with Etcd() as etcd, etcd.client().lease(HOUR) as lease:
         etcd.advance(HOUR - 60)
         assert not lease.lost.is_set()
@@ -62,7 +62,7 @@ def test_a_client_of_ours_hears_at_once() -> None:
         assert lease.left == 0
 
 
-def test_one_of_asyncio_too() -> None:
+def test_async_client_notices_expiry_immediately() -> None:
     async def main() -> None:
         async with Etcd() as etcd, etcd.async_client() as client, client.lease(HOUR) as lease:
             await asyncio.to_thread(etcd.advance, HOUR + 1)
@@ -71,7 +71,7 @@ def test_one_of_asyncio_too() -> None:
     asyncio.run(main())
 
 
-def test_a_lock_is_lost_and_a_service_registers_again() -> None:
+def test_expiry_loses_lock_and_registers_service_again() -> None:
     with Etcd() as etcd:
         client = etcd.client()
         with client.lock("job", ttl=HOUR) as lock, client.register("web", "a:1", ttl=HOUR):
@@ -82,7 +82,7 @@ def test_a_lock_is_lost_and_a_service_registers_again() -> None:
                 assert [next(changes).deleted, next(changes).deleted] == [True, False]
 
 
-def test_open_streams_of_other_clients_are_told_of_their_leases_alone() -> None:
+def test_keepalive_streams_are_notified_only_of_their_own_leases() -> None:
     with Etcd() as etcd, Raw(etcd.endpoint) as raw:
         for id, ttl in ((1, HOUR), (2, HOUR), (3, 3 * HOUR)):
             grant(raw, id, ttl)
@@ -100,7 +100,7 @@ def test_open_streams_of_other_clients_are_told_of_their_leases_alone() -> None:
         another.close()
 
 
-def test_a_client_in_go_hears_at_once() -> None:
+def test_etcdctl_notices_expiry_immediately() -> None:
     command = [need("etcdctl"), "lease", "keep-alive", "1"]
     with Etcd() as etcd, Raw(etcd.endpoint) as raw:
         grant(raw, 1)
@@ -112,7 +112,7 @@ def test_a_client_in_go_hears_at_once() -> None:
             assert "expired or revoked" in keeping.stdout.readline()
 
 
-def test_clients_of_every_member_hear() -> None:
+def test_clients_of_every_member_are_notified_of_expiry() -> None:
     need_engine()
     with EtcdCluster(3) as cluster, ExitStack() as connections:
         raws = [connections.enter_context(Raw(member.endpoint)) for member in cluster.members]
@@ -127,8 +127,8 @@ def test_clients_of_every_member_hear() -> None:
             stream.close()
 
 
-def test_a_stream_that_was_refused_stays_refused() -> None:
-    """A fault and this stand before the same method."""
+def test_refuse_fault_still_applies_to_keepalive_streams() -> None:
+    """The fault and the expiry notification intercept the same method."""
     with Etcd() as etcd, Raw(etcd.endpoint) as raw:
         etcd.faults.refuse(TooManyRequests(), "LeaseKeepAlive")
         stream = Renewals(raw)

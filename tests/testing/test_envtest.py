@@ -1,4 +1,4 @@
-"""Under the name ``etcd`` the command takes the place of the one that controller-runtime's envtest starts."""
+"""When installed as ``etcd``, pyetcd replaces the binary that controller-runtime's envtest starts."""
 
 from __future__ import annotations
 
@@ -14,8 +14,7 @@ from tests.servers import our_command
 PATIENCE = 60
 
 
-def test_it_starts_as_envtest_starts_it(tmp_path: Path) -> None:
-    """With these flags, until /health is good."""
+def test_server_becomes_healthy_with_envtest_flags(tmp_path: Path) -> None:
     etcd = tmp_path / "assets" / "etcd"
     etcd.parent.mkdir()
     etcd.symlink_to(our_command()[0])

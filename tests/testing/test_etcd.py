@@ -31,7 +31,7 @@ def get(etcd: Etcd, key: str) -> str | None:
 
 
 @pytest.mark.parametrize("where", ["memory", "disk"])
-def test_data_outlives_a_restart(tmp_path: Path, where: str) -> None:
+def test_data_survives_a_restart(tmp_path: Path, where: str) -> None:
     with Etcd(tmp_path / "data" if where == "disk" else None) as etcd:
         endpoint = etcd.endpoint
         assert put(etcd, "a", "1") == 2
@@ -43,7 +43,7 @@ def test_data_outlives_a_restart(tmp_path: Path, where: str) -> None:
         etcd.client(timeout=0.1).get("a")
 
 
-def test_many_at_once_on_threads_of_a_pool() -> None:
+def test_many_servers_run_concurrently_in_threads() -> None:
     def one(number: int) -> str | None:
         with Etcd() as etcd:
             put(etcd, "number", str(number))
@@ -53,7 +53,7 @@ def test_many_at_once_on_threads_of_a_pool() -> None:
         assert [*pool.map(one, range(40))] == [str(number) for number in range(40)]
 
 
-def test_beside_a_loop_of_the_test() -> None:
+def test_server_runs_inside_asyncio_test() -> None:
     async def main() -> None:
         async with Etcd() as etcd:
             assert await asyncio.to_thread(put, etcd, "a", "1") == 2
@@ -62,18 +62,18 @@ def test_beside_a_loop_of_the_test() -> None:
 
 
 @pytest.mark.parametrize(("release", "version"), [("3.5", "3.5.33"), ("3.6", "3.6.14"), ("3.7", "3.7.1")])
-def test_it_stands_for_older_releases(release: str, version: str) -> None:
+def test_release_option_sets_reported_version(release: str, version: str) -> None:
     with Etcd(release=release) as etcd:
         assert ask(etcd, "/version")["etcdserver"] == version
 
 
-def test_certificates_are_there() -> None:
+def test_tls_option_generates_working_certificates() -> None:
     with Etcd(tls=True, flags=["--client-cert-auth"]) as etcd:
         assert etcd.url.startswith("https://")
         assert (put(etcd, "a", "1"), get(etcd, "a")) == (2, "1")
 
 
-def test_root_has_a_password() -> None:
+def test_password_option_enables_authentication() -> None:
     with Etcd(password="secret") as etcd:
         assert put(etcd, "a", "1") == 2
         etcd.restart()
@@ -82,7 +82,7 @@ def test_root_has_a_password() -> None:
             stranger.get("a")
 
 
-def test_keys_from_a_file(tmp_path: Path) -> None:
+def test_load_stores_keys_from_a_file(tmp_path: Path) -> None:
     seed = tmp_path / "seed.yaml"
     seed.write_text('/app/colour: red\n/app/limits: {cpu: 2}\n/app/on: "yes"\n')
     with Etcd() as etcd:
@@ -93,14 +93,14 @@ def test_keys_from_a_file(tmp_path: Path) -> None:
             etcd.load(seed)
 
 
-def test_flags_are_etcds() -> None:
+def test_etcd_flags_are_applied_and_validated() -> None:
     with Etcd(flags=["--max-txn-ops=1"]) as etcd, pytest.raises(TooManyOps):
         etcd.client().txn().then(put_in_txn("a", "1"), put_in_txn("b", "1")).commit()
     with pytest.raises(ConfigError, match="--election-timeout"):
         Etcd(flags=["--election-timeout=1"])
 
 
-def test_what_cannot_start_leaves_nothing() -> None:
+def test_failed_start_leaves_no_threads() -> None:
     with Etcd() as etcd:
         with pytest.raises(NotReady, match=f"{etcd.port}: bind: address already in use"), Etcd(port=etcd.port):
             pass
@@ -110,7 +110,7 @@ def test_what_cannot_start_leaves_nothing() -> None:
         ]
 
 
-def test_an_interrupted_test_ends_at_once(tmp_path: Path) -> None:
+def test_ctrl_c_stops_process_with_running_server(tmp_path: Path) -> None:
     script = tmp_path / "endless.py"
     script.write_text("from pyetcd.testing import Etcd\nwith Etcd():\n    print('on', flush=True)\n    input()\n")
     process = subprocess.Popen(
@@ -124,8 +124,8 @@ def test_an_interrupted_test_ends_at_once(tmp_path: Path) -> None:
 
 
 @pytest.mark.all
-def test_nothing_is_left_of_two_hundred() -> None:
-    """Each starts and serves one client.  The first ones fill caches, and take the ports of this process."""
+def test_two_hundred_servers_leak_no_threads_descriptors_or_objects() -> None:
+    """Each server serves one client. The first servers fill caches and reserve the ports of this process."""
 
     def left() -> tuple[int, int, int]:
         """Threads; files, sockets among them; objects."""

@@ -1,4 +1,4 @@
-"""Everything that happens to a cluster, as its clients see it: with etcd's own texts."""
+"""Injected faults as clients observe them, with etcd's error messages."""
 
 from __future__ import annotations
 
@@ -29,8 +29,7 @@ def raw(etcd: Etcd) -> Iterator[Raw]:
         yield raw
 
 
-def test_leases_end_when_time_is_moved(etcd: Etcd, raw: Raw) -> None:
-    """Those that end by then, however many; the others go on."""
+def test_advance_expires_exactly_the_leases_that_are_due(etcd: Etcd, raw: Raw) -> None:
     for id, ttl in [*((id, HOUR) for id in range(1, 1201)), (5000, 2 * HOUR)]:
         raw.start("Lease/LeaseGrant", rpc.LeaseGrantRequest(ID=id, TTL=ttl), rpc.LeaseGrantResponse).result()
     raw.put("short", lease=1).result()
@@ -43,7 +42,7 @@ def test_leases_end_when_time_is_moved(etcd: Etcd, raw: Raw) -> None:
     assert [lease.ID for lease in left.leases] == [5000]
 
 
-def test_no_leader(etcd: Etcd, raw: Raw) -> None:
+def test_no_leader_fault_fails_requests_until_it_ends(etcd: Etcd, raw: Raw) -> None:
     watch = raw.watch("a", HAS_LEADER)
     with etcd.faults.no_leader():
         assert error_of(raw.put("a", metadata=HAS_LEADER)) == "etcdserver: no leader"
@@ -61,13 +60,13 @@ def test_no_leader(etcd: Etcd, raw: Raw) -> None:
     assert raw.get("a").result().kvs[0].value == b"3"
 
 
-def test_another_leader(etcd: Etcd, raw: Raw) -> None:
+def test_change_leader_increments_the_term(etcd: Etcd, raw: Raw) -> None:
     term = raw.get("a").result().header.raft_term
     etcd.faults.change_leader()
     assert raw.put("a").result().header.raft_term == term + 1
 
 
-def test_a_slow_disk(etcd: Etcd, raw: Raw) -> None:
+def test_slow_disk_fault_delays_writes(etcd: Etcd, raw: Raw) -> None:
     with etcd.faults.slow_disk(0.2):
         began = time.monotonic()
         raw.put("a").result()
@@ -75,14 +74,14 @@ def test_a_slow_disk(etcd: Etcd, raw: Raw) -> None:
     raw.put("a").result()
 
 
-def test_a_full_disk(etcd: Etcd, raw: Raw) -> None:
+def test_full_disk_fault_fails_writes_but_not_reads(etcd: Etcd, raw: Raw) -> None:
     with etcd.faults.full_disk():
         assert error_of(raw.put("a")) == "etcdserver: mvcc: database space exceeded"
         assert raw.get("a").result().count == 1
     raw.put("a").result()
 
 
-def test_history_is_gone(etcd: Etcd, raw: Raw) -> None:
+def test_compact_fault_removes_old_revisions(etcd: Etcd, raw: Raw) -> None:
     raw.put("a", "2").result()
     for _ in range(2):
         etcd.faults.compact()
@@ -90,14 +89,14 @@ def test_history_is_gone(etcd: Etcd, raw: Raw) -> None:
     assert raw.get("a").result().kvs[0].value == b"2"
 
 
-def test_watches_are_overtaken(etcd: Etcd, raw: Raw) -> None:
+def test_cancel_watches_fault_reports_compaction(etcd: Etcd, raw: Raw) -> None:
     watch = raw.watch("a")
     etcd.faults.cancel_watches()
     response = next(watch)
     assert (response.canceled, response.compact_revision) == (True, 2)
 
 
-def test_progress_is_late(etcd: Etcd, raw: Raw) -> None:
+def test_late_progress_fault_withholds_progress_notifications(etcd: Etcd, raw: Raw) -> None:
     watch = raw.watch("a")
     with etcd.faults.late_progress():
         watch.ask_progress()
@@ -108,7 +107,7 @@ def test_progress_is_late(etcd: Etcd, raw: Raw) -> None:
     assert next(watch).header.revision == 3
 
 
-def test_connections_are_cut(etcd: Etcd, raw: Raw) -> None:
+def test_cut_connections_fault_fails_open_streams(etcd: Etcd, raw: Raw) -> None:
     watch = raw.watch("a")
     etcd.faults.cut_connections()
     with pytest.raises(grpc.RpcError) as cut:
@@ -118,7 +117,7 @@ def test_connections_are_cut(etcd: Etcd, raw: Raw) -> None:
         another.put("a").result()
 
 
-def test_tokens_expire() -> None:
+def test_expire_tokens_fault_invalidates_auth_tokens() -> None:
     with Etcd(password="secret") as etcd, Raw(etcd.endpoint) as raw:
         login = rpc.AuthenticateRequest(name="root", password="secret")
         token = raw.start("Auth/Authenticate", login, rpc.AuthenticateResponse).result().token
@@ -128,7 +127,7 @@ def test_tokens_expire() -> None:
         assert etcd.client().put("a", "2") == 3
 
 
-def test_a_write_whose_answer_is_lost(etcd: Etcd, raw: Raw) -> None:
+def test_lose_answer_fault_applies_write_but_fails_request(etcd: Etcd, raw: Raw) -> None:
     etcd.faults.lose_answer("Put")
     raw.get("a").result()
     assert raw.put("a", "2").exception().code() is grpc.StatusCode.UNAVAILABLE
@@ -136,13 +135,13 @@ def test_a_write_whose_answer_is_lost(etcd: Etcd, raw: Raw) -> None:
         assert another.get("a").result().kvs[0].value == b"2"
 
 
-def test_a_refusal(etcd: Etcd, raw: Raw) -> None:
+def test_refuse_fault_fails_request_without_applying_it(etcd: Etcd, raw: Raw) -> None:
     etcd.faults.refuse(errors.TooManyRequests(), "Put")
     assert error_of(raw.put("a", "2")) == "etcdserver: too many requests"
     assert raw.get("a").result().kvs[0].value == b"1"
 
 
-def test_chance_repeats_itself(etcd: Etcd) -> None:
+def test_random_faults_are_reproducible_by_seed(etcd: Etcd) -> None:
     def outcome() -> str:
         """On a connection of its own."""
         with Raw(etcd.endpoint) as raw:

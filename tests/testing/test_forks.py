@@ -1,4 +1,4 @@
-"""The application forks, as multiprocessing, gunicorn and celery do, and the child lives on: no server notices."""
+"""Servers are unaffected when the application forks a long-lived child, as multiprocessing, gunicorn and celery do."""
 
 from __future__ import annotations
 
@@ -55,7 +55,7 @@ def refuses(port: int) -> bool:
 
 @pytest.mark.parametrize("where", ["memory", "disk"])
 @pytest.mark.parametrize("loop", ["uvloop", "asyncio"])
-def test_a_server_stops_and_starts_again(
+def test_server_restarts_while_forked_child_is_alive(
     tmp_path: Path, where: str, loop: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     if loop == "asyncio":
@@ -70,8 +70,8 @@ def test_a_server_stops_and_starts_again(
             client.put("a", "2")
 
 
-def test_many_descriptors_are_no_hindrance() -> None:
-    """More than select() can count."""
+def test_server_stops_after_fork_with_many_open_descriptors() -> None:
+    """The process has more descriptors than select() supports."""
     soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
     resource.setrlimit(resource.RLIMIT_NOFILE, (min(hard, 4096), hard))
     others = [os.open(os.devnull, os.O_RDONLY) for _ in range(1100)]
@@ -85,7 +85,7 @@ def test_many_descriptors_are_no_hindrance() -> None:
         resource.setrlimit(resource.RLIMIT_NOFILE, (soft, hard))
 
 
-def test_connections_are_cut() -> None:
+def test_cut_connections_works_while_forked_child_is_alive() -> None:
     with Etcd() as etcd, socket.create_connection(("127.0.0.1", etcd.port), 60) as connection:
         etcd.client().put("a", "1")  # the server has taken the connection before
         with living_child():
@@ -93,8 +93,8 @@ def test_connections_are_cut() -> None:
             assert connection.recv(1) == b""
 
 
-def test_a_child_has_no_server() -> None:
-    """It leaves through the same ``with`` statement, and takes nothing away."""
+def test_closing_server_in_child_does_not_stop_it_in_parent() -> None:
+    """The child exits through the same ``with`` statement as the parent."""
     read, write = os.pipe()
     with Etcd() as etcd:
 
@@ -109,8 +109,8 @@ def test_a_child_has_no_server() -> None:
     os.close(write)
 
 
-def test_a_child_that_ends_leaves_the_folders_of_its_parent() -> None:
-    """In the way of a worker that calls sys.exit(): Python tidies up behind it."""
+def test_child_exit_keeps_directories_of_parent() -> None:
+    """The child runs Python's exit handlers, like a worker that calls sys.exit()."""
     process = EtcdProcess()
     with Etcd(tls=True) as etcd:
         assert etcd.tls_files is not None
@@ -125,14 +125,14 @@ def test_a_child_that_ends_leaves_the_folders_of_its_parent() -> None:
     assert not process.folder.exists()
 
 
-def test_a_child_leaves_the_keys_of_its_parent() -> None:
+def test_closing_existing_etcd_in_child_keeps_keys_of_parent() -> None:
     with Etcd() as etcd, ExistingEtcd(etcd.url, pytest.fail) as existing:
         existing.client().put("a", "1")
         os.waitpid(fork(existing.close), 0)
         assert existing.client().get("a")
 
 
-def test_a_cluster_goes_on() -> None:
+def test_cluster_fails_over_while_forked_child_is_alive() -> None:
     need_engine()
     with EtcdCluster(3) as cluster:
         client = cluster.client()
@@ -146,8 +146,8 @@ def test_a_cluster_goes_on() -> None:
             assert leader.client().get("a").text == "2"
 
 
-def test_a_child_has_ports_of_its_own() -> None:
-    """Both may start servers."""
+def test_child_and_parent_get_different_free_ports() -> None:
+    """Both processes may start servers."""
     free_port()
     read, write = os.pipe()
     os.waitpid(fork(lambda: os.write(write, b"%d" % free_port())), 0)

@@ -1,4 +1,4 @@
-"""Whose requests a local port takes: a table of what browsers and programs send."""
+"""Which requests a local port accepts, based on the headers that browsers and other clients send."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ def headers(**given: str) -> Message:
         {"Origin": "http://localhost:2380", "Sec_Fetch_Site": "same-origin"},
     ],
 )
-def test_programs_and_the_ports_own_page_may_ask(sent: dict[str, str]) -> None:
+def test_non_browser_and_same_origin_requests_are_accepted(sent: dict[str, str]) -> None:
     assert PORT.refusal(headers(**sent)) is None
 
 
@@ -51,12 +51,12 @@ def test_programs_and_the_ports_own_page_may_ask(sent: dict[str, str]) -> None:
         {"Host": ""},
     ],
 )
-def test_other_web_sites_may_not(sent: dict[str, str]) -> None:
+def test_cross_site_requests_are_rejected(sent: dict[str, str]) -> None:
     refusal = PORT.refusal(headers(**sent))
     assert refusal is not None and refusal.status == 403
 
 
-def test_a_key_is_asked_of_everyone() -> None:
+def test_access_token_is_required_when_configured() -> None:
     port = LocalPort(key="secret")
     assert port.refusal(headers(Authorization="Bearer secret")) is None
     for sent in ({}, {"Authorization": "Bearer another"}, {"Authorization": "Bearer secret", "Origin": "http://a.b"}):
@@ -64,7 +64,7 @@ def test_a_key_is_asked_of_everyone() -> None:
         assert refusal is not None and refusal.status == 403
 
 
-def test_a_body_of_another_kind_is_refused() -> None:
+def test_wrong_content_type_is_rejected() -> None:
     json = "application/json"
     assert PORT.refusal(headers(Content_Type=f"{json}; charset=utf-8"), json) is None
     for sent in ({}, {"Content_Type": "text/plain"}):

@@ -1,4 +1,4 @@
-"""A page of another site in a real browser, beside the test kit's ports: it may try what it likes."""
+"""In a real browser, a page from another site cannot use the ports of ``pyetcd.testing``."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ def browser(tmp_path: Path) -> Iterator[Browser]:
     browser.close()
 
 
-def test_a_page_reads_no_file_and_no_key(browser: Browser, tmp_path: Path) -> None:
+def test_cross_site_page_cannot_read_files_or_keys(browser: Browser, tmp_path: Path) -> None:
     private = tmp_path / "private.yaml"
     private.write_text("token: my-own")
     ours = Controlled()

@@ -1,4 +1,4 @@
-"""The pytest plugin, in runs of pytest that know nothing of this repository."""
+"""The pytest plugin, in pytest runs that are independent of this repository."""
 
 from __future__ import annotations
 
@@ -71,32 +71,32 @@ def run(folder: Path, source: str, *options: str) -> str:
     return ran.stdout + ran.stderr
 
 
-def test_a_fresh_one_for_each_test(tmp_path: Path) -> None:
+def test_etcd_fixture_is_fresh_for_each_test(tmp_path: Path) -> None:
     assert "2 passed" in run(tmp_path, TEST + TEST.replace("test_", "test_again_"))
 
 
 @pytest.mark.all
-def test_each_release(tmp_path: Path) -> None:
+def test_etcd_release_option_parametrizes_tests(tmp_path: Path) -> None:
     said = run(tmp_path, "def test_it(etcd, etcd_release): print(etcd_release)", "--etcd-release=3.5,3.7", "-v")
     assert "test_it[3.5] PASSED" in said and "test_it[3.7] PASSED" in said
 
 
-def test_a_process_that_tests_kill(tmp_path: Path) -> None:
+def test_process_fixture_can_be_killed_by_tests(tmp_path: Path) -> None:
     assert "2 passed" in run(tmp_path, KILL.format("one") + KILL.format("two"))
 
 
 @pytest.mark.all
-def test_servers_of_any_kind(tmp_path: Path) -> None:
+def test_factory_fixture_starts_servers_of_any_kind(tmp_path: Path) -> None:
     assert "1 passed" in run(tmp_path, FACTORY)
 
 
-def test_a_cluster(tmp_path: Path) -> None:
+def test_cluster_fixture_starts_a_cluster(tmp_path: Path) -> None:
     need_engine()
     assert "1 passed" in run(tmp_path, CLUSTER)
 
 
-def test_an_etcd_that_is_there(tmp_path: Path) -> None:
-    """Its own keys are neither seen nor lost."""
+def test_etcd_endpoint_option_uses_existing_server(tmp_path: Path) -> None:
+    """Tests neither see nor delete the existing keys of that server."""
     with Etcd() as etcd:
         client = etcd.client()
         client.put("colour", "blue")
@@ -109,7 +109,7 @@ def test_an_etcd_that_is_there(tmp_path: Path) -> None:
 
 
 @pytest.mark.all
-def test_a_proxy_of_the_environment_is_not_asked(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_fixtures_bypass_proxy_environment_variables(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     for name in ("http_proxy", "https_proxy"):
         monkeypatch.setenv(name, f"http://127.0.0.1:{free_port()}")
     monkeypatch.delenv("no_proxy", raising=False)
@@ -117,10 +117,10 @@ def test_a_proxy_of_the_environment_is_not_asked(tmp_path: Path, monkeypatch: py
     assert "2 passed" in run(tmp_path, PROXY)
 
 
-def test_who_does_not_use_it_does_not_pay(tmp_path: Path) -> None:
+def test_unused_plugin_imports_no_server_modules(tmp_path: Path) -> None:
     assert "1 passed" in run(tmp_path, UNUSED)
 
 
 @pytest.mark.parametrize("option", ["--etcd-endpoint", "--etcd-release", "--etcd-command"])
-def test_options_are_explained(tmp_path: Path, option: str) -> None:
+def test_pytest_help_lists_plugin_options(tmp_path: Path, option: str) -> None:
     assert option in run(tmp_path, "", "--help")

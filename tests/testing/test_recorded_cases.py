@@ -1,4 +1,4 @@
-"""The embedded server under the judge: it answers what official etcd was recorded to answer."""
+"""The embedded server returns the responses that were recorded from upstream etcd."""
 
 from __future__ import annotations
 
@@ -56,8 +56,8 @@ class Embedded:
 
 
 @pytest.mark.all
-def test_every_recorded_case() -> None:
-    """But those of several members, who are killed: that takes processes, which tests/conformance judges."""
+def test_embedded_server_passes_every_single_node_case() -> None:
+    """Multi-node cases kill members and therefore need processes. tests/conformance runs those cases."""
     cases = [case for case in load_all(CASES, []) if case.members == 1]
     with ThreadPoolExecutor(AT_ONCE) as pool:
         results = list(pool.map(lambda case: play(case, Embedded()), cases))
