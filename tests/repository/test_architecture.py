@@ -1,9 +1,9 @@
-"""The plan of the folders, held against the imports: each has a floor, arrows run downwards only.
+"""Enforces the package layers: every package has a layer, and imports only from lower layers.
 
-FLOOR is the one place that says how high a folder of ``pyetcd`` lives; a new folder must be entered here.
-The core folders get no clock, network, thread or database, so that any number of members can run in one
-process on simulated ones; the leaves may be pointed at any etcd, so they know nothing of our server.
-Modules import each other in no circle, inside a folder either: each can be read, and tested, after those below it.
+FLOOR defines the layer of each package in ``pyetcd``, and a new package must be added there. The core packages use no
+clock, network, thread or database, so that many members can be simulated in one process. The standalone tools work with
+any etcd server, so they must not import pyetcd's server. Circular imports are not allowed, even within a package, so
+that each module can be read and tested after the modules that it imports.
 """
 
 from __future__ import annotations
@@ -169,23 +169,23 @@ def reachable(graph: dict[str, set[str]], module: str) -> set[str]:
     return found
 
 
-def test_every_folder_has_a_floor() -> None:
+def test_every_package_is_assigned_to_a_layer() -> None:
     rooms = {room(module) for _, module in modules() if module.startswith("pyetcd.")}
     missing = sorted(rooms - FLOOR.keys() - LEAVES - GROUPS)
     assert not missing, f"give these folders a floor in FLOOR: {missing}"
 
 
-def test_imports_run_downwards_and_the_core_stays_pure(arrows: list[Arrow]) -> None:
+def test_imports_follow_layers_and_core_does_no_io(arrows: list[Arrow]) -> None:
     wrong = [f"{a.where}: {a.folder} must not import {a.target}" for a in arrows if wrong_way(a)]
     assert not wrong, "\n".join(wrong)
 
 
-def test_asyncio_is_named_below_the_reactor_and_at_the_borders_only() -> None:
+def test_asyncio_is_used_only_in_allowed_modules() -> None:
     named = {str(path.relative_to(ROOT)) for path, _ in modules() if "asyncio" in path.read_text()}
     assert not [name for name in sorted(named) if name.startswith("pyetcd/") and not name.startswith(ON_ASYNCIO)]
 
 
-def test_modules_import_each_other_in_no_circle() -> None:
+def test_there_are_no_circular_imports() -> None:
     graph = graph_of({module: (path.read_text(), path.stem == "__init__") for path, module in modules()})
     assert not [sorted(circle) for circle in circles_of(graph)]
 
@@ -209,7 +209,7 @@ def test_modules_import_each_other_in_no_circle() -> None:
         ("pyetcd.client.channels", "from pyetcd.golang import json"),
     ],
 )
-def test_a_planted_arrow_is_caught(module: str, source: str) -> None:
+def test_forbidden_import_is_detected(module: str, source: str) -> None:
     assert any(wrong_way(arrow) for arrow in arrows_of(source, module))
 
 
@@ -223,7 +223,7 @@ def test_a_planted_arrow_is_caught(module: str, source: str) -> None:
         ("pyetcd.compat.clients.etcd3", "from ..runner import run\nfrom pyetcd.pb import rpc_pb2"),
     ],
 )
-def test_a_lawful_arrow_passes(module: str, source: str) -> None:
+def test_allowed_import_is_accepted(module: str, source: str) -> None:
     assert not any(wrong_way(arrow) for arrow in arrows_of(source, module))
 
 
@@ -235,13 +235,13 @@ PLANTED = {
 }
 
 
-def test_a_package_that_imports_its_modules_is_no_circle() -> None:
+def test_package_importing_its_own_modules_is_not_a_cycle() -> None:
     assert not circles_of(graph_of(PLANTED))
 
 
 @pytest.mark.parametrize(
     "back", ["from .store import Store", "if TYPE_CHECKING:\n    from pyetcd.state.mvcc import Store"]
 )
-def test_a_planted_circle_is_caught(back: str) -> None:
+def test_import_cycle_is_detected(back: str) -> None:
     circles = circles_of(graph_of(PLANTED | {"pyetcd.state.mvcc.leaf": (back, False)}))
     assert [circle >= {"state.mvcc.store", "state.mvcc.tree", "state.mvcc.leaf"} for circle in circles] == [True]

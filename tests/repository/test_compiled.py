@@ -1,4 +1,4 @@
-"""What setup.py compiles must stay compilable: mypyc says nothing of these faults before the server runs."""
+"""The modules that setup.py compiles avoid constructs that mypyc accepts but that misbehave at run time."""
 
 from __future__ import annotations
 
@@ -40,12 +40,12 @@ def _classes(module: str) -> Iterator[type[Any]]:
             yield found
 
 
-def test_there_is_something_to_compile(compiled: set[str]) -> None:
+def test_compiled_module_list_includes_core_modules(compiled: set[str]) -> None:
     assert {"pyetcd.state.mvcc.store", "pyetcd.transport.http2.connection", "pyetcd.version"} <= compiled
 
 
-def test_no_class_that_is_not_compiled_extends_one_that_is(compiled: set[str]) -> None:
-    """Such a class cannot be made; compile its module too."""
+def test_no_interpreted_class_extends_a_compiled_class(compiled: set[str]) -> None:
+    """Such a class cannot be created. Add its module to the compiled modules."""
     modules = [_name(path.relative_to(ROOT)) for path in (ROOT / "pyetcd").rglob("*.py")]
     wrong = [
         f"{found.__module__}.{found.__name__} extends {base.__module__}.{base.__name__}"
@@ -58,8 +58,8 @@ def test_no_class_that_is_not_compiled_extends_one_that_is(compiled: set[str]) -
     assert wrong == []
 
 
-def test_no_name_is_given_to_exceptions_of_two_types(compiled: set[str]) -> None:
-    """The first type stays that of the name: the second exception ends in a TypeError."""
+def test_exception_variable_is_not_reused_for_another_type(compiled: set[str]) -> None:
+    """The variable keeps its first type, so the second exception causes a TypeError."""
     wrong = []
     for module, function in _functions(compiled):
         types: dict[str | None, set[str]] = {}
@@ -70,8 +70,8 @@ def test_no_name_is_given_to_exceptions_of_two_types(compiled: set[str]) -> None
     assert wrong == []
 
 
-def test_no_generator_has_to_clean_up(compiled: set[str]) -> None:
-    """One that is not gone on with is freed, and its ``finally`` never runs; a Reader ends when it is freed itself."""
+def test_compiled_generators_do_not_rely_on_cleanup_blocks(compiled: set[str]) -> None:
+    """An abandoned compiled generator never runs its ``finally``. A Reader is exempt because it closes when freed."""
     wrong = [
         f"{module}.{function.name}"
         for module, function in _functions(compiled)
@@ -83,10 +83,10 @@ def test_no_generator_has_to_clean_up(compiled: set[str]) -> None:
     assert wrong == []
 
 
-def test_no_generator_expression_is_meant_to_wait(compiled: set[str]) -> None:
-    """Compiled, it is a list: what was to be done in many turns of the loop is done in one.
+def test_compiled_generator_expressions_are_consumed_immediately(compiled: set[str]) -> None:
+    """mypyc turns a generator expression into a list, so incremental work runs in one event loop iteration.
 
-    A leader that sent a million keys stood still for six seconds.  Write a function with ``yield``, map() or filter().
+    This can stall a leader that sends a million keys for six seconds. Use ``yield``, map() or filter() instead.
     """
     wrong = []
     for module in sorted(compiled):
@@ -97,10 +97,10 @@ def test_no_generator_expression_is_meant_to_wait(compiled: set[str]) -> None:
     assert wrong == []
 
 
-def test_constants_are_final(compiled: set[str]) -> None:
-    """Other names of a module are looked up in a dictionary whenever they are used: 86 times a put, a tenth of it.
+def test_compiled_module_constants_are_final(compiled: set[str]) -> None:
+    """Other module-level names need a dictionary lookup on each use: 86 lookups per put, or a tenth of its time.
 
-    Names of types, as ``Done = Callable[…]``, are not used while the server runs.
+    Type aliases such as ``Done = Callable[…]`` are exempt because the running server does not use them.
     """
     wrong = []
     for module in sorted(compiled):

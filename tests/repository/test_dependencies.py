@@ -1,4 +1,4 @@
-"""The plain package runs every command: what the code imports is an ordinary dependency."""
+"""Every command works without extras, because every imported package is a required dependency."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ def package_of(name: str) -> str:
     return next((PACKAGE_OF[known] for known in PACKAGE_OF if name.startswith(known)), name.split(".")[0])
 
 
-def test_everything_imported_is_an_ordinary_dependency() -> None:
+def test_every_imported_package_is_a_declared_dependency() -> None:
     declared = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]["dependencies"]
     names = {line.split(">")[0].split(";")[0].strip() for line in declared}
     missing = set()
@@ -47,7 +47,7 @@ def test_everything_imported_is_an_ordinary_dependency() -> None:
     assert not missing
 
 
-def test_the_server_does_not_load_what_only_the_commands_beside_it_need() -> None:
+def test_server_does_not_import_dependencies_of_other_commands() -> None:
     unwanted = ("grpc", "rich", "pyetcd.migrate")
     script = f"import sys, pyetcd.server.process.serve; print([name for name in {unwanted} if name in sys.modules])"
     done = subprocess.run([sys.executable, "-c", script], capture_output=True, text=True, check=True)
@@ -62,7 +62,7 @@ HOLDS = {
 }
 
 
-def test_no_version_is_allowed_that_does_not_hold() -> None:
+def test_dependency_lower_bounds_exclude_unsupported_versions() -> None:
     project = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]
     declared = [
         *project["dependencies"],

@@ -1,4 +1,4 @@
-"""What the first `make` does when Python, Go or Rust is old or lacks a part, and when it is interrupted."""
+"""The first `make` when Python, Go or Rust is outdated or incomplete, and when the build is interrupted."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ def make_environment(folder: Path, programs: dict[str, str], *python: str) -> su
     return subprocess.run(words, cwd=folder, env={"PATH": path_with(folder, programs)}, capture_output=True, text=True)
 
 
-def test_an_old_python_gets_one_sentence_and_leaves_nothing(tmp_path: Path) -> None:
+def test_old_python_fails_with_one_line_and_creates_no_venv(tmp_path: Path) -> None:
     done = make_environment(tmp_path, {"python3": OLD_PYTHON})
     assert done.returncode == 1 and done.stderr.count("\n") == 1
     assert "Python 3.11 or newer" in done.stderr and "PYTHON=" in done.stderr
@@ -40,19 +40,19 @@ def test_an_old_python_gets_one_sentence_and_leaves_nothing(tmp_path: Path) -> N
 
 
 @pytest.mark.all
-def test_a_newer_python_beside_an_old_one_is_taken(tmp_path: Path) -> None:
+def test_newer_python_is_used_when_default_is_too_old(tmp_path: Path) -> None:
     done = make_environment(tmp_path, {"python3": OLD_PYTHON, "python3.12": THIS_PYTHON})
     assert done.returncode == 0, done.stderr
     assert (tmp_path / ".venv" / "bin" / "pip").exists()
 
 
-def test_a_python_that_is_named_is_the_only_one_tried(tmp_path: Path) -> None:
+def test_explicitly_named_python_has_no_fallback(tmp_path: Path) -> None:
     done = make_environment(tmp_path, {"python3": THIS_PYTHON, "named": OLD_PYTHON}, "named")
     assert done.returncode == 1 and "named is older or missing" in done.stderr
 
 
 @pytest.mark.parametrize(("python", "advice"), [(OLD_PYTHON, "make clean"), ('[ "$1" = -c ]', "python3-venv")])
-def test_an_environment_that_will_not_do_stays_and_says_why(python: str, advice: str, tmp_path: Path) -> None:
+def test_unusable_venv_is_kept_and_reported_with_advice(python: str, advice: str, tmp_path: Path) -> None:
     (environment := tmp_path / ".venv").mkdir()
     (environment / "pyvenv.cfg").touch()
     Path(path_with(environment, {"python": python})).rename(environment / "bin")
@@ -70,7 +70,7 @@ def test_an_environment_that_will_not_do_stays_and_says_why(python: str, advice:
         ("echo go version go1.21rc2 darwin/arm64", "echo 'cargo 1.100.0 (5ffbef321 2027-01-07)'", True),
     ],
 )
-def test_only_compilers_that_will_do_are_asked(go: str, cargo: str, builds: bool, tmp_path: Path) -> None:
+def test_make_uses_only_supported_go_and_rust_versions(go: str, cargo: str, builds: bool, tmp_path: Path) -> None:
     path = path_with(tmp_path, {"go": f"[ $1 = version ] && {go}", "cargo": cargo}) + os.pathsep + os.environ["PATH"]
     words = ["make", "--dry-run", "--always-make", "test"]
     said = subprocess.run(words, cwd=ROOT, env={"PATH": path}, capture_output=True, text=True, check=True).stdout

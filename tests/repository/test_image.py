@@ -58,7 +58,7 @@ def test_image_runs_as_the_user_who_owns_the_data_directory():
 
 
 @pytest.mark.parametrize("named_by", ["default", "flag", "variable"])
-def test_volume_of_another_user_is_explained(volume, named_by):
+def test_volume_owned_by_another_user_prints_chown_advice(volume, named_by):
     flags = {"default": [f"--data-dir={volume}"], "flag": [*DEFAULTS, "--data-dir", str(volume)], "variable": DEFAULTS}
     done = start(volume, *flags[named_by], ETCD_DATA_DIR=str(volume) if named_by == "variable" else "")
     assert f"{volume} belongs to user {os.geteuid()}, and the server runs as user" in done.stderr

@@ -1,4 +1,4 @@
-"""Whatever pyetcd is installed from, all its parts work away from the source."""
+"""Every component works outside the source tree, whether installed from a wheel, a source archive or Git."""
 
 from __future__ import annotations
 
@@ -38,7 +38,7 @@ def install(python: Path, *arguments: str) -> None:
 
 @pytest.mark.all
 @pytest.mark.parametrize("kind", ["wheel", "archive", "git"])
-def test_server_client_judge_migration_and_fixture(
+def test_installed_package_runs_client_conformance_migration_and_fixture(
     kind: str, sources: dict[str, str], python: Path, tmp_path: Path
 ) -> None:
     if kind == "git" and not (ROOT / ".git").exists():

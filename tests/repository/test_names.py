@@ -1,7 +1,7 @@
-"""A name means one thing: no two public classes of one package share theirs.
+"""Public class names are unique within each top-level package.
 
-``migrate``, ``backup``, ``conformance`` and ``compat`` are programs of their own, and ``pyetcd.client`` is for other
-people's: each has its own words.
+``migrate``, ``backup``, ``conformance`` and ``compat`` are separate tools, and ``pyetcd.client`` is a library for
+applications, so each of them has its own namespace.
 """
 
 from __future__ import annotations
@@ -40,7 +40,7 @@ def test_no_two_public_classes_share_a_name(package: str) -> None:
     assert not shared(sources(package))
 
 
-def test_a_planted_namesake_is_found() -> None:
+def test_duplicate_class_name_is_detected() -> None:
     assert shared([("a.py", "class Log: ..."), ("b.py", "class Log: ...\nclass _Log: ...")]) == {
         "Log": ["a.py", "b.py"]
     }

@@ -1,4 +1,4 @@
-"""The wheel holds exactly what is on disk: setuptools' mapping forgets undeclared packages in silence."""
+"""The wheel contains exactly the source files. setuptools silently omits packages that are not declared."""
 
 from __future__ import annotations
 
@@ -50,7 +50,7 @@ def test_every_module_is_in_the_wheel_and_nothing_else(wheel_files: set[str]) ->
 
 
 def test_packages_have_an_init_file() -> None:
-    """A folder without one is a namespace package, which find_packages leaves out."""
+    """A directory without ``__init__.py`` is a namespace package, which find_packages omits."""
     folders = {path.rsplit("/", 1)[0] for path in on_disk("*.py")}
     assert folders == {path.rsplit("/", 1)[0] for path in on_disk("__init__.py")}
 
@@ -66,7 +66,7 @@ def test_recorded_cases_are_in_the_wheel(wheel_files: set[str]) -> None:
     assert cases <= wheel_files
 
 
-def test_pages_and_styles_are_in_the_wheel(wheel_files: set[str]) -> None:
+def test_web_assets_are_in_the_wheel(wheel_files: set[str]) -> None:
     looks = on_disk("*.css") | on_disk("*.html") | on_disk("*.js")
     assert "pyetcd/local_page/page.html" in looks
     assert looks <= wheel_files
@@ -102,14 +102,14 @@ def test_the_source_archive_has_every_file_of_the_clone(unpacked: Path) -> None:
     assert {name for name in tracked if not (unpacked / name).exists()} == set()
 
 
-def test_the_source_archive_can_build_the_engine(unpacked: Path) -> None:
+def test_source_archive_has_raft_extension_sources_and_no_binaries(unpacked: Path) -> None:
     assert all((unpacked / "raftcore" / name).exists() for name in ("Cargo.lock", "src/lib.rs", "messages/src/lib.rs"))
     assert not (unpacked / "raftcore" / "target").exists()
     assert not list(unpacked.rglob("*.so"))
 
 
 def test_every_make_target_is_known_in_the_source_archive(unpacked: Path) -> None:
-    """make reads all its files, and finds a way to each target that their comments name."""
+    """make must be able to read all its files and resolve every target that their comments name."""
     texts = [path.read_text() for path in (unpacked / "Makefile", *unpacked.rglob("*.mk"))]
     targets = {name for text in texts for name in re.findall(r"^#\+? +make ([a-z-]+)", text, re.MULTILINE)}
     assert {"serve", "test", "kubernetes", "releases"} <= targets
@@ -117,8 +117,8 @@ def test_every_make_target_is_known_in_the_source_archive(unpacked: Path) -> Non
     assert done.returncode == 0, done.stderr
 
 
-def test_the_compiled_wheel_is_for_one_python_and_preferred(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Without its limit a wheel is for the Python that built it: pip's list of what fits has that before the others."""
+def test_compiled_wheel_targets_one_python_and_is_preferred_by_pip(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Without the limited API, a wheel is tagged for the Python that built it, and pip prefers that tag."""
     pytest.importorskip("mypyc")
     pytest.importorskip("setuptools_rust")
     said: dict[str, dict[str, object]] = {}

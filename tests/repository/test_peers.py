@@ -15,7 +15,7 @@ def no_peers(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
 
 
 @pytest.mark.usefixtures("no_peers")
-def test_a_missing_peer_skips(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_missing_upstream_tool_skips_the_test(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.delenv("PYETCD_REQUIRE_TOOLS", raising=False)
     monkeypatch.setenv("CI", "true")
     with pytest.raises(pytest.skip.Exception, match="make peers"):
@@ -23,7 +23,7 @@ def test_a_missing_peer_skips(monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 @pytest.mark.usefixtures("no_peers")
-def test_a_missing_peer_fails_when_tools_are_required(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_missing_upstream_tool_fails_when_tools_are_required(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("PYETCD_REQUIRE_TOOLS", "1")
     with pytest.raises(pytest.fail.Exception, match="make peers"):
         peers.need("etcd")

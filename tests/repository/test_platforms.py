@@ -1,4 +1,4 @@
-"""Calls that only Linux has: wherever one is used, the code asks first whether it is there."""
+"""The code checks that a Linux-only function exists before it calls that function."""
 
 from __future__ import annotations
 
@@ -12,8 +12,8 @@ ROOT = Path(__file__).resolve().parents[2]
 
 
 @pytest.mark.all  # the types once more, for another system
-def test_every_call_of_the_server_is_known_to_macos(tmp_path: Path) -> None:
-    """mypy knows what each system's standard library has, and understands hasattr."""
+def test_server_uses_no_function_that_macos_lacks(tmp_path: Path) -> None:
+    """mypy knows the standard library of each platform and understands hasattr."""
     pytest.importorskip("mypy")
     command = [sys.executable, "-m", "mypy", "--platform=darwin", f"--cache-dir={tmp_path}", "pyetcd"]
     found = subprocess.run(command, cwd=ROOT, capture_output=True, text=True).stdout

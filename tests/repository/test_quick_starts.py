@@ -1,4 +1,4 @@
-"""A quick start of ``pyetcd`` gives what an ordinary one gives, and a child of this process."""
+"""A quick start of ``pyetcd`` behaves like an ordinary start and creates a child of the test process."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ def outcome(words: list[str], folder: Path, *, ordinary: bool) -> tuple[int, str
 
 @quick
 @pytest.mark.parametrize("words", ["--version", "--nonsense", "check nothing", "snapshot status nothing", "migrate"])
-def test_output_and_status_are_the_same(words: str, tmp_path: Path) -> None:
+def test_quick_start_has_same_output_and_status_as_ordinary_start(words: str, tmp_path: Path) -> None:
     quick, ordinary = (outcome(words.split(), tmp_path, ordinary=ordinary) for ordinary in (False, True))
     assert quick == ordinary
     assert any(quick[1:])

@@ -1,4 +1,4 @@
-"""The steps of a release that need no GitHub; the workflow runs the same commands."""
+"""The release steps that do not need GitHub. The release workflow runs the same commands."""
 
 from __future__ import annotations
 
@@ -42,11 +42,11 @@ def clone(tmp_path: Path) -> Path:
     return tmp_path
 
 
-def test_notes_are_the_section_of_the_version(clone: Path) -> None:
+def test_release_notes_are_the_changelog_section_of_the_version(clone: Path) -> None:
     assert notes("v1.2.3", clone) == "- A thing.\n  It works."
 
 
-def test_links_in_notes_lead_to_the_files_of_the_release(clone: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_relative_links_in_release_notes_point_to_the_tag(clone: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     text = "[a](docs/a.md#b), [c](https://etcd.io) (or not)"
     (clone / "CHANGELOG.md").write_text(CHANGELOG.replace("A thing.", text))
     monkeypatch.setenv("GITHUB_REPOSITORY", "owner/name")
@@ -56,7 +56,7 @@ def test_links_in_notes_lead_to_the_files_of_the_release(clone: Path, monkeypatc
 
 
 @pytest.mark.parametrize("tag", ["v1.2.4", "1.2.3", "v1.2", "v1.2.3-rc1", ""])
-def test_a_tag_of_another_version_is_refused(tag: str, clone: Path) -> None:
+def test_tag_that_does_not_match_package_version_is_rejected(tag: str, clone: Path) -> None:
     with pytest.raises(SystemExit, match=r"pyproject\.toml has version 1\.2\.3: its tag is v1\.2\.3"):
         notes(tag, clone)
 
@@ -70,13 +70,13 @@ def test_a_tag_of_another_version_is_refused(tag: str, clone: Path) -> None:
         "",
     ],
 )
-def test_a_version_without_its_section_is_refused(changelog: str, clone: Path) -> None:
+def test_version_without_changelog_section_is_rejected(changelog: str, clone: Path) -> None:
     (clone / "CHANGELOG.md").write_text(changelog)
     with pytest.raises(SystemExit, match=r"CHANGELOG\.md has nothing under"):
         notes("v1.2.3", clone)
 
 
-def test_sums_are_those_of_sha256sum(tmp_path: Path) -> None:
+def test_checksum_file_is_accepted_by_sha256sum(tmp_path: Path) -> None:
     (tmp_path / "a.whl").write_text("a")
     (tmp_path / "b.tar.gz").write_text("b")
     assert sums(str(tmp_path)) == sums(str(tmp_path))  # once more: without its own
@@ -84,7 +84,7 @@ def test_sums_are_those_of_sha256sum(tmp_path: Path) -> None:
     assert checked.stdout == "a.whl: OK\nb.tar.gz: OK\n"
 
 
-def test_no_sums_of_nothing(tmp_path: Path) -> None:
+def test_checksums_of_empty_directory_fail(tmp_path: Path) -> None:
     with pytest.raises(SystemExit, match="has no files"):
         sums(str(tmp_path))
 
@@ -103,8 +103,8 @@ def own_steps() -> list[str]:
     return [step["run"] for step in steps if "tools.release" in step.get("run", "")]
 
 
-def test_the_commands_of_the_workflow(tmp_path: Path) -> None:
-    """In its order, on this source with a changelog as it is at a release."""
+def test_release_workflow_commands_produce_notes_and_checksums(tmp_path: Path) -> None:
+    """The commands run in order on a copy of this source, with a changelog that is ready for a release."""
     shutil.copytree(ROOT / "tools", tmp_path / "tools", ignore=shutil.ignore_patterns("__pycache__"))
     for name in ("pyproject.toml", "setup.py", "MANIFEST.in", "README.md", "LICENSE"):
         shutil.copy(ROOT / name, tmp_path)
@@ -124,11 +124,11 @@ def test_the_commands_of_the_workflow(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("name", ["test.yml", "release.yml"])
-def test_a_job_may_read_and_no_more_unless_it_says_so(name: str) -> None:
+def test_workflow_permissions_default_to_read_only(name: str) -> None:
     assert workflow(name)["permissions"] == {"contents": "read"}
 
 
-def test_every_job_ends() -> None:
+def test_every_workflow_job_has_a_timeout() -> None:
     for name in ("test.yml", "release.yml"):
         for job in workflow(name)["jobs"].values():
             assert "uses" in job or job["timeout-minutes"] <= 180

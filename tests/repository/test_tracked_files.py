@@ -1,6 +1,6 @@
-"""No tracked file may name a path of the machine it was written on, nor a package registry's host.
+"""No tracked file contains a path of a developer's machine or the host of a package registry.
 
-Lock files and checksum lists are written by tools and name what they name.
+Lock files and checksum lists are exempt because tools generate them.
 """
 
 from __future__ import annotations
@@ -31,7 +31,7 @@ def findings(text: str) -> list[str]:
     return [line.strip() for line in text.splitlines() if FORBIDDEN.search(line)]
 
 
-def test_no_machine_path_or_registry_host() -> None:
+def test_tracked_files_contain_no_machine_path_or_registry_host() -> None:
     found = []
     for path in tracked():
         if path.is_file():
@@ -44,5 +44,5 @@ def test_no_machine_path_or_registry_host() -> None:
     "planted",
     ["cd /" + "root/project", "see /" + "work/main/x.py", "https://pypi" + ".org/simple/", "open('/" + "home/me/x')"],
 )
-def test_a_planted_line_is_found(planted: str) -> None:
+def test_machine_path_or_registry_host_is_detected(planted: str) -> None:
     assert findings(f"fine\n{planted}\nfine") == [planted]

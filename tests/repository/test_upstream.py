@@ -1,4 +1,4 @@
-"""The tool that runs etcd's own suites: what a run's output says, what is kept."""
+"""The tool that runs etcd's own test suites: parsing the output and maintaining the lists of tests."""
 
 from __future__ import annotations
 
@@ -17,23 +17,23 @@ panic: test timed out
 """
 
 
-def test_verdicts_are_of_leaves_and_what_never_ended_failed() -> None:
+def test_results_cover_leaf_tests_and_unfinished_tests_count_as_failed() -> None:
     assert verdicts(LOG) == {"TestA/one": "pass", "TestA/two": "skip", "TestA/three": "fail"}
 
 
-def test_cases_become_gos_pattern() -> None:
+def test_selected_cases_are_converted_to_go_run_pattern() -> None:
     assert pattern("TestA", []) == "^TestA$"
     assert pattern("TestA", ["TestA/one/x.y", "TestA/two"]) == r"^TestA$/^(one|two)$/^(x\.y)$"
 
 
-def test_every_failing_case_gets_its_reason() -> None:
+def test_report_gives_a_reason_for_every_failing_case() -> None:
     chosen = [Line("e2e", "TestA/one", "pass"), Line("e2e", "TestB", "pass")]
     ours = {("e2e", "TestA/one"): "fail", ("e2e", "TestB"): "fail"}
     text = report.failing(chosen, [Line("e2e", "TestA/*", "because")], ours)
     assert "| because | `TestA` |" in text and f"| {report.UNEXPLAINED} | `TestB` |" in text
 
 
-def test_kept_lists_are_disjoint_and_reasons_fit_something() -> None:
+def test_selection_lists_are_disjoint_and_every_reason_matches_a_case() -> None:
     chosen, left = lists.read(lists.SELECTED), lists.read(lists.LEFT_OUT)
     names = [(line.suite, line.case) for line in [*chosen, *left]]
     assert len(names) == len(set(names)) and len(chosen) > 500
