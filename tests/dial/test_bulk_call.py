@@ -1,4 +1,4 @@
-"""Calls that are read many messages at a time give what gRPC's own library gives: messages, status, refusals."""
+"""Bulk calls read many messages at a time, and return the same messages, status and errors as the gRPC library."""
 
 from __future__ import annotations
 
@@ -66,7 +66,7 @@ def heard(call: BulkCall) -> tuple[list[int], CallEnded]:
     return sizes, ending.value
 
 
-def test_every_message_and_the_status_arrive() -> None:
+def test_bulk_call_receives_every_message_and_the_status() -> None:
     with speaking("127.0.0.1:0") as port:
         call = BulkCall(Endpoint(f"127.0.0.1:{port}", False), "/test/Speak", b"x", [("token", "abc")], pause=0.01)
         sizes, ending = heard(call)
@@ -74,7 +74,7 @@ def test_every_message_and_the_status_arrive() -> None:
     assert (ending.code(), ending.details()) == (grpc.StatusCode.OUT_OF_RANGE, "it is über: 100 %")
 
 
-def test_a_server_with_tls_that_wants_a_certificate_is_heard(tmp_path: Path) -> None:
+def test_bulk_call_works_with_mutual_tls(tmp_path: Path) -> None:
     authority = Authority(tmp_path)
     own, client = authority.issue("server", ips=["127.0.0.1"]), authority.issue("client")
     pairs = [(Path(own.key).read_bytes(), Path(own.cert).read_bytes())]
@@ -87,21 +87,21 @@ def test_a_server_with_tls_that_wants_a_certificate_is_heard(tmp_path: Path) -> 
             BulkCall(there, "/test/Speak", b"x", context=https_context(Authority(tmp_path / "other").file))
 
 
-def test_a_socket_in_the_file_system_is_reached(tmp_path: Path) -> None:
+def test_bulk_call_connects_through_unix_socket(tmp_path: Path) -> None:
     path = tmp_path / "etcd:0"
     with speaking(f"unix:{path}"):
         call = BulkCall(endpoints_of(f"unix://{path}")[0], "/test/Speak", b"x", [("token", "abc")], pause=0.01)
         assert heard(call)[0] == SIZES
 
 
-def test_another_thread_can_cancel_a_call_that_waits() -> None:
+def test_another_thread_can_cancel_a_blocked_call() -> None:
     with socket.create_server(("127.0.0.1", 0)) as silent:
         call = BulkCall(Endpoint(f"127.0.0.1:{silent.getsockname()[1]}", False), "/test/Speak", b"x")
         threading.Timer(0.2, call.cancel).start()
         assert heard(call)[1].code() is grpc.StatusCode.UNAVAILABLE
 
 
-def test_a_server_that_does_not_answer_a_ping_is_lost(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_call_fails_when_server_does_not_answer_ping(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(bulk_call, "SILENT_SECONDS", 0.1)
     monkeypatch.setattr(bulk_call, "PING_SECONDS", 0.1)
     with socket.create_server(("127.0.0.1", 0)) as silent:
@@ -109,7 +109,7 @@ def test_a_server_that_does_not_answer_a_ping_is_lost(monkeypatch: pytest.Monkey
         assert "does not answer any more" in heard(call)[1].details()
 
 
-def test_no_server_is_an_ended_call() -> None:
+def test_unreachable_server_fails_with_unavailable() -> None:
     with socket.create_server(("127.0.0.1", 0)) as listener:
         port = listener.getsockname()[1]
     with pytest.raises(CallEnded) as refusal:
@@ -122,7 +122,7 @@ BEGIN = settings_frame({})
 
 
 @pytest.mark.parametrize("step", [1, 7, 1000])
-def test_frames_may_be_cut_and_padded_anywhere(step: int) -> None:
+def test_split_and_padded_frames_are_parsed(step: int) -> None:
     answers = Answers()
     data = b"".join(
         (
@@ -149,7 +149,7 @@ def test_frames_may_be_cut_and_padded_anywhere(step: int) -> None:
         (BEGIN + goaway_frame(1, 11, b"too_many_pings"), "too_many_pings"),
     ],
 )
-def test_whatever_else_comes_ends_the_call_with_a_reason(data: bytes, said: str) -> None:
+def test_unexpected_data_fails_the_call_with_a_reason(data: bytes, said: str) -> None:
     answers = Answers()
     answers.take(data)
     assert answers.ending is not None and said in answers.ending.details()

@@ -1,4 +1,4 @@
-"""Channels lead where the endpoint says, whatever the environment says about the web."""
+"""Channels connect directly to the endpoint and ignore proxy environment variables."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ def proxy(monkeypatch):
         yield listener
 
 
-def test_no_proxy_of_the_environment_stands_between(proxy):
+def test_channel_ignores_proxy_environment_variables(proxy):
     with Etcd() as etcd, open_channel(endpoints_of(etcd.endpoint)[0]) as channel:
         assert channel.unary_unary(RANGE)(b"\x0a\x01a", timeout=60)
     proxy.setblocking(False)
@@ -56,13 +56,13 @@ def echo(path: Path, credentials: grpc.ServerCredentials | None = None):
         server.stop(None).wait()
 
 
-def test_a_socket_in_the_file_system_is_reached(tmp_path):
+def test_channel_connects_through_unix_socket(tmp_path):
     path = tmp_path / "etcd.sock"
     with echo(path), open_channel(endpoints_of(f"unix://{path}")[0]) as channel:
         assert channel.unary_unary("/echo/Echo")(b"hello", timeout=60) == b"hello"
 
 
-def test_the_certificate_behind_a_socket_has_the_name_of_its_file(tmp_path):
+def test_tls_over_unix_socket_uses_file_name_as_server_name(tmp_path):
     authority = Authority(tmp_path)
     pair = authority.issue("server", dns=["etcd.example"])
     shown = grpc.ssl_server_credentials([(Path(pair.key).read_bytes(), Path(pair.cert).read_bytes())])

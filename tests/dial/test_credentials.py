@@ -1,4 +1,4 @@
-"""Files of TLS as people save and mistake them: each gives a connection or a sentence, and none ends the process."""
+"""TLS files with common variations and mistakes either work or give a clear error, and never abort the process."""
 
 from __future__ import annotations
 
@@ -49,13 +49,13 @@ def text_before(pem: bytes) -> bytes:
 
 
 @pytest.mark.parametrize("saved", [bytes, blank_lines, byte_order_mark, text_before])
-def test_a_file_as_people_save_it_opens_a_connection(etcd, files, saved):
+def test_pem_files_with_blank_lines_bom_or_leading_text_work(etcd, files, saved):
     for file in files:
         file.write_bytes(saved(file.read_bytes()))
     assert answer(etcd, files)
 
 
-def test_a_certificate_without_its_key_is_a_sentence(files):
+def test_certificate_or_key_alone_is_rejected(files):
     ca, certificate, key = files
     with pytest.raises(BadCertificate, match=r"client\.pem: a client certificate needs its key"):
         channel_credentials(ca, certificate)
@@ -73,18 +73,18 @@ def test_a_certificate_without_its_key_is_a_sentence(files):
         (2, b"-----BEGIN ENCRYPTED PRIVATE KEY-----", r"client\.key is protected by a password"),
     ],
 )
-def test_a_file_without_what_it_should_hold_is_named(files, index, content, cause):
+def test_invalid_pem_file_is_named_in_error(files, index, content, cause):
     files[index].write_bytes(content)
     with pytest.raises(BadCertificate, match=cause):
         channel_credentials(*files)
 
 
-def test_a_key_of_another_certificate_is_named(files, tmp_path):
+def test_key_that_does_not_match_certificate_is_rejected(files, tmp_path):
     other = Authority(tmp_path / "other").issue("other")
     with pytest.raises(BadCertificate, match="private key does not match public key"):
         channel_credentials(files[0], files[1], other.key)
 
 
-def test_a_missing_file_is_named(tmp_path):
+def test_missing_tls_file_is_named_in_error(tmp_path):
     with pytest.raises(FileNotFoundError, match=r"nowhere\.pem"):
         channel_credentials(tmp_path / "nowhere.pem")

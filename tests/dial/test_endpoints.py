@@ -1,4 +1,4 @@
-"""Endpoints as people type them, and as etcdctl 3.7.1 takes them."""
+"""Endpoints are parsed as etcdctl 3.7.1 parses them."""
 
 import pytest
 
@@ -30,17 +30,17 @@ def test_an_endpoint_is_read_as_etcdctl_reads_it(text, endpoint):
 
 
 @pytest.mark.parametrize("text", ["a:1,b:2", "a:1, b:2", " a:1 ,\tb:2,", ["a:1", " b:2"], ("a:1", "b:2")])
-def test_blanks_around_a_comma_belong_to_no_endpoint(text):
+def test_whitespace_around_commas_is_ignored(text):
     assert [each.target for each in endpoints_of(text)] == ["a:1", "b:2"]
 
 
-def test_without_a_scheme_the_files_for_tls_decide():
+def test_endpoint_without_scheme_uses_tls_if_certificates_are_given():
     mixed = "a:1,http://b:2,https://c:3"
     assert [each.secure for each in endpoints_of(mixed, certificates=True)] == [True, False, True]
     assert [each.secure for each in endpoints_of("a:1,http://b:2")] == [False, False]
 
 
-def test_one_secure_endpoint_decides_for_those_without_a_scheme():
+def test_endpoint_without_scheme_uses_tls_if_another_endpoint_does():
     assert [each.secure for each in endpoints_of("https://a:1,b:2")] == [True, True]
 
 
@@ -61,6 +61,6 @@ def test_one_secure_endpoint_decides_for_those_without_a_scheme():
         ("unix://", "the path of a socket is needed"),
     ],
 )
-def test_an_endpoint_that_leads_nowhere_is_refused_with_the_cause(text, cause):
+def test_invalid_endpoint_is_rejected_with_the_cause(text, cause):
     with pytest.raises(ValueError, match=cause):
         endpoints_of(text)

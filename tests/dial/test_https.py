@@ -1,4 +1,4 @@
-"""Requests over HTTPS beside gRPC's: whom they trust does not depend on Python's release."""
+"""Certificate verification for HTTPS requests is the same on every Python version."""
 
 from __future__ import annotations
 
@@ -41,7 +41,7 @@ def http_status(url: str, context: ssl.SSLContext) -> int:
 
 
 @pytest.mark.usefixtures("strict")
-def test_a_certificate_without_the_key_identifier_of_its_authority_is_trusted() -> None:
+def test_certificate_without_authority_key_identifier_is_trusted() -> None:
     with Etcd(tls=True) as etcd:
         files = etcd.tls_files
         with pytest.raises(ssl.SSLCertVerificationError):
@@ -49,13 +49,13 @@ def test_a_certificate_without_the_key_identifier_of_its_authority_is_trusted() 
         assert http_status(etcd.url, https_context(*files)) == 200
 
 
-def test_a_protected_key_is_a_sentence_and_no_question_at_the_terminal(tmp_path: Path) -> None:
+def test_encrypted_private_key_fails_without_password_prompt(tmp_path: Path) -> None:
     pair = Authority(tmp_path).issue("own")
     Path(pair.key).write_text("-----BEGIN ENCRYPTED PRIVATE KEY-----")
     with pytest.raises(BadCertificate, match="protected by a password"):
         https_context(None, pair.cert, pair.key)
 
 
-def test_no_other_client_of_ours_goes_by_pythons_default() -> None:
+def test_only_allowed_modules_use_default_ssl_context() -> None:
     found = {str(path.relative_to(ROOT)) for path, _ in modules() if "create_default_context" in path.read_text()}
     assert found == OWN_AUTHORITY

@@ -12,7 +12,7 @@ from pyetcd.launch.command import words_of
 
 @pytest.mark.parametrize("folder", ["plain", "my  programs", "o'brien"])
 @pytest.mark.parametrize("written", [str, shlex.quote])
-def test_the_path_of_a_program_stays_whole(tmp_path: Path, folder: str, written) -> None:
+def test_binary_path_with_spaces_or_quotes_is_not_split(tmp_path: Path, folder: str, written) -> None:
     program = tmp_path / folder / "etcd"
     program.parent.mkdir()
     program.touch()

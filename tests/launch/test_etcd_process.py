@@ -1,4 +1,4 @@
-"""The process kit, as a test of an application uses it."""
+"""``EtcdProcess``, as the tests of an application use it."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ def call(etcd: EtcdProcess, path: str, body: str) -> str:
     return answer
 
 
-def test_data_outlives_a_crash_and_goes_with_the_last_line() -> None:
+def test_data_survives_crash_and_is_removed_on_close() -> None:
     with EtcdProcess() as etcd:
         call(etcd, "/v3/kv/put", '{"key": "Zm9v", "value": "YmFy"}')
         assert etcd.kill() == -9
@@ -32,7 +32,7 @@ def test_data_outlives_a_crash_and_goes_with_the_last_line() -> None:
     assert not folder.exists()
 
 
-def test_a_server_that_ends_says_why() -> None:
+def test_failed_start_reports_exit_status_and_output() -> None:
     ends = [sys.executable, "-c", "print('first'); print('last words'); raise SystemExit(3)"]
     with pytest.raises(NotReady, match="exited with 3\nfirst\nlast words") as problem:
         EtcdProcess(ends).start()
@@ -41,7 +41,7 @@ def test_a_server_that_ends_says_why() -> None:
         EtcdProcess("/no/such/etcd").start()
 
 
-def test_every_port_is_given_once() -> None:
+def test_free_port_never_returns_the_same_port_twice() -> None:
     with ThreadPoolExecutor(8) as threads:
         ports = list(threads.map(lambda _: free_port(), range(40)))
     assert len(set(ports)) == 40

@@ -1,4 +1,4 @@
-"""An API server as a test of an operator starts it; `make kubernetes` judges a real one with the same flags."""
+"""``KubeAPIServer`` as operator tests use it. `make kubernetes` tests a real API server with the same flags."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ def ask(kubeconfig: Path, token: str = "") -> str:
         return str(answer.read().decode())
 
 
-def test_no_other_user_reads_its_secrets(tmp_path: Path) -> None:
+def test_credential_files_are_readable_only_by_owner(tmp_path: Path) -> None:
     tmp_path.chmod(0o755)
     (tmp_path / "kubeconfig").touch(0o644)
     KubeAPIServer("http://127.0.0.1:2379", STAND_IN, tmp_path)
@@ -37,7 +37,7 @@ def test_no_other_user_reads_its_secrets(tmp_path: Path) -> None:
     }  # fmt: skip
 
 
-def test_its_administrator_is_let_in() -> None:
+def test_kubeconfig_token_is_accepted_and_other_tokens_are_rejected() -> None:
     with KubeAPIServer("http://127.0.0.1:2379", STAND_IN) as kubernetes:
         assert ask(kubernetes.kubeconfig) == "http://127.0.0.1:2379"
         with pytest.raises(urllib.error.HTTPError):

@@ -1,4 +1,4 @@
-"""Programs that are started where a proxy is set."""
+"""Starting processes in an environment that configures a proxy."""
 
 from __future__ import annotations
 
@@ -23,11 +23,11 @@ LOCAL = "localhost,127.0.0.1,::1"
         ({"http_proxy": "p", "no_proxy": "*"}, {}),
     ],
 )
-def test_this_machine_is_no_matter_of_a_proxy(environment: dict[str, str], added: dict[str, str]) -> None:
+def test_localhost_is_added_to_no_proxy_when_proxy_is_set(environment: dict[str, str], added: dict[str, str]) -> None:
     assert exceptions(environment) == added
 
 
-def test_a_program_is_told(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_started_process_receives_no_proxy_variable(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("http_proxy", "http://proxy.example")
     monkeypatch.delenv("no_proxy", raising=False)
     monkeypatch.delenv("NO_PROXY", raising=False)
