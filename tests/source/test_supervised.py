@@ -1,4 +1,4 @@
-"""Work that goes on when the disk does, and what is told of it meanwhile."""
+"""Supervised work is retried after errors such as a full disk, and is reported as stalled until it succeeds."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ def troubles(lines: Lines) -> Troubles:
 
 
 @pytest.mark.parametrize("problem", [OSError(errno.ENOSPC, "full"), ValueError("nobody foresaw this"), KeyError()])
-def test_a_step_that_fails_is_told_and_taken_again(troubles: Troubles, lines: Lines, problem: Exception) -> None:
+def test_failed_step_is_reported_and_retried(troubles: Troubles, lines: Lines, problem: Exception) -> None:
     problems = [problem] * 3
     met: list[Exception] = []
     steps: list[int] = []
@@ -62,7 +62,7 @@ def test_a_step_that_fails_is_told_and_taken_again(troubles: Troubles, lines: Li
     assert [line["msg"] for line in lines.all] == ["mirror: stands still: work", "mirror: goes on: work"]
 
 
-def test_an_answer_to_a_failure_that_fails_ends_nothing(troubles: Troubles) -> None:
+def test_error_in_failure_handler_does_not_stop_retries(troubles: Troubles) -> None:
     tries: list[int] = []
 
     def step() -> None:
@@ -79,7 +79,7 @@ def test_an_answer_to_a_failure_that_fails_ends_nothing(troubles: Troubles) -> N
     assert len(tries) == 3 and troubles.standing() == []
 
 
-def test_what_has_to_be_done_is_done_once_as_soon_as_it_can(troubles: Troubles) -> None:
+def test_until_done_retries_until_action_succeeds_once(troubles: Troubles) -> None:
     full = [True]
     done: list[int] = []
 
@@ -96,7 +96,7 @@ def test_what_has_to_be_done_is_done_once_as_soon_as_it_can(troubles: Troubles) 
     assert until_done("the note", action, troubles) and done == [1, 1]
 
 
-def test_troubles_that_alternate_are_kept_once_each() -> None:
+def test_alternating_errors_are_deduplicated_and_counted() -> None:
     troubles = Troubles(Logger(LogOutput([])))
     for n in range(50):
         troubles.record("no answer", f"endpoint {n % 2}")

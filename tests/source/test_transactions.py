@@ -1,4 +1,4 @@
-"""Watch responses become the cluster's transactions, each whole and once."""
+"""Watch responses are reassembled into the transactions of the cluster."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ def response(*mods: int, fragment: bool = False) -> rpc.WatchResponse:
     return rpc.WatchResponse(events=events, fragment=fragment)
 
 
-def test_transactions_come_whole_and_once() -> None:
+def test_each_transaction_is_delivered_complete_and_once() -> None:
     source = Transactions(4, gapless=True)
     assert [t.revision for t in source.take(response(3, 4, 4, 5, 5, 6))] == [5, 6]
     assert list(source.take(response(7, 7, fragment=True))) == []

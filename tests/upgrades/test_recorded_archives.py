@@ -1,4 +1,4 @@
-"""Archives that earlier versions have recorded are read whole, and gone on with."""
+"""Archives written by earlier versions can be restored and continued."""
 
 from __future__ import annotations
 
@@ -36,13 +36,13 @@ def archive(version: str, tmp_path: Path) -> Path:
     return tmp_path / "archive"
 
 
-def test_an_archive_of_an_earlier_version_gives_back_every_state(archive: Path, key: list[str]) -> None:
+def test_archive_of_earlier_version_restores_every_revision(archive: Path, key: list[str]) -> None:
     assert {revision: values_in(restore(archive, f"--revision={revision}", *key)) for revision in STATES} == STATES
     checked = backup("check", str(archive), *key)
     assert checked.returncode == 0 and "1 restored states have the hashes that the cluster gave" in checked.stdout
 
 
-def test_an_archive_of_an_earlier_version_is_gone_on_with(
+def test_backup_continues_archive_of_earlier_version(
     archive: Path, version: str, key: list[str], tmp_path: Path
 ) -> None:
     with EtcdProcess(str(need("etcd")), tmp_path / "source", advertised=LOCALHOST) as etcd:

@@ -1,4 +1,4 @@
-"""Data directories of every version that has landed start in this one, say what they said there, and go on."""
+"""Data directories of every earlier version start in this version, return the same data and accept writes."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ def unpacked(name: str, server: Server) -> Server:
 
 
 @pytest.mark.parametrize("version", [LANDED[0], *BETWEEN, LANDED[-1]])
-def test_a_directory_of_an_earlier_version_goes_on(version: str, told: Any, tmp_path: Path) -> None:
+def test_directory_of_earlier_version_keeps_data_and_accepts_writes(version: str, told: Any, tmp_path: Path) -> None:
     with unpacked(version, Server(our_command(), tmp_path)) as server:
         assert contents.answers(server.endpoint) == told
         written = contents.next_revision(server.endpoint)
@@ -43,7 +43,9 @@ def test_a_directory_of_an_earlier_version_goes_on(version: str, told: Any, tmp_
 
 @pytest.mark.parametrize("version", AMONG_OTHERS)
 @pytest.mark.parametrize("command", [our_command(), WITHOUT_ENGINE], ids=["as installed", "without the engine"])
-def test_one_of_three_members_goes_on_alone(version: str, command: Sequence[str], told: Any, tmp_path: Path) -> None:
+def test_cluster_member_of_earlier_version_starts_with_force_new_cluster(
+    version: str, command: Sequence[str], told: Any, tmp_path: Path
+) -> None:
     with unpacked(f"{version}-member", Server(command, tmp_path, ["--force-new-cluster"])) as server:
         found = contents.answers(server.endpoint)
         assert contents.without_identity(found) == contents.without_identity(told)

@@ -1,6 +1,6 @@
-"""What earlier versions noted of a migration is read whole: while it follows, after its cutover, after its way back.
+"""Migration state files of earlier versions are readable: during replication, after cutover and after rollback.
 
-``recorded/journals`` has migrate/state.json as each version left it; a version that changes the format adds its own.
+``recorded/journals`` has the migrate/state.json of each version. A version that changes the format adds its own.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ JOURNALS = sorted((RECORDED / "journals").glob("*/*.json"))
 
 
 @pytest.mark.parametrize("recorded", JOURNALS, ids=lambda path: f"{path.parent.name}-{path.stem}")
-def test_a_journal_of_an_earlier_version_is_read_and_kept(recorded: Path, tmp_path: Path) -> None:
+def test_state_file_of_earlier_version_is_read_and_preserved(recorded: Path, tmp_path: Path) -> None:
     (tmp_path / "migrate").mkdir()
     shutil.copy(recorded, tmp_path / "migrate" / "state.json")
     told = json.loads(recorded.read_text())
@@ -31,5 +31,5 @@ def test_a_journal_of_an_earlier_version_is_read_and_kept(recorded: Path, tmp_pa
     assert Journal(tmp_path).all() == {**told, "endpoint": "127.0.0.1:2379"}
 
 
-def test_every_version_that_changed_the_format_is_there() -> None:
+def test_state_file_is_recorded_for_every_format_version() -> None:
     assert {path.parent.name for path in JOURNALS} == {"0b724d7", "52f3cd6"}
