@@ -1,4 +1,4 @@
-"""Other people's clients see the same on official etcd and on ours: the quick ones; `make compat` runs them all."""
+"""Third-party clients behave the same on etcd and pyetcd. These are the fast ones, and `make compat` runs all."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ CLIENTS = [
 
 
 @pytest.mark.parametrize("client", CLIENTS)
-def test_a_client_sees_the_same_on_both(client: Client) -> None:
+def test_third_party_client_behaves_the_same_on_etcd_and_pyetcd(client: Client) -> None:
     official = need("etcd")
     row = run_client(client, Commands(shlex.quote(str(official)), shlex.join(our_command()), official.parent))
     if not row.ran and not are_tools_required():

@@ -1,4 +1,4 @@
-"""The Kubernetes room without Kubernetes: error lines made comparable, results of tests read, the page."""
+"""The parts of the Kubernetes suite that need no Kubernetes: error log grouping, result parsing and the report."""
 
 from __future__ import annotations
 
@@ -31,11 +31,11 @@ HEADER = "E1123 02:01:00.123456   12345"
         ),
     ],
 )
-def test_what_differs_from_run_to_run_is_one_kind(first: str, second: str) -> None:
+def test_error_lines_that_differ_only_in_variable_parts_are_grouped(first: str, second: str) -> None:
     assert len(kinds([first, second])) == 1
 
 
-def test_other_files_and_messages_are_other_kinds_and_other_severities_none() -> None:
+def test_error_lines_are_grouped_by_file_and_message_and_warnings_are_ignored() -> None:
     lines = [
         f"{HEADER} a.go:1] x",
         f"{HEADER} b.go:1] x",
@@ -46,7 +46,7 @@ def test_other_files_and_messages_are_other_kinds_and_other_severities_none() ->
     assert kinds(lines) == {"a.go x", "b.go x", "a.go y"}
 
 
-def test_a_section_gives_a_line_once(tmp_path: Path) -> None:
+def test_log_section_returns_each_line_once(tmp_path: Path) -> None:
     log = tmp_path / "log"
     log.write_text(f"{HEADER} a.go:1] early\n")
     section = Section(log)
@@ -56,12 +56,12 @@ def test_a_section_gives_a_line_once(tmp_path: Path) -> None:
     assert section.kinds() == ["a.go late"]
 
 
-def test_outcomes_of_cases_and_their_parts_are_read() -> None:
+def test_go_test_and_subtest_results_are_parsed() -> None:
     text = "=== RUN   TestA\n--- PASS: TestA (0.10s)\n    --- FAIL: TestB/part_1 (1.00s)\nok\n"
     assert list(storage.outcomes(text)) == [("TestA", "pass"), ("TestB/part_1", "fail")]
 
 
-def test_the_page_shows_differences_and_ratios() -> None:
+def test_report_shows_differences_and_ratios() -> None:
     cells = (
         Cell("kubernetes", "lists", ("a", "b"), ("a", "c")),
         Cell("kubernetes", "apply", ("x",), ("x",)),
@@ -74,7 +74,7 @@ def test_the_page_shows_differences_and_ratios() -> None:
     assert "| object created/s | 100 | 150 | 1.50 |" in page and "| list ms | 10 | 20 | 0.50 |" in page
 
 
-def test_a_row_survives_its_file() -> None:
+def test_report_row_round_trips_through_json() -> None:
     row = Row(
         "kubernetes_storage", "tests", (Cell("k", "store", ("TestA pass",), ("TestA pass",)),), {"x": (1.0, 2.0)}, 3.0
     )
@@ -82,7 +82,7 @@ def test_a_row_survives_its_file() -> None:
 
 
 @pytest.mark.parametrize("members", [1, 3])
-def test_a_store_is_healthy_again_when_its_leader_was_killed(members: int, tmp_path: Path) -> None:
+def test_store_recovers_after_leader_is_killed(members: int, tmp_path: Path) -> None:
     store = Store(str(need("etcd")), tmp_path, members)
     try:
         store.start()

@@ -1,4 +1,4 @@
-"""The line protocol between runner and programs, and what counts as the same, different, not run."""
+"""The line protocol between the runner and the client programs, and how their results are compared."""
 
 from __future__ import annotations
 
@@ -40,7 +40,7 @@ def seen(folder: Path, text: str, seconds: float = 20, restart: Callable[[], Non
     return Program(text, seconds).run(Target("ours", "127.0.0.1:4711", restart, folder))
 
 
-def test_lines_are_read_masked_and_measured(tmp_path: Path) -> None:
+def test_output_lines_are_parsed_and_masked_and_measurements_extracted(tmp_path: Path) -> None:
     text = (
         "import os\nprint('kv: at', os.environ['COMPAT_ENDPOINT'])\nprint('noise')\n"
         "print('kv: in', os.getcwd())\nprint('!measure puts/s 12.5')"
@@ -50,7 +50,7 @@ def test_lines_are_read_masked_and_measured(tmp_path: Path) -> None:
     assert (found.failure, found.measures) == ("", {"puts/s": 12.5})
 
 
-def test_a_program_asks_for_a_restart_and_waits_for_it(tmp_path: Path) -> None:
+def test_client_program_can_request_a_server_restart(tmp_path: Path) -> None:
     restarts: list[None] = []
     found = seen(
         tmp_path, "print('!restart', flush=True)\nprint('kv:', input())", restart=lambda: restarts.append(None)
@@ -58,7 +58,7 @@ def test_a_program_asks_for_a_restart_and_waits_for_it(tmp_path: Path) -> None:
     assert (found.of("kv"), len(restarts)) == (("restarted",), 1)
 
 
-def test_a_program_that_fails_hangs_or_cannot_run(tmp_path: Path) -> None:
+def test_failing_hanging_and_skipped_programs_are_reported(tmp_path: Path) -> None:
     assert seen(tmp_path, "print('kv: 1'); raise SystemExit('broken')").failure == "exit status 1 | broken"
     assert seen(tmp_path, "import time; print('kv: 1', flush=True); time.sleep(60)", seconds=1).failure.startswith(
         "not done"
@@ -77,7 +77,7 @@ def verdicts(official: Transcript, ours: Transcript) -> dict[str, Verdict]:
     return {cell.feature: cell.verdict for cell in judge(Program(""), official, ours)}
 
 
-def test_what_is_the_same_different_and_not_run() -> None:
+def test_features_are_classified_as_same_different_or_not_run() -> None:
     same, different, not_run = Verdict.SAME, Verdict.DIFFERENT, Verdict.NOT_RUN
     assert verdicts(lines("kv: 1", "watch: 2"), lines("kv: 1", "watch: 2")) == {"kv": same, "watch": same}
     assert verdicts(lines("kv: 1", "watch: 2"), lines("kv: 1")) == {"kv": same, "watch": different}
@@ -88,7 +88,7 @@ def test_what_is_the_same_different_and_not_run() -> None:
     assert verdicts(lines("kv: 1"), Transcript((), "the server did not start"))["kv"] is different
 
 
-def test_exit_codes_and_pages() -> None:
+def test_report_sets_exit_code_and_escapes_html() -> None:
     def report(official: Transcript, ours: Transcript) -> Report:
         return Report("3.7.1", "3.7.1", (Row("program", "A <program>", judge(Program(""), official, ours)),))
 
@@ -100,13 +100,13 @@ def test_exit_codes_and_pages() -> None:
     assert '"verdict": "different"' in write_json(report(lines("kv: 1"), lines("kv: 2")))
 
 
-def test_a_server_that_cannot_start_is_a_difference_only_when_it_is_ours() -> None:
+def test_client_is_not_run_when_reference_server_cannot_start() -> None:
     ends = f"{sys.executable} -c 'raise SystemExit(3)'"
     row = run_client(Program("print('kv: 1')"), Commands(ends, ends, Path()))
     assert not row.ran and "exited with 3" in row.cells[0].note
 
 
-def test_every_client_says_only_what_the_runner_understands(tmp_path: Path) -> None:
+def test_unknown_key_in_client_toml_is_rejected(tmp_path: Path) -> None:
     (tmp_path / "client.toml").write_text('title = "x"\nfeatures = []\nspeed = 3\n')
     with pytest.raises(ValueError, match="speed"):
         FolderClient(tmp_path)

@@ -1,4 +1,4 @@
-"""``--compat-release`` differs from 3.7.1 exactly as the official release does, on the cases of releases.py."""
+"""On the cases of releases.py, ``--compat-release`` differs from 3.7.1 exactly as that etcd version does."""
 
 from __future__ import annotations
 
@@ -12,6 +12,6 @@ from tests.servers import our_command
 
 @pytest.mark.parametrize("release", ["3.5", "3.6"])
 @pytest.mark.all  # earlier releases
-def test_a_release_differs_as_the_official_one_does(release: str) -> None:
+def test_compat_release_has_same_differences_as_that_etcd_version(release: str) -> None:
     ours = differences(shlex.join([*our_command(), f"--compat-release={release}"]))
     assert ours == (RECORDED / f"release-{release}.txt").read_text()
