@@ -1,6 +1,6 @@
-"""Moments in which everything stands still when containers are large: why the store keeps very many keys in parts.
+"""Pauses caused by large containers, which are the reason why the store splits very many keys into parts.
 
-`make micro` prints them.
+`make micro` prints the durations.
 """
 
 from __future__ import annotations
@@ -13,8 +13,8 @@ import pytest
 
 
 @pytest.mark.parametrize(("kind", "size"), [(dict, 2_730), (dict, 699_050), (set, 629_144)])
-def test_the_moment_in_which_a_container_makes_room(benchmark: Any, kind: Any, size: int) -> None:
-    """One more than ``size`` makes it move."""
+def test_pause_when_full_container_is_resized(benchmark: Any, kind: Any, size: int) -> None:
+    """Adding one element to ``size`` elements triggers the resize."""
     benchmark.group = "the_moment_in_which_a_container_makes_room"
     numbers = dict.fromkeys(range(size))
 
@@ -42,8 +42,8 @@ BESIDE: dict[str, Callable[[range], object]] = {
 
 
 @pytest.mark.parametrize("kind", BESIDE)
-def test_a_collection_beside_half_a_million_keys(benchmark: Any, kind: str) -> None:
-    """The collector walks through sets and lists, and leaves alone dictionaries and tuples of plain values."""
+def test_garbage_collection_pause_with_half_a_million_keys(benchmark: Any, kind: str) -> None:
+    """The collector traverses sets and lists, but skips dictionaries and tuples of plain values."""
     benchmark.group = "a_collection_beside_half_a_million_keys"
     gc.collect()
     gc.freeze()

@@ -1,4 +1,4 @@
-"""What the load generators say is read rightly, and a missed goal is marked as missed."""
+"""The output of the load generators is parsed correctly, and missed goals are marked."""
 
 from __future__ import annotations
 
@@ -35,24 +35,24 @@ Latency distribution:
 """
 
 
-def test_the_last_summary_counts_and_few_samples_have_no_p99() -> None:
+def test_last_summary_is_used_and_p99_falls_back_to_maximum() -> None:
     load = read_benchmark(SAID, 20000)
     assert (load.ops, load.rate) == (20000, 167486.0)
     assert (load.p50, load.p99, load.worst) == pytest.approx((0.001, 0.025, 0.025))
 
 
-def test_percentiles_are_milliseconds() -> None:
+def test_percentiles_are_converted_to_milliseconds() -> None:
     load = read_benchmark(SAID[: SAID.index("20000 / 20000")], 2000)
     assert (load.p50, load.p99, load.worst) == pytest.approx((1.4, 4.3, 5.4))
 
 
 @pytest.mark.parametrize("said", ["", SAID + "\nError distribution:\n  [3] context deadline exceeded\n"])
-def test_errors_are_not_a_result(said: str) -> None:
+def test_empty_output_or_errors_raise_load_failed(said: str) -> None:
     with pytest.raises(LoadFailed):
         read_benchmark(said, 1)
 
 
-def test_goals_are_marked() -> None:
+def test_goals_are_marked_as_met_or_missed() -> None:
     assert table.judged(0.41, 0.6) == "**0.41** ≤ 0.6 ✓"
     assert table.judged(0.61, 0.6) == "**0.61** ≤ 0.6 ✗"
     assert table.judged(1.19, 1.2, at_least=True) == "**1.19** ≥ 1.2 ✗"
@@ -65,8 +65,8 @@ def test_the_median_of_the_runs_is_compared() -> None:
     assert table.pair(samples, "x") == "10.0 / 5.00"
 
 
-def test_cpu_of_children_counts() -> None:
-    """A busy grandchild, alive or ended, is part of the tree."""
+def test_cpu_time_includes_descendant_processes() -> None:
+    """A grandchild counts whether it is running or has exited."""
     spin = "import time\nwhile time.process_time() < 0.2: pass\n"
     child = (
         f"import subprocess, sys; subprocess.run([sys.executable, '-c', {spin!r}]); print('done', flush=True); input()"
@@ -79,7 +79,7 @@ def test_cpu_of_children_counts() -> None:
     process.communicate(b"\n")
 
 
-def test_settling_ends_when_the_process_rests() -> None:
+def test_settle_returns_when_process_is_idle() -> None:
     process = subprocess.Popen([sys.executable, "-c", "input()"], stdin=subprocess.PIPE)
     begun = time.monotonic()
     measure.settle(process.pid, limit=600)

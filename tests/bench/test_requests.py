@@ -1,6 +1,7 @@
-"""What reading the usual requests from their bytes gains: the short way of each beside the general one.
+"""Benchmarks of the fast path for each common request, compared with the general path.
 
-`make micro` prints both times; simple_put.py, compare_and_put.py and KVService.range have those they are kept for.
+`make micro` prints both times. simple_put.py, compare_and_put.py and KVService.range state the times that justify each
+fast path.
 """
 
 from __future__ import annotations

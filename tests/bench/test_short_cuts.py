@@ -1,6 +1,6 @@
-"""What each short cut of the core gains: the short way beside the plain one, which must come to the same.
+"""Benchmarks of each fast path in the core, compared with the plain implementation, which must give the same result.
 
-`make micro` prints the two times of each; the comment at a short cut has those it was kept for.
+`make micro` prints both times. The comment at each fast path states the times that justify it.
 """
 
 from __future__ import annotations
@@ -284,7 +284,9 @@ SHORT_CUTS = [
 
 @pytest.mark.parametrize("way", [0, 1], ids=["short", "plain"])
 @pytest.mark.parametrize("short_cut", SHORT_CUTS, ids=lambda each: each.__name__)
-def test_short_cut(benchmark: Any, short_cut: Callable[[], tuple[Way, Way]], way: int) -> None:
+def test_fast_path_matches_plain_implementation(
+    benchmark: Any, short_cut: Callable[[], tuple[Way, Way]], way: int
+) -> None:
     benchmark.group = short_cut.__name__
     ways = short_cut()
     assert ways[0]() == ways[1]()

@@ -1,6 +1,6 @@
-"""Every target, with noise and with sound inputs that were bent: nothing but the errors it may raise.
+"""Fuzz targets raise only their allowed errors on random input and on mutated valid input.
 
-``make fuzz`` lets atheris, which sees which branches an input reaches, look for longer.
+``make fuzz`` runs a longer, coverage-guided search with atheris.
 """
 
 from __future__ import annotations
@@ -34,7 +34,7 @@ def bent(draw: st.DrawFn, target: Target) -> bytes:
 
 
 @pytest.mark.parametrize("name", TARGETS)
-def test_seeds_are_let_in(name: str) -> None:
+def test_fuzz_target_accepts_its_seed_inputs(name: str) -> None:
     for seed in TARGETS[name].seeds:
         TARGETS[name].run(seed)
 
