@@ -97,6 +97,7 @@ def listed(browser: Browser) -> list[str]:
     return [str(each) for each in found]
 
 
+@pytest.mark.all
 def test_deleted_key_is_found_by_dragging_the_timeline(browser: Browser, tmp_path: Path) -> None:
     drag(browser, 5)
     press(browser, "configmaps/")
@@ -122,6 +123,7 @@ def test_deleted_key_is_found_by_dragging_the_timeline(browser: Browser, tmp_pat
     assert "--revision 4" in browser.run("document.getElementById('restore').textContent")
 
 
+@pytest.mark.all
 def test_compare_view_lists_changes_between_two_times(browser: Browser, tmp_path: Path) -> None:
     drag(browser, 5)
     browser.click("#compare")
@@ -131,6 +133,7 @@ def test_compare_view_lists_changes_between_two_times(browser: Browser, tmp_path
     browser.pictures("compared", tmp_path)
 
 
+@pytest.mark.all
 def test_web_ui_reports_a_gap(browser: Browser, tmp_path: Path) -> None:
     drag(browser, 60)
     browser.wait("document.getElementById('gap').innerText.includes('is not known')")
@@ -155,6 +158,7 @@ def test_keys_and_values_are_escaped_and_secrets_are_shown_on_request(browser: B
     browser.wait("document.getElementById('value').innerText.includes('hush')")
 
 
+@pytest.mark.all
 def test_web_ui_is_usable_with_keyboard_only(browser: Browser) -> None:
     def type_key(name: str) -> None:
         for kind in ("keyDown", "keyUp"):

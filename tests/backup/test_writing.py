@@ -80,6 +80,7 @@ def test_small_change_files_are_merged(recording: Recording) -> None:
         assert restored(archive, revision) == recording.source.states[revision]
 
 
+@pytest.mark.all
 def test_large_change_files_are_merged_only_once(recording: Recording) -> None:
     random = Random(1)
     for _ in range(40):

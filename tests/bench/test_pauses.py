@@ -41,6 +41,7 @@ BESIDE: dict[str, Callable[[range], object]] = {
 }
 
 
+@pytest.mark.all
 @pytest.mark.parametrize("kind", BESIDE)
 def test_garbage_collection_pause_with_half_a_million_keys(benchmark: Any, kind: str) -> None:
     """The collector traverses sets and lists, but skips dictionaries and tuples of plain values."""

@@ -333,6 +333,7 @@ def test_async_mappings_and_registrations_are_reusable(etcd: EtcdProcess) -> Non
     asyncio.run(story())
 
 
+@pytest.mark.all
 @pytest.mark.parametrize("foreign", ["no JSON", "[]", "{}", '{"Addr": 5}', "\xff"])
 def test_services_view_ignores_invalid_entries(client: Client, foreign: str) -> None:
     client.put("web/config", foreign)

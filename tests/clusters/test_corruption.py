@@ -49,6 +49,7 @@ def refused(cluster: Cluster, name: str) -> str:
     return "" if done.returncode == 0 else done.stderr.decode()
 
 
+@pytest.mark.all
 @pytest.mark.parametrize("kinds", ["ooo", "ppp"])
 @pytest.mark.parametrize("flags", [(PERIODIC,), COMPACTIONS], ids=["all data", "compactions"])
 def test_leader_raises_corrupt_alarm_for_the_corrupt_member(kinds: str, flags: tuple[str, ...], tmp_path: Path) -> None:

@@ -14,6 +14,7 @@ from tests.peers import need
 from tests.servers import OFFICIAL, NotReady, our_command
 
 
+@pytest.mark.all
 def test_etcd_members_are_replaced_in_place_one_at_a_time(tmp_path: Path) -> None:
     """Each member stops and restarts as pyetcd on the same directory, while the other members keep serving."""
     with Cluster("ooo", tmp_path) as cluster:
@@ -74,6 +75,7 @@ def test_force_new_cluster_starts_one_member_that_can_add_members(kinds: str, tm
         assert eventually(cluster.in_step)
 
 
+@pytest.mark.all
 @pytest.mark.parametrize(("saved", "restored", "runs"), [("p", "p", "ppp"), ("o", "p", "ppp"), ("p", "o", "opo")])
 def test_new_cluster_starts_from_restored_snapshot(saved: str, restored: str, runs: str, tmp_path: Path) -> None:
     """pyetcd restores snapshots of etcd and the reverse. Members of both implementations run on the result."""

@@ -31,6 +31,7 @@ def test_every_member_grants_renews_and_reports_leases(kinds: str, tmp_path: Pat
                 assert json.loads(cluster.ask(other, "lease", "timetolive", lease, "-w", "json"))["ttl"] == -1
 
 
+@pytest.mark.all
 def test_lease_expires_after_leader_crash(tmp_path: Path) -> None:
     with Cluster("ppp", tmp_path) as cluster:
         leader = cluster.leader()

@@ -77,6 +77,7 @@ def test_member_removed_while_down_exits_after_restart(kinds: str, tmp_path: Pat
         assert "data-dir used by this member must be removed" in log
 
 
+@pytest.mark.all
 def test_writes_to_removed_member_fail_immediately(tmp_path: Path) -> None:
     """The writes must not wait for the request timeout, which would also delay the member's exit.
 

@@ -41,6 +41,7 @@ def certified(authority: Authority) -> list[str]:
     ]
 
 
+@pytest.mark.all
 @pytest.mark.parametrize("kinds", KINDS)
 def test_cluster_works_with_ca_signed_peer_certificates(kinds: str, tmp_path: Path) -> None:
     flags = certified(Authority(tmp_path / "ca"))
@@ -50,6 +51,7 @@ def test_cluster_works_with_ca_signed_peer_certificates(kinds: str, tmp_path: Pa
         assert cluster.ask("c", "get", "key", "--print-value-only") == "b b"
 
 
+@pytest.mark.all
 def test_member_signed_by_untrusted_ca_cannot_join(tmp_path: Path) -> None:
     """That member takes part in no election, and the other members continue without it."""
     flags = certified(Authority(tmp_path / "ca"))

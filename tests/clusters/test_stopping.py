@@ -69,6 +69,7 @@ def test_no_write_fails_during_leadership_transfer(tmp_path: Path) -> None:
         go_on(writers)
 
 
+@pytest.mark.all
 def test_no_write_to_followers_fails_while_the_leader_stops(tmp_path: Path) -> None:
     with Cluster("ppp", tmp_path) as cluster:
         leader = cluster.leader()

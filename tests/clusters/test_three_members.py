@@ -24,6 +24,7 @@ def test_every_member_serves_writes_and_reads(kinds: str, tmp_path: Path) -> Non
         assert eventually(cluster.in_step)
 
 
+@pytest.mark.all
 @pytest.mark.parametrize("kinds", ["ppp", "oop"])
 def test_leadership_can_be_transferred_to_any_member(kinds: str, tmp_path: Path) -> None:
     with Cluster(kinds, tmp_path) as cluster:

@@ -31,6 +31,7 @@ sys.exit(main())
 """
 
 
+@pytest.mark.all
 @pytest.mark.parametrize("new", ["p", "o"])
 def test_snapshot_is_sent_again_after_read_error(new: str, tmp_path: Path) -> None:
     """Raft must be told about the failure. Otherwise Raft and the new member would wait forever."""

@@ -48,6 +48,7 @@ def test_stress_detects_stale_reads(official: EtcdProcess, capsys: pytest.Captur
     assert "linearizable: NO" in capsys.readouterr().err
 
 
+@pytest.mark.all
 def test_stress_detects_lost_events(official: EtcdProcess, capsys: pytest.CaptureFixture[str]) -> None:
     """The proxy replaces the events of every response whose revision ends in 7."""
 

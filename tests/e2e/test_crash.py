@@ -157,6 +157,7 @@ def end_of_records(data: bytes) -> int:
     return len(data.rstrip(b"\0"))
 
 
+@pytest.mark.all
 def test_torn_wal_tail_is_repaired(written: Server) -> None:
     path = segment(written)
     data = path.read_bytes()

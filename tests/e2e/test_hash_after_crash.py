@@ -86,6 +86,7 @@ def next_run(client: Client) -> list[Hashes]:
     return [found, client.hashes()]
 
 
+@pytest.mark.all
 def test_hashkv_matches_etcd_after_repeated_crashes(servers: list[Server]) -> None:
     for run in (first_run, next_run, next_run):
         official, ours = (run(Client(server)) for server in servers)

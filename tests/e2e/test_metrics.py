@@ -217,6 +217,7 @@ def story_of_members(command: tuple[str, ...], folder: Path) -> Iterator[dict[An
         yield old_store(server)
 
 
+@pytest.mark.all
 def test_metrics_sampled_every_hundred_entries_match_etcd(tmp_path: Path) -> None:
     official, ours = (
         list(story_of_members(command, tmp_path / name))

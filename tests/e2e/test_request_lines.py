@@ -120,6 +120,7 @@ def test_request_logs_contain_no_values_or_passwords(slow: tuple[Lines, Lines]) 
     assert [line for line in ours if "secret" in json.dumps(line)] == []
 
 
+@pytest.mark.all
 def test_normal_run_logs_no_errors(slow: tuple[Lines, Lines], debugged: tuple[Lines, Lines]) -> None:
     for lines in (slow[1], debugged[1]):
         assert [line for line in lines if line["level"] not in ("debug", "info", "warn")] == []

@@ -100,6 +100,7 @@ def test_completion_keeps_migration_lock_only_on_fenced_old_cluster(
     assert (claims(first), claims(source)) == (0, 0 if unfence else 1)
 
 
+@pytest.mark.all
 def test_failed_cutover_releases_migration_lock(source: Server, rivals: tuple[Mirror, Mirror]) -> None:
     first, second = rivals
     undone = verb("cutover", first.data_dir, "--fence=command", "--fence-command=false", check=False)

@@ -66,6 +66,7 @@ def history(endpoint: str, start: int, last: int) -> list[tuple[int, int, bytes,
     return watcher.finish(last)
 
 
+@pytest.mark.all
 def test_cutover_checks_preconditions_and_is_reverted_on_failure(
     source: Server, mirror: Mirror, tmp_path: Path
 ) -> None:

@@ -109,6 +109,7 @@ def test_leases_and_compactions_are_replicated(source: Server, mirror: Mirror) -
     same(source, mirror)
 
 
+@pytest.mark.all
 def test_mirror_is_copied_again_when_source_compacted_past_it(source: Server, mirror: Mirror) -> None:
     """The new copy includes the missed deletions and has the revision of the source."""
     client = Client(source.endpoint)

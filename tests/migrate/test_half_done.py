@@ -163,6 +163,7 @@ def test_any_command_unfences_the_source_after_sigkill(
     assert "may be closed to its writers since" in mirror.log.read_text()[mirror.log_start :]
 
 
+@pytest.mark.all
 def test_command_removes_auth_fence_after_crash_without_stored_password(tmp_path: Path) -> None:
     """Authentication was already enabled. The fence has revoked permissions, and no process knows a password."""
     need("etcd")
@@ -220,6 +221,7 @@ def test_status_unfences_source_recorded_in_older_state_file(
     assert not closed.exists() and json.loads(said.out)["state"] == "following"
 
 
+@pytest.mark.all
 def test_stop_takes_effect_while_process_restarts_on_new_copy(source: Server, tmp_path: Path) -> None:
     mirror = Mirror([source.endpoint], tmp_path / "mirror")
     mirror.start()

@@ -133,6 +133,7 @@ def test_wrong_cluster_is_rejected_at_startup_in_every_state(source: Server, bys
     assert state_of(bystander) == before
 
 
+@pytest.mark.all
 def test_replication_pauses_while_address_leads_to_wrong_cluster(
     source: Server, bystander: Server, tmp_path: Path
 ) -> None:
@@ -184,6 +185,7 @@ def test_endpoint_list_with_two_clusters_is_rejected(source: Server, bystander: 
     assert (state_of(bystander), state_of(source)) == before
 
 
+@pytest.mark.all
 def test_restored_backup_of_source_is_rejected_as_different_cluster(source: Server, tmp_path: Path) -> None:
     """The backup has the source's ID and old keys, but its history has diverged since."""
     source.stop()
@@ -317,6 +319,7 @@ def target(tmp_path: Path) -> Iterator[Server]:
     server.kill()
 
 
+@pytest.mark.all
 def test_export_checks_identity_of_source_and_target(
     source: Server, target: Server, bystander: Server, tmp_path: Path
 ) -> None:

@@ -62,6 +62,7 @@ def test_password_on_command_line_is_redacted_everywhere(source: Server, tmp_pat
         mirror.kill()
 
 
+@pytest.mark.all
 def test_failed_fence_command_is_reported_without_its_arguments(source: Server, tmp_path: Path) -> None:
     mirror = Mirror([source.endpoint], tmp_path / "mirror", f"--user=root:{SECRET}", "--enable-pprof")
     mirror.start()

@@ -94,6 +94,7 @@ def test_cross_site_request_changes_nothing_and_reads_no_file(
         assert (client.get("token"), client.get("mine") is None) == (None, False)
 
 
+@pytest.mark.all
 def test_get_request_changes_nothing(etcd: Controlled) -> None:
     """Older browsers send no origin headers with the GET request for a link or an image."""
     with Client(etcd.url) as client:

@@ -29,6 +29,7 @@ def raw(etcd: Etcd) -> Iterator[Raw]:
         yield raw
 
 
+@pytest.mark.all
 def test_advance_expires_exactly_the_leases_that_are_due(etcd: Etcd, raw: Raw) -> None:
     for id, ttl in [*((id, HOUR) for id in range(1, 1201)), (5000, 2 * HOUR)]:
         raw.start("Lease/LeaseGrant", rpc.LeaseGrantRequest(ID=id, TTL=ttl), rpc.LeaseGrantResponse).result()

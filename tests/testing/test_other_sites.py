@@ -29,6 +29,7 @@ def browser(tmp_path: Path) -> Iterator[Browser]:
     browser.close()
 
 
+@pytest.mark.all
 def test_cross_site_page_cannot_read_files_or_keys(browser: Browser, tmp_path: Path) -> None:
     private = tmp_path / "private.yaml"
     private.write_text("token: my-own")

@@ -81,6 +81,7 @@ def test_etcd_release_option_parametrizes_tests(tmp_path: Path) -> None:
     assert "test_it[3.5] PASSED" in said and "test_it[3.7] PASSED" in said
 
 
+@pytest.mark.all
 def test_process_fixture_can_be_killed_by_tests(tmp_path: Path) -> None:
     assert "2 passed" in run(tmp_path, KILL.format("one") + KILL.format("two"))
 
@@ -90,11 +91,13 @@ def test_factory_fixture_starts_servers_of_any_kind(tmp_path: Path) -> None:
     assert "1 passed" in run(tmp_path, FACTORY)
 
 
+@pytest.mark.all
 def test_cluster_fixture_starts_a_cluster(tmp_path: Path) -> None:
     need_engine()
     assert "1 passed" in run(tmp_path, CLUSTER)
 
 
+@pytest.mark.all
 def test_etcd_endpoint_option_uses_existing_server(tmp_path: Path) -> None:
     """Tests neither see nor delete the existing keys of that server."""
     with Etcd() as etcd:
@@ -121,6 +124,7 @@ def test_unused_plugin_imports_no_server_modules(tmp_path: Path) -> None:
     assert "1 passed" in run(tmp_path, UNUSED)
 
 
+@pytest.mark.all
 @pytest.mark.parametrize("option", ["--etcd-endpoint", "--etcd-release", "--etcd-command"])
 def test_pytest_help_lists_plugin_options(tmp_path: Path, option: str) -> None:
     assert option in run(tmp_path, "", "--help")

@@ -84,6 +84,7 @@ def test_old_listen_addresses_work_after_replacement_and_rollback(tmp_path: Path
         assert "the old members were coming back" in replacing.run("complete", status=1)
 
 
+@pytest.mark.all
 def test_replacement_requires_root_when_auth_is_enabled(tmp_path: Path) -> None:
     """A learner cannot issue auth tokens, so requests to a learner are sent without credentials."""
     with Cluster("o", tmp_path) as cluster, Replacing(cluster, tmp_path) as replacing:
