@@ -35,7 +35,8 @@ def checks_of(server: Server) -> list[dict[str, Any]]:
     """The lines about checks, each once, without what differs from run to run."""
     found: list[dict[str, Any]] = []
     for line in map(json.loads, server.log.read_text().splitlines()):
-        if any(word in line["msg"] for word in HEARD):
+        message = line["msg"].replace(str(server.folder), "")  # The path contains the name of the test.
+        if any(word in message for word in HEARD):
             plain = {name: value for name, value in line.items() if name not in VARYING}
             if (
                 plain not in found and plain.get("number-of-hashes-checked") != 0
