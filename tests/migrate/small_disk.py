@@ -10,8 +10,6 @@ from pathlib import Path
 
 import pytest
 
-from tests.peers import missing
-
 
 class SmallDisk:
     """A file system that is mounted at ``path`` until ``close``.  The test is skipped if the user may not mount one.
@@ -37,7 +35,8 @@ class SmallDisk:
 
     def need(self) -> None:
         if self.reason:
-            (missing if os.geteuid() == 0 else pytest.skip)(f"no file system to fill: {self.reason}")
+            is_required = os.geteuid() == 0 and os.environ.get("PYETCD_REQUIRE_TOOLS") == "1"
+            (pytest.fail if is_required else pytest.skip)(f"no file system to fill: {self.reason}")
 
     def fill(self) -> None:
         """To the last byte."""
