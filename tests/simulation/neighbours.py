@@ -39,10 +39,14 @@ class Neighbours:
 
     def start(self) -> None:
         """Let time pass for raft, too."""
-        self.node.witness.check_leadership(self.node)
         self.member.tick()
         self.member.engine.compact(self.member.applied_index - self.node.kept_entries)
-        self.node.loop.later(HEARTBEAT, self.start)
+        self.node.loop.later(HEARTBEAT, self._next_heartbeat)
+
+    def _next_heartbeat(self) -> None:
+        """Check the leader between turns.  The first call of ``start`` can come in the middle of a turn."""
+        self.node.witness.check_leadership(self.node)
+        self.start()
 
     def follow_members(self) -> None:
         self.node.members_changed(self.member.membership)
