@@ -130,5 +130,6 @@ def test_mirror_restarts_after_wal_write_fails_on_full_disk(source: Server, mirr
         client.put(b"large%d" % (n % 4), bytes(1 << 20))
     assert until(lambda: "the mirror" in standing(mirror))
     disk.free()
-    assert until(lambda: mirror.has(client.put(b"k", b"1")))
+    revision = client.put(b"k", b"1")
+    assert until(lambda: mirror.has(revision))
     assert until(lambda: not standing(mirror))
