@@ -101,10 +101,10 @@ def skipped(server: Server) -> dict[str, object]:
 
 def test_server_starts_on_database_with_unfinished_compaction(tmp_path: Path) -> None:
     """A restore with --mark-compacted leaves the database in this state."""
+    need("etcdctl")
     first = Server(our_command(), tmp_path / "first")
     first.start()
     snapshot, restored = tmp_path / "snapshot", Server(our_command(), tmp_path / "second")
-    need("etcdctl")
     assert etcdctl(first.endpoint, "put", "a", "b").returncode == 0
     assert etcdctl(first.endpoint, "snapshot", "save", str(snapshot)).returncode == 0
     first.stop()

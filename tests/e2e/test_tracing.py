@@ -21,6 +21,8 @@ pytest.importorskip("opentelemetry.exporter.otlp.proto.grpc.trace_exporter")
 
 from opentelemetry.proto.collector.trace.v1 import trace_service_pb2 as service
 
+from tests.peers import need
+
 OF_OPERATIONS = {"range", "put", "delete_range", "txn", "compact", "lease_grant", "lease_revoke"}
 TRACE, PARENT = "0af7651916cd43dd8448eb211c80319c", "b7ad6b7169203331"
 
@@ -80,6 +82,7 @@ def traffic(server: Server) -> None:
 
 
 def run(folder: Path, command: tuple[str, ...], *flags: str) -> Collector:
+    need("etcdctl")
     collector = Collector()
     address = f"--distributed-tracing-address=127.0.0.1:{collector.port}"
     server = Server(command, folder, ("--enable-distributed-tracing", address, *flags))
@@ -144,6 +147,7 @@ def test_only_caller_traces_are_exported_without_sampling_rate(tmp_path: Path) -
 
 
 def test_unreachable_collector_blocks_neither_requests_nor_shutdown(tmp_path: Path) -> None:
+    need("etcdctl")
     flags = ("--enable-distributed-tracing", "--distributed-tracing-address=127.0.0.1:1")
     server = Server(our_command(), tmp_path, (*flags, "--distributed-tracing-sampling-rate=1000000"))
     server.start()
