@@ -13,7 +13,7 @@ from .errors import DamagedArchive, FileGone
 from .names import Changes
 from .storage.ownership import must_exist
 from .storage.storage import Storage
-from .timeline import Quiet, Timeline
+from .timeline import IdleMarker, Timeline
 
 T = TypeVar("T")
 LATEST = "latest.json"
@@ -42,13 +42,13 @@ class Archive:
             yield path, block
 
 
-def read_quiet(storage: Storage) -> Quiet | None:
+def read_quiet(storage: Storage) -> IdleMarker | None:
     """Return the idle marker at the end of the archive.
 
     Without a readable marker, return None, so the archive ends earlier.
     """
     try:
-        return Quiet(**{name: int(value) for name, value in json.loads(storage.read(LATEST)).items()})
+        return IdleMarker(**{name: int(value) for name, value in json.loads(storage.read(LATEST)).items()})
     except (FileGone, DamagedArchive, ValueError, TypeError, AttributeError):
         return None
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Any
 
 from .archive import Archive
-from .timeline import Gap, Stretch
+from .timeline import Gap, RestorableRange
 from .times import next_second, shown, shown_in_utc
 
 
@@ -25,7 +25,7 @@ def as_dict(archive: Archive) -> dict[str, Any]:
     }
 
 
-def _as_dict(span: Stretch | Gap) -> dict[str, Any]:
+def _as_dict(span: RestorableRange | Gap) -> dict[str, Any]:
     times = {"since": shown_in_utc(next_second(span.since)), "until": shown_in_utc(span.until)}
     return {**times, "first_revision": span.first, "last_revision": span.last} if span.last >= span.first else times
 
@@ -33,12 +33,12 @@ def _as_dict(span: Stretch | Gap) -> dict[str, Any]:
 def as_text(archive: Archive) -> str:
     """Return a table of the restorable ranges and the gaps, in time order."""
     timeline = archive.timeline
-    spans: list[Stretch | Gap] = [*timeline.stretches(), *timeline.gaps()]
+    spans: list[RestorableRange | Gap] = [*timeline.stretches(), *timeline.gaps()]
     rows = [_row(span) for span in sorted(spans, key=lambda span: (span.since, isinstance(span, Gap)))]
     return "\n".join([_line("FROM", "UNTIL", ""), *rows])
 
 
-def _row(span: Stretch | Gap) -> str:
+def _row(span: RestorableRange | Gap) -> str:
     what = f"gap: {span.cause}" if isinstance(span, Gap) else f"revisions {span.first} to {span.last}"
     return _line(shown(next_second(span.since)), shown(span.until), what)
 

@@ -21,14 +21,14 @@ SURE_MILLISECONDS = 10_000
 """The maximum time between a mark and an arrival for which the arrival time is trusted."""
 
 
-class Mark(NamedTuple):
+class RevisionTimestamp(NamedTuple):
     """The revision of the source at a point in time. For an arrival, the source may have been at a later revision."""
 
     moment: int
     revision: int
 
 
-class Dated(NamedTuple):
+class ResolvedRevision(NamedTuple):
     """A revision, its history, and a time at which it was current. 0 means the newest history, or any time."""
 
     revision: int
@@ -36,10 +36,10 @@ class Dated(NamedTuple):
     moment: int = 0
 
 
-class Facts:
+class TimeIndex:
     """The marks and arrivals around a point in time. Revisions below ``lost`` are missing before these files."""
 
-    def __init__(self, marks: list[Mark], arrivals: list[Mark], lost: int) -> None:
+    def __init__(self, marks: list[RevisionTimestamp], arrivals: list[RevisionTimestamp], lost: int) -> None:
         self.marks = sorted(marks)
         self._all = [*marks, *arrivals]
         self._lost = lost
@@ -66,14 +66,14 @@ class Facts:
         )
 
 
-def revision_at(archive: Archive, moment: int) -> Dated:
+def revision_at(archive: Archive, moment: int) -> ResolvedRevision:
     """Return the revision that was current at ``moment``. Raises NotArchived with the nearest restorable times."""
     found, files = archive.timeline.around(moment)
     blocks = [block for each in files for _, block in archive.blocks(each)]
     marks = marks_of(blocks)
     if (quiet := archive.timeline.quiet) and quiet.history == found.history:
-        marks.append(Mark(quiet.until, quiet.revision))
-    facts = Facts(marks, arrivals_of(blocks), found.first - 1 if archive.timeline.is_behind_gap(found) else 0)
+        marks.append(RevisionTimestamp(quiet.until, quiet.revision))
+    facts = TimeIndex(marks, arrivals_of(blocks), found.first - 1 if archive.timeline.is_behind_gap(found) else 0)
     revision = facts.revision_at(moment)
     if revision is None:
         before, after = facts.nearest(moment)
@@ -83,15 +83,23 @@ def revision_at(archive: Archive, moment: int) -> Dated:
             before,
             after,
         )
-    return Dated(revision, found.history, moment)
+    return ResolvedRevision(revision, found.history, moment)
 
 
-def marks_of(blocks: Iterable[ArchiveBlock]) -> list[Mark]:
-    return [Mark(*each) for block in blocks for each in zip(block.marked_at, block.marked_revisions, strict=True)]
+def marks_of(blocks: Iterable[ArchiveBlock]) -> list[RevisionTimestamp]:
+    return [
+        RevisionTimestamp(*each)
+        for block in blocks
+        for each in zip(block.marked_at, block.marked_revisions, strict=True)
+    ]
 
 
-def arrivals_of(blocks: Iterable[ArchiveBlock]) -> list[Mark]:
-    return [Mark(*each) for block in blocks for each in zip(block.arrived_at, block.arrived_revisions, strict=True)]
+def arrivals_of(blocks: Iterable[ArchiveBlock]) -> list[RevisionTimestamp]:
+    return [
+        RevisionTimestamp(*each)
+        for block in blocks
+        for each in zip(block.arrived_at, block.arrived_revisions, strict=True)
+    ]
 
 
 def is_late(block: ArchiveBlock) -> bool:

@@ -11,7 +11,7 @@ from pyetcd.pb.backup_pb2 import ArchiveBlock
 
 from .archive import Archive
 from .blocks import Change, changes_of
-from .timeline import Way
+from .timeline import RestorePlan
 
 
 @dataclass
@@ -43,14 +43,14 @@ class Leases:
 
 
 @dataclass(frozen=True)
-class Past:
+class RestorePoint:
     """Everything that is needed to write or serve the data at one revision.
 
     ``base`` is the path of a local snapshot file. ``compacted`` is the source's compact revision at that point.
     """
 
     archive: Archive
-    way: Way
+    way: RestorePlan
     base: Path
     compacted: int
     leases: Leases
@@ -74,7 +74,7 @@ class Past:
 
 
 @contextmanager
-def past(archive: Archive, way: Way) -> Iterator[Past]:
+def past(archive: Archive, way: RestorePlan) -> Iterator[RestorePoint]:
     """Open the restore point that ``way`` describes. Raises DamagedArchive, FileGone or OSError."""
     compacted, leases = way.base.compacted, Leases()
     for _, block in _blocks(archive, way):
@@ -85,10 +85,10 @@ def past(archive: Archive, way: Way) -> Iterator[Past]:
         if block.first <= way.revision and block.compacted <= way.revision:
             compacted = max(compacted, block.compacted)
     with archive.storage.opened(way.base.name) as base:
-        yield Past(archive, way, base, compacted, leases)
+        yield RestorePoint(archive, way, base, compacted, leases)
 
 
-def _blocks(archive: Archive, way: Way) -> Iterator[tuple[str, ArchiveBlock]]:
+def _blocks(archive: Archive, way: RestorePlan) -> Iterator[tuple[str, ArchiveBlock]]:
     """Yield the blocks from the base snapshot up to the revision, plus one more block."""
     is_there = False
     for changes in way.changes:

@@ -12,7 +12,7 @@ from .names import Base, Changes, read_names
 from .times import next_second, shown
 
 
-class Quiet(NamedTuple):
+class IdleMarker(NamedTuple):
     """An idle marker: the source was still at ``revision`` at time ``until``. No change file covers an idle period."""
 
     history: int
@@ -20,7 +20,7 @@ class Quiet(NamedTuple):
     until: int
 
 
-class Way(NamedTuple):
+class RestorePlan(NamedTuple):
     """The plan for restoring a revision: a base snapshot, and the change files to apply."""
 
     base: Base
@@ -28,7 +28,7 @@ class Way(NamedTuple):
     revision: int
 
 
-class Stretch(NamedTuple):
+class RestorableRange(NamedTuple):
     """A restorable range: consecutive revisions, and the period in which they were current."""
 
     history: int
@@ -60,7 +60,7 @@ class Gap(NamedTuple):
 class Timeline:
     """The contents of an archive. ``quiet`` extends the timeline if nothing has changed since the last file."""
 
-    def __init__(self, names: Iterable[str], quiet: Quiet | None = None) -> None:
+    def __init__(self, names: Iterable[str], quiet: IdleMarker | None = None) -> None:
         self.bases, self.changes, self.spare = read_names(names)
         self.quiet = quiet
         self.runs = _runs(self.changes)
@@ -82,7 +82,7 @@ class Timeline:
 
     # -- restoring a revision ----------------------------------------------------------------------------------------
 
-    def way_to(self, revision: int, history: int = 0, moment: int = 0) -> Way:
+    def way_to(self, revision: int, history: int = 0, moment: int = 0) -> RestorePlan:
         """Return the plan for restoring a revision, in the given history or else in the newest history that has it.
 
         If ``moment`` is set, users and roles are restored as of that time. Raises NotArchived.
@@ -93,13 +93,15 @@ class Timeline:
                 return way
         raise NotArchived(f"revision {revision} is not in the archive, {self._nearest(revision)}")
 
-    def _way_in(self, history: int, revision: int, moment: int) -> Way | None:
+    def _way_in(self, history: int, revision: int, moment: int) -> RestorePlan | None:
         bases = [base for base in self.bases if base.history == history]
         before = [base for base in bases if base.revision <= revision]
         for base in sorted(before, key=lambda base: (not moment or base.moment <= moment, base), reverse=True):
             if (changes := self._changes_between(base, revision)) is not None:
-                return Way(base, changes, revision)
-        return next((Way(base, [], revision) for base in bases if base.oldest <= revision < base.revision), None)
+                return RestorePlan(base, changes, revision)
+        return next(
+            (RestorePlan(base, [], revision) for base in bases if base.oldest <= revision < base.revision), None
+        )
 
     def _changes_between(self, base: Base, revision: int) -> list[Changes] | None:
         """Return the files from a base snapshot to a revision, plus the next file. Return None if there is a gap."""
@@ -131,18 +133,18 @@ class Timeline:
 
     # -- restorable ranges and gaps ----------------------------------------------------------------------------------
 
-    def stretches(self) -> list[Stretch]:
+    def stretches(self) -> list[RestorableRange]:
         """Return the restorable ranges, oldest first."""
-        found: list[Stretch] = []
+        found: list[RestorableRange] = []
         for each in sorted([*self._followed(), *self._alone()]):
             if found and found[-1].history == each.history and each.first <= found[-1].last + 1:
                 before = found.pop()
                 last, until = max(before.last, each.last), max(before.until, each.until)
-                each = Stretch(each.history, before.first, last, before.since, until)
+                each = RestorableRange(each.history, before.first, last, before.since, until)
             found.append(each)
         return found
 
-    def _followed(self) -> Iterator[Stretch]:
+    def _followed(self) -> Iterator[RestorableRange]:
         """Yield each gapless run of changes that has a snapshot. A range starts at its oldest snapshot."""
         for run in self.runs:
             history, last = run[0].history, run[-1].last
@@ -152,12 +154,12 @@ class Timeline:
             if bases:
                 since = run[0].since if run is self.runs[0] else run[0].until  # after a gap, ``since`` predates the gap
                 until = self.until if run is self.runs[-1] else run[-1].until
-                yield Stretch(history, min(base.oldest for base in bases), last, since, until)
+                yield RestorableRange(history, min(base.oldest for base in bases), last, since, until)
 
-    def _alone(self) -> Iterator[Stretch]:
+    def _alone(self) -> Iterator[RestorableRange]:
         """Yield the range that each snapshot can restore without any change files."""
         for base in self.bases:
-            yield Stretch(base.history, base.oldest, base.revision, base.moment, base.moment)
+            yield RestorableRange(base.history, base.oldest, base.revision, base.moment, base.moment)
 
     def gaps(self) -> list[Gap]:
         """Return the gaps, oldest first."""
@@ -200,7 +202,7 @@ def _runs(changes: list[Changes]) -> list[list[Changes]]:
     return runs
 
 
-def _between(before: Stretch, after: Stretch) -> Gap | None:
+def _between(before: RestorableRange, after: RestorableRange) -> Gap | None:
     if before.history != after.history:
         return Gap(before.until, after.since)
     return Gap(before.until, after.since, before.last + 1, after.first - 1)

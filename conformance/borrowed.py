@@ -15,7 +15,7 @@ from .case import Step
 from .client import connect, status_of
 from .emptied import ROOT_PASSWORD, delete_users, disarm, empty_store, roles_of, switch_auth_off, users_of
 from .number_mapping import NumberMapping
-from .own import Own
+from .own import CreatedResources
 from .probe import CannotJudge, InUse, probe
 from .requests import asked
 from .standing import changes, read_standing, read_store
@@ -30,14 +30,14 @@ SHOWN_KEYS = 3
 Result = TypeVar("Result")
 
 
-class Borrowed:
+class ExternalServer:
     """An external server that has been surveyed."""
 
     def __init__(self, survey: Survey) -> None:
         self.survey = survey
         self._standing = replace(survey.standing, keys=0, leases={})
         self._passwords: list[str] = []  # the passwords that cases have set for root
-        self._own = Own()
+        self._own = CreatedResources()
         self._told: set[str] = set()
         self._in_use = False  # the store may contain data from a case
         self._begun = self._lost = False

@@ -9,7 +9,7 @@ from dataclasses import dataclass, field
 from google.protobuf.message import DecodeError, Message
 
 from .case import Answer, Outcome, Status
-from .declared import Circumstances, excuse
+from .declared import ComparisonContext, excuse
 from .number_mapping import NumberMapping
 
 
@@ -46,7 +46,7 @@ def compare(
     ``kind`` is the message class, or None for HTTP bodies. ``live`` means that both outcomes come from running servers.
     """
     several = bool(numbers.members) or numbers.one_of_several
-    where = Circumstances(numbers.shifted, bool(numbers.variables), live, several)
+    where = ComparisonContext(numbers.shifted, bool(numbers.variables), live, several)
     found = Comparison()
     pairs = [(normalise(answer, kind, numbers), is_canonical(answer, kind)) for answer in actual.answers]
     if any_order:
@@ -140,7 +140,7 @@ def _status(status: object) -> str:
 
 
 def _compare_answers(
-    left: Answer, right: Answer, kind: type[Message] | None, where: Circumstances, prefix: str, found: Comparison
+    left: Answer, right: Answer, kind: type[Message] | None, where: ComparisonContext, prefix: str, found: Comparison
 ) -> None:
     assert right.body is not None
     if left.body is None:

@@ -24,7 +24,7 @@ class Entry:
     captured: bool = False
     several: bool = False
 
-    def applies(self, where: Circumstances) -> bool:
+    def applies(self, where: ComparisonContext) -> bool:
         demands = ((self.rebased, where.rebased), (self.captured, where.captured), (self.several, where.several))
         return all(given or not wanted for wanted, given in demands)
 
@@ -38,7 +38,7 @@ class Entry:
 
 
 @dataclass(frozen=True, slots=True)
-class Circumstances:
+class ComparisonContext:
     """The conditions of a comparison: shifted counters, captured values, two live servers, or several members."""
 
     rebased: bool = False
@@ -53,7 +53,7 @@ def entries() -> tuple[Entry, ...]:
         return tuple(Entry(**item) for item in tomllib.load(file)["may_differ"])
 
 
-def excuse(recorded: Message, actual: Message, where: Circumstances) -> list[Entry]:
+def excuse(recorded: Message, actual: Message, where: ComparisonContext) -> list[Entry]:
     """Copy the declared fields that differ from ``recorded`` to ``actual``, and return the entries that were used."""
     known = {entry.path: entry for entry in entries() if entry.applies(where)}
     used: list[Entry] = []

@@ -19,7 +19,7 @@ OF_ALL_THERE_WAS = ("Maintenance.HashKV", "POST /v3/maintenance/hashkv")
 
 
 @dataclass
-class Beginning:
+class InitialState:
     """The state of a managed cluster before a case, which is restored after the case.
 
     ``passwords`` are those that the case set for root. Only root can disable authentication.
@@ -57,13 +57,13 @@ class Beginning:
             ask(self.channel, "Cluster/MemberUpdate", back, rpc.MemberUpdateResponse)
 
 
-class LentCluster(ClusterSession):
+class SharedClusterSession(ClusterSession):
     """A reusable cluster that appears new to each case.
 
     ``back`` is called with the cluster when a case has ended and the cleanup has succeeded.
     """
 
-    def __init__(self, command: str, size: int, back: Callable[[LentCluster], object]) -> None:
+    def __init__(self, command: str, size: int, back: Callable[[SharedClusterSession], object]) -> None:
         super().__init__(command, [], size)
         self._back = back
 
@@ -74,7 +74,7 @@ class LentCluster(ClusterSession):
         channel = self._channel(self.address)
         found = probe(channel).numbers
         self.numbers = replace(self.numbers, revision=found.revision, auth_revision=found.auth_revision)
-        self._beginning = Beginning(channel)
+        self._beginning = InitialState(channel)
         self._beginning.remember()
 
     def before(self, step: Step, client: str) -> None:
@@ -103,7 +103,7 @@ class KeptClusters:
     def __init__(self, target: ManagedTarget) -> None:
         self.name = target.name
         self._target = target
-        self._idle: list[LentCluster] = []
+        self._idle: list[SharedClusterSession] = []
 
     def session(self, case: Case) -> Session:
         if case.needs or any(step.method in OF_ALL_THERE_WAS for step in case.steps):
@@ -111,7 +111,7 @@ class KeptClusters:
         cluster = (
             self._idle.pop()
             if self._idle
-            else LentCluster(self._target.command, self._target.members, self._idle.append)
+            else SharedClusterSession(self._target.command, self._target.members, self._idle.append)
         )
         try:
             cluster.begin()

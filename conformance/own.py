@@ -14,7 +14,7 @@ KEY = "etcdserverpb.PutRequest.key"
 USER, ROLE = "etcdserverpb.AuthUserAddRequest.name", "etcdserverpb.AuthRoleAddRequest.name"
 
 
-class Own:
+class CreatedResources:
     """The keys, users and roles that the steps so far may have created."""
 
     def __init__(self) -> None:

@@ -17,7 +17,7 @@ Things = Mapping[str, str]
 
 
 @dataclass(frozen=True)
-class Standing:
+class ServerBaseline:
     """The state that a test run must leave unchanged.
 
     Keys are only counted, because cases run on an empty store.
@@ -51,7 +51,7 @@ ADVICE = {
 }
 
 
-def read_standing(channel: grpc.Channel) -> Standing:
+def read_standing(channel: grpc.Channel) -> ServerBaseline:
     """Read the entire state. This requires root permissions if authentication is enabled. Raises grpc.RpcError."""
     alarms = ask(channel, "Maintenance/Alarm", rpc.AlarmRequest(), rpc.AlarmResponse, none_if=MISSING)
     auth = ask(channel, "Auth/AuthStatus", rpc.AuthStatusRequest(), rpc.AuthStatusResponse, none_if=MISSING)
@@ -68,12 +68,12 @@ def read_standing(channel: grpc.Channel) -> Standing:
     )
 
 
-def read_store(channel: grpc.Channel) -> Standing:
+def read_store(channel: grpc.Channel) -> ServerBaseline:
     """Read only the key count and the leases. Raises grpc.RpcError."""
     everything = rpc.RangeRequest(key=b"\0", range_end=b"\0", count_only=True)
     leases = ask(channel, "Lease/LeaseLeases", rpc.LeaseLeasesRequest(), rpc.LeaseLeasesResponse, none_if=MISSING)
     keys = ask(channel, "KV/Range", everything, rpc.RangeResponse).count
-    return Standing(leases={f"{lease.ID:x}": "" for lease in leases.leases}, keys=keys)
+    return ServerBaseline(leases={f"{lease.ID:x}": "" for lease in leases.leases}, keys=keys)
 
 
 def _users(channel: grpc.Channel) -> dict[str, str]:
@@ -97,9 +97,9 @@ def _text(message: Message) -> str:
     return MessageToString(message, as_one_line=True)
 
 
-def changes(before: Standing, after: Standing) -> Iterator[str]:
+def changes(before: ServerBaseline, after: ServerBaseline) -> Iterator[str]:
     """Yield a message for each kind of state that has changed, with advice on how to restore it."""
-    for each in fields(Standing):
+    for each in fields(ServerBaseline):
         old, new = getattr(before, each.name), getattr(after, each.name)
         if old != new:
             what = f"{old} before, {new} now" if isinstance(old, int) else ", ".join(_differences(old, new))

@@ -15,7 +15,7 @@ from pyetcd.pb import rpc_pb2 as rpc
 from .client import Credentials, connect, status_of
 from .login import Login
 from .probe import MISSING, CannotJudge, Probe, ask, cannot_answer, probe
-from .standing import Standing, read_standing
+from .standing import ServerBaseline, read_standing
 
 WANTS_ROOT = "give --user NAME[:PASSWORD], or the client certificate, of a user with the role root"
 
@@ -31,7 +31,7 @@ class Survey:
 
     address: str
     probe: Probe
-    standing: Standing
+    standing: ServerBaseline
     credentials: Credentials
     user: str
 

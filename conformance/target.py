@@ -17,7 +17,7 @@ from pyetcd.launch.etcd_process import LOCALHOST
 from pyetcd.launch.program import NotReady
 from pyetcd.passwords import UserLogin, login_of
 
-from .borrowed import Borrowed
+from .borrowed import ExternalServer
 from .case import Case, Step
 from .client import PLAIN, Credentials, connect
 from .launched import Launched
@@ -120,7 +120,7 @@ class RemoteSession:
 
     credentials: Credentials | None
 
-    def __init__(self, borrowed: Borrowed) -> None:
+    def __init__(self, borrowed: ExternalServer) -> None:
         self._borrowed = borrowed
         self.address, self.credentials = borrowed.survey.address, borrowed.survey.credentials
         self.numbers = borrowed.begin()
@@ -161,7 +161,7 @@ class RemoteTarget:
     name: str = ""
     managed: bool = False
     login: Callable[[], UserLogin] = UserLogin
-    borrowed: Borrowed | None = None
+    borrowed: ExternalServer | None = None
 
     def check(self, allow_dirty: bool) -> Probe:
         """Survey the endpoint without writing to it.
@@ -179,7 +179,7 @@ class RemoteTarget:
                 f"the store at {self.address} is not empty ({found.standing.contents}); a run deletes everything in "
                 "it, so this needs --allow-dirty"
             )
-        self.borrowed = Borrowed(found)
+        self.borrowed = ExternalServer(found)
         return found.probe
 
     def session(self, case: Case) -> Session:
@@ -222,7 +222,7 @@ def given_back(*targets: Target) -> Iterator[None]:
                 stack.callback(_give_back, borrowed)
 
 
-def _give_back(borrowed: Borrowed) -> None:
+def _give_back(borrowed: ExternalServer) -> None:
     terminal().print(borrowed.give_back())
 
 

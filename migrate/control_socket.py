@@ -16,7 +16,7 @@ from pathlib import Path
 from typing import Any
 
 from pyetcd.source.supervised import Supervised
-from pyetcd.source.troubles import Troubles, described
+from pyetcd.source.troubles import ErrorTracker, described
 
 from .errors import MigrateError
 from .journal import FOLDER
@@ -33,7 +33,7 @@ CLOSED = {"ok": False, "error": "the migration is ending: nothing was done", "cl
 class Control:
     """Serves the commands in ``verbs`` until ``close``. Only the owner of the data directory can connect."""
 
-    def __init__(self, data_dir: Path, verbs: dict[str, Verb], troubles: Troubles) -> None:
+    def __init__(self, data_dir: Path, verbs: dict[str, Verb], troubles: ErrorTracker) -> None:
         folder = data_dir / FOLDER
         folder.mkdir(mode=0o700, parents=True, exist_ok=True)
         self._answering = answering = _Count()
@@ -90,7 +90,7 @@ class _Count:
 class _Server(socketserver.ThreadingUnixStreamServer):
     daemon_threads = True
     timeout = REQUEST_SECONDS
-    troubles: Troubles
+    troubles: ErrorTracker
 
     def handle_error(self, request: Any, client_address: Any) -> None:
         """Report an error, unless the calling command just disconnected."""
@@ -171,7 +171,7 @@ def _answered(connection: socket.socket, request: dict[str, Any]) -> dict[str, A
     with connection.makefile("rb") as lines:
         line = lines.readline()
     if not line:
-        raise CutShort("the migration ended while it was asked")
+        raise RequestInterrupted("the migration ended while it was asked")
     reply: dict[str, Any] = json.loads(line)
     if not reply.pop("ok"):
         raise (NotRunning if reply.get("closed") else MigrateError)(reply["error"])
@@ -197,5 +197,5 @@ class NotRunning(MigrateError):
     """No process is listening. Either there is no migration, or its process was stopped."""
 
 
-class CutShort(NotRunning):
+class RequestInterrupted(NotRunning):
     """The process exited before it responded, so the request may or may not have been executed."""

@@ -38,7 +38,7 @@ class Replica(Protocol):
         """Return the hash of the keys at a revision, and the compact revision.  Raises Compacted."""
 
 
-class Original(Protocol):
+class ReplicationSource(Protocol):
     """The source of truth to which another cluster is synchronized."""
 
     @property
@@ -52,7 +52,7 @@ class Original(Protocol):
         """Return the granted TTL of each lease, by ID."""
 
 
-class FencedMember(Replica, Original, Protocol):
+class FencedMember(Replica, ReplicationSource, Protocol):
     """A running member whose client writes can be fenced. All methods are synchronous and thread-safe.
 
     The methods raise the member's EtcdError, or TimeoutError if the member does not respond.

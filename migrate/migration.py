@@ -18,7 +18,7 @@ import grpc
 from pyetcd.source.client import PATIENCE, ClusterClient, details
 from pyetcd.source.identity import ClusterIdentity
 from pyetcd.source.supervised import Supervised, until_done
-from pyetcd.source.troubles import FORESEEN, Log, Troubles
+from pyetcd.source.troubles import FORESEEN, ErrorTracker, Log
 
 from .compare.verify import Verification
 from .copy.auth import AuthReader
@@ -41,7 +41,7 @@ from .switch.lock import LAST_PATIENCE, SwitchLock
 from .switch.presence import RENEW_SECONDS
 from .switch.standing_fence import StandingFence
 from .switch.switches import MAX_LAG, Switches
-from .switch.terms import Terms
+from .switch.terms import CutoverOptions
 
 LEASE_SECONDS = 5.0
 COMPACTION_SECONDS = 2.0
@@ -67,7 +67,7 @@ class Migration:
         self.options = options
         self.journal = journal
         self.log = log
-        self.troubles = Troubles(log)
+        self.troubles = ErrorTracker(log)
         self.source = ClusterClient(options.endpoints, options.access)
         self.identity = ClusterIdentity(self.source, journal, "cluster", self._shares_history, self._advice)
         self.preparation = Preparation(options, journal, builder, self.identity, self.troubles)
@@ -225,7 +225,9 @@ class Migration:
 
     def cutover(self, request: dict[str, Any]) -> dict[str, Any]:
         """Cut over and return the report. With ``dry_run``, return only the steps and the blockers."""
-        terms = Terms.from_json({name: value for name, value in request.items() if name not in ("verb", "dry_run")})
+        terms = CutoverOptions.from_json(
+            {name: value for name, value in request.items() if name not in ("verb", "dry_run")}
+        )
         self._wait_for_the_beginning()
         if request.get("dry_run"):
             return self.switches.plan_cutover(terms, poll=True)

@@ -8,7 +8,7 @@ from itertools import chain, islice
 from pyetcd.pb.backup_pb2 import ArchiveBlock
 from pyetcd.pb.kv_pb2 import Event, KeyValue
 from pyetcd.source.supervised import Supervised
-from pyetcd.source.troubles import Troubles
+from pyetcd.source.troubles import ErrorTracker
 
 from ..archive import Archive
 from ..history import Rows, dated_changes
@@ -31,7 +31,7 @@ class Reading:
     indexed completely.
     """
 
-    def __init__(self, storage: Storage, index: Index, rows: Rows, troubles: Troubles) -> None:
+    def __init__(self, storage: Storage, index: Index, rows: Rows, troubles: ErrorTracker) -> None:
         self.index = index
         self.archive = Archive(storage)
         self.is_done = False

@@ -9,7 +9,7 @@ from typing import Any
 from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.pb.backup_pb2 import ArchiveBlock, ArchivedLease, SourceHash
 
-from ..dating import Mark, is_late
+from ..dating import RevisionTimestamp, is_late
 from ..names import Changes
 
 FULL_BYTES = 2 << 20
@@ -26,21 +26,21 @@ class Draft:
     revision. ``opening`` is the newest mark that has been written.
     """
 
-    def __init__(self, history: int, last: int, opening: Mark, newest: bytes = b"") -> None:
+    def __init__(self, history: int, last: int, opening: RevisionTimestamp, newest: bytes = b"") -> None:
         self.history = history
         self.last = last
         self.opening = opening
         self.changed = Condition()
         self.closed = False
         self._newest = newest
-        self._marks: list[Mark] = []
+        self._marks: list[RevisionTimestamp] = []
         self._clear()
 
     def _clear(self) -> None:
         self.bytes = 0
         self._first = self.last + 1
         self._bodies: list[bytes] = []
-        self._arrivals: list[Mark] = []
+        self._arrivals: list[RevisionTimestamp] = []
         self._compacted = 0
         self._leases: dict[int, int] = {}
         self._ended: set[int] = set()
@@ -57,7 +57,7 @@ class Draft:
                 return
             self._bodies.append(body)
             self._newest = body
-            self._arrivals.append(Mark(moment, last))
+            self._arrivals.append(RevisionTimestamp(moment, last))
             self.last = last
             self.bytes += len(body)
             if self.bytes >= FULL_BYTES:
@@ -73,7 +73,7 @@ class Draft:
         rest = iter(here)
         return not here or all(event in rest for event in events if event.kv.mod_revision == self.last)
 
-    def mark(self, mark: Mark) -> None:
+    def mark(self, mark: RevisionTimestamp) -> None:
         """Record the source's revision at a point in time."""
         with self.changed:
             self._marks.append(mark)
@@ -104,7 +104,7 @@ class Draft:
     # -- output ------------------------------------------------------------------------------------------------------
 
     @property
-    def safe_until(self) -> Mark:
+    def safe_until(self) -> RevisionTimestamp:
         """The newest mark whose revision has been received."""
         with self.changed:
             return max((each for each in self._marks if each.revision <= self.last), default=self.opening)
@@ -129,7 +129,7 @@ class Draft:
                 self.history, block.first, block.last, marks[0].moment, marks[-1].moment, is_late(block)
             ), block
 
-    def _block(self, marks: list[Mark]) -> ArchiveBlock:
+    def _block(self, marks: list[RevisionTimestamp]) -> ArchiveBlock:
         return ArchiveBlock(
             first=self._first,
             last=self.last,

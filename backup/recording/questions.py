@@ -11,7 +11,7 @@ from pyetcd.source.auth import auth_status
 from pyetcd.source.client import WATCH, ClusterClient, details, is_compacted
 from pyetcd.source.leases import describe_leases, lease_ids
 
-from ..dating import Mark
+from ..dating import RevisionTimestamp
 from .draft import Draft
 from .one_cluster import OneCluster
 from .watching import OtherHistory
@@ -22,7 +22,7 @@ WATCH_SECONDS = 5.0
 HASH_SECONDS = 15.0
 
 
-class Questions:
+class SourcePoller:
     """Polls ``source`` and records the results in ``draft``.
 
     ``compacted`` is the source's last known compact revision. ``clock`` returns the current time.
@@ -50,7 +50,7 @@ class Questions:
         if revision < reached:
             raise OtherHistory
         if revision == reached or self.clock() - moment <= PROMPT_MILLISECONDS:
-            self.draft.mark(Mark(moment, revision))
+            self.draft.mark(RevisionTimestamp(moment, revision))
 
     def _revision(self) -> int:
         """Return the source's revision, using a read that also detects a new compaction."""

@@ -9,17 +9,17 @@ from collections.abc import Callable
 from pathlib import Path
 from threading import Event
 
-from pyetcd.source.troubles import Troubles
+from pyetcd.source.troubles import ErrorTracker
 
 from .. import times
 from ..archive import Archive
-from ..dating import Mark, marks_of
+from ..dating import RevisionTimestamp, marks_of
 from ..names import Changes
 from ..storage.storage import Storage
 from .draft import FULL_BYTES, Draft
 from .one_cluster import OneCluster
 from .session import Revisions, Session
-from .watching import Overtaken
+from .watching import WatchCompacted
 from .writing import Writer
 
 WRITE_SECONDS = 1.0
@@ -41,7 +41,7 @@ class Recorder:
         cluster: int,
         storage: Storage,
         revisions_of: Callable[[Path], Revisions],
-        troubles: Troubles,
+        troubles: ErrorTracker,
         stopped: Event,
     ) -> None:
         self.source = source
@@ -80,13 +80,13 @@ class Recorder:
         archive = Archive(self.storage)
         timeline, newest = archive.timeline, archive.timeline.last
         if newest is None:
-            mark = Mark(self.clock(), self.source.revision())
+            mark = RevisionTimestamp(self.clock(), self.source.revision())
             return self._session(Draft(timeline.history + 1, mark.revision, mark), None)
         self._latest, self.gaps = timeline.until, len(timeline.gaps())
         blocks = [block for _, block in archive.blocks(newest)]
         opening = marks_of(blocks)[-1]
         if (quiet := timeline.quiet) and quiet[:2] == (newest.history, newest.last):
-            opening = max(opening, Mark(quiet.until, newest.last))
+            opening = max(opening, RevisionTimestamp(quiet.until, newest.last))
         has_base = any(stretch.last == newest.last for stretch in timeline.stretches()[-1:])
         auth = timeline.bases[-1].auth if has_base else None
         return self._session(Draft(newest.history, newest.last, opening, _last_changes(archive)), auth)
@@ -105,11 +105,11 @@ class Recorder:
         ended.stop()
         self.writer.write(ended.draft, ends=True)
         last, opening = ended.draft.last, ended.draft.opening
-        if isinstance(ending, Overtaken):
+        if isinstance(ending, WatchCompacted):
             draft = Draft(ended.draft.history, ending.compacted, opening)
             cause = f"revisions {last + 1} to {ending.compacted - 1} are lost: they were compacted before they came"
         else:
-            draft = Draft(ended.draft.history + 1, self.source.revision(), Mark(opening.moment, 0))
+            draft = Draft(ended.draft.history + 1, self.source.revision(), RevisionTimestamp(opening.moment, 0))
             cause = f"the source was restored from an older backup: its revisions begin anew at {draft.last}"
         self.session = self._session(draft, None)
         # If only one revision was missed, the new snapshot contains it.

@@ -13,14 +13,14 @@ from pyetcd.source.errors import SourceError
 from pyetcd.source.progress import Progress
 from pyetcd.source.snapshot import download
 from pyetcd.source.supervised import Supervised
-from pyetcd.source.troubles import Troubles
+from pyetcd.source.troubles import ErrorTracker
 
 from ..names import Base
 from ..storage.storage import Storage
 from .draft import Draft
 from .one_cluster import OneCluster
-from .questions import Questions, auth_state
-from .watching import OtherHistory, Overtaken, Watching
+from .questions import SourcePoller, auth_state
+from .watching import OtherHistory, WatchCompacted, Watching
 
 ASK_SECONDS = 1.0
 END_SECONDS = 1.0
@@ -65,7 +65,7 @@ class Session:
         auth: int | None,
         clock: Callable[[], int],
         revisions_of: Callable[[Path], Revisions],
-        troubles: Troubles,
+        troubles: ErrorTracker,
     ) -> None:
         self.source = source
         self.draft = draft
@@ -79,14 +79,14 @@ class Session:
         self._other: OtherHistory | None = None
         self._hash_due = 0.0
         self._watching = Watching(source, cluster, draft, clock, troubles)
-        self._questions = Questions(source, draft, clock, 0)
+        self._questions = SourcePoller(source, draft, clock, 0)
         self._asking = Supervised("the questions to the source", self._ask, troubles, every=ASK_SECONDS)
         self._basing = Supervised("the snapshot of the source", self._have_proof, troubles, every=ASK_SECONDS)
         self._asking.start()
         self._basing.start()
 
     @property
-    def ending(self) -> Overtaken | OtherHistory | None:
+    def ending(self) -> WatchCompacted | OtherHistory | None:
         return self._watching.ending or self._other
 
     @property

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 
 from pyetcd.source.supervised import Supervised
-from pyetcd.source.troubles import Troubles
+from pyetcd.source.troubles import ErrorTracker
 
 from ..storage.storage import Storage
 from ..times import now, steady
@@ -21,7 +21,7 @@ SETTLED_MILLISECONDS = 60_000
 
 
 def upkeep(
-    storage: Storage, keep: int, make_base: MakeBase, auth: Callable[[], int | None], troubles: Troubles
+    storage: Storage, keep: int, make_base: MakeBase, auth: Callable[[], int | None], troubles: ErrorTracker
 ) -> Supervised:
     """Return the maintenance thread without starting it.
 

@@ -11,14 +11,14 @@ from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.source.client import RANGE, WATCH, ClusterClient, details, is_compacted
 from pyetcd.source.errors import SourceError, SourceLost, WrongCluster
 from pyetcd.source.supervised import AGAIN_SECONDS, Supervised
-from pyetcd.source.troubles import Troubles
+from pyetcd.source.troubles import ErrorTracker
 
 from .draft import Draft
 
 EVERYTHING = b"\0"
 
 
-class Overtaken(Exception):
+class WatchCompacted(Exception):
     """The source has compacted revisions that were not received yet. ``compacted`` is its oldest remaining revision."""
 
     def __init__(self, compacted: int) -> None:
@@ -37,13 +37,13 @@ class Watching:
     """
 
     def __init__(
-        self, source: ClusterClient, cluster: int, draft: Draft, clock: Callable[[], int], troubles: Troubles
+        self, source: ClusterClient, cluster: int, draft: Draft, clock: Callable[[], int], troubles: ErrorTracker
     ) -> None:
         self.source = source
         self.cluster = cluster
         self.draft = draft
         self.clock = clock
-        self.ending: Overtaken | OtherHistory | None = None
+        self.ending: WatchCompacted | OtherHistory | None = None
         self._call: BulkCall | None = None
         self._is_sure = True
         self._begun: list[Any] = []
@@ -62,7 +62,7 @@ class Watching:
         endpoint = self.source.endpoint
         try:
             self._watch(endpoint)
-        except (Overtaken, OtherHistory) as ending:
+        except (WatchCompacted, OtherHistory) as ending:
             self.ending = ending
             self._work.stop()
         except (grpc.RpcError, SourceLost) as problem:
@@ -150,7 +150,7 @@ class Watching:
                 known.append(event)
                 continue
             if revision > last + 1:
-                raise Overtaken(revision)
+                raise WatchCompacted(revision)
             last = revision
             fresh.append(event)
         if known and not self.draft.ends_with(known):
@@ -164,7 +164,7 @@ class Watching:
                 f"{endpoint} belongs to cluster {response.header.cluster_id:x} now, and the archive to {self.cluster:x}"
             )
         if response.compact_revision:
-            raise Overtaken(response.compact_revision)
+            raise WatchCompacted(response.compact_revision)
         if response.canceled:
             raise SourceError(f"{endpoint} refuses the watch: {response.cancel_reason or 'without a reason'}")
         self._work.goes_on()

@@ -9,7 +9,7 @@ from ..archive import LATEST
 from ..blocks import encode
 from ..names import Changes
 from ..storage.storage import Storage
-from ..timeline import Quiet
+from ..timeline import IdleMarker
 from .draft import Draft
 
 
@@ -37,7 +37,7 @@ class Writer:
             self._waiting = cut[0], encode(cut[1])
             self._write_waiting()
         elif draft.opening.revision == draft.last:
-            self._note_quiet(Quiet(draft.history, draft.opening.revision, draft.opening.moment))
+            self._note_quiet(IdleMarker(draft.history, draft.opening.revision, draft.opening.moment))
 
     def _write_waiting(self) -> None:
         if self._waiting:
@@ -48,7 +48,7 @@ class Writer:
             if changes.late:
                 self.tell_late(changes)
 
-    def _note_quiet(self, quiet: Quiet) -> None:
+    def _note_quiet(self, quiet: IdleMarker) -> None:
         """Write the idle marker, because no change file covers a period without changes."""
         if quiet.until > self.safe_until:
             self.storage.note(LATEST, json.dumps(quiet._asdict()).encode() + b"\n")

@@ -9,7 +9,7 @@ from importlib.util import find_spec
 from pathlib import Path
 from typing import TYPE_CHECKING, NamedTuple
 
-from pyetcd.source.troubles import Troubles
+from pyetcd.source.troubles import ErrorTracker
 
 from ..errors import BackupError
 from .encrypted import unlocked
@@ -36,7 +36,7 @@ class Writable(NamedTuple):
     spool: Spool | None = None
 
 
-class Place:
+class ArchiveLocation:
     """An archive location, which is a directory or a bucket URL. Raises BackupError or OSError.
 
     ``key`` is the encryption key, if any. ``spool`` is the writer's local directory. ``tell`` receives a message when a
@@ -60,7 +60,7 @@ class Place:
 
     @contextmanager
     def writable(
-        self, cluster: int, limit: int, troubles: Troubles, give_up: Callable[[], object]
+        self, cluster: int, limit: int, troubles: ErrorTracker, give_up: Callable[[], object]
     ) -> Iterator[Writable]:
         """Lock the archive for writing. ``limit`` goes to Spool and ``give_up`` to Uploading. Raises like ``owned``."""
         with self._owned(cluster):

@@ -25,12 +25,12 @@ TRIES = 5
 Result = TypeVar("Result")
 
 
-class Disturbed(Exception):
+class UnexpectedElection(Exception):
     """The run is inconclusive, because one cluster held an election that no step requested."""
 
 
 @dataclass
-class Arena:
+class ServerPair:
     """Two targets that provide new or emptied servers. ``left_out`` counts the moves that were not permitted."""
 
     reference: Target
@@ -81,7 +81,7 @@ def script_case(name: str) -> Case:
 def undisturbed(play: Callable[[], Result], name: str, console: Console | None) -> Result:
     """Call ``play``, and retry if it raises Disturbed. Raises CannotJudge if every attempt does."""
     for _ in range(TRIES):
-        with suppress(Disturbed):
+        with suppress(UnexpectedElection):
             return play()
         if console is not None:
             console.print(f"{name}: a side elected a leader by itself; once more")

@@ -20,7 +20,7 @@ from ..target import ManagedTarget, Target, given_back, remote_targets
 from ..terminal import terminal
 from ..text import TextError
 from ..write import render_outcome
-from .arena import Arena, Disturbed, script_case, undisturbed
+from .arena import ServerPair, UnexpectedElection, script_case, undisturbed
 from .grammar import GROUPS, Grammar
 from .lockstep import Divergence, Lockstep, parse_lines
 from .recorded import recorded
@@ -51,7 +51,7 @@ def _duel(arguments: argparse.Namespace, console: Console) -> bool:
     if unknown:
         raise CannotJudge(f"no group is called {unknown[0]}; there are {', '.join(GROUPS)}")
     reference, endpoint = (_target(name, arguments) for name in (arguments.reference, arguments.endpoint))
-    arena = Arena(reference, endpoint, arguments.members)
+    arena = ServerPair(reference, endpoint, arguments.members)
     with given_back(reference, endpoint):
         if arguments.cases:
             return recorded(arguments.cases, arguments.seed, arena, console)
@@ -61,7 +61,7 @@ def _duel(arguments: argparse.Namespace, console: Console) -> bool:
     return different
 
 
-def _random(arena: Arena, groups: list[str], arguments: argparse.Namespace, console: Console) -> bool:
+def _random(arena: ServerPair, groups: list[str], arguments: argparse.Namespace, console: Console) -> bool:
     different = False
     for seed in range(arguments.seed, arguments.seed + arguments.seeds):
         different = _one_seed(seed, arena, groups, arguments, console) or different
@@ -80,7 +80,7 @@ def _target(name: str, arguments: argparse.Namespace) -> Target:
     return target
 
 
-def _one_seed(seed: int, arena: Arena, groups: list[str], arguments: argparse.Namespace, console: Console) -> bool:
+def _one_seed(seed: int, arena: ServerPair, groups: list[str], arguments: argparse.Namespace, console: Console) -> bool:
     start = time.monotonic()
     script, divergence = undisturbed(
         lambda: fight(seed, arguments.steps, arena, groups, console), f"seed {seed}", console
@@ -104,7 +104,7 @@ def _one_seed(seed: int, arena: Arena, groups: list[str], arguments: argparse.Na
 
 
 def fight(
-    seed: int, count: int, arena: Arena, groups: list[str], console: Console | None = None
+    seed: int, count: int, arena: ServerPair, groups: list[str], console: Console | None = None
 ) -> tuple[Blocks, Divergence | None]:
     """Run up to ``count`` random steps, and return the script and the first difference. Raises Disturbed."""
     grammar = Grammar(Random(seed), groups, arena.members, arena.permits if arena.lent else None)
@@ -131,7 +131,7 @@ def _play(lockstep: Lockstep, script: Blocks, at: int, grammar: Grammar | None) 
     for step in parse_lines(script[at]):
         outcome, divergence = lockstep.step(step, at)
         if divergence is not None and lockstep.disturbed():
-            raise Disturbed
+            raise UnexpectedElection
         if divergence is not None:
             return divergence
         if outcome is not None and grammar is not None:
@@ -139,7 +139,7 @@ def _play(lockstep: Lockstep, script: Blocks, at: int, grammar: Grammar | None) 
     return None
 
 
-def reduce(script: Blocks, arena: Arena, attempts: int, divergence: Divergence) -> tuple[Blocks, Divergence]:
+def reduce(script: Blocks, arena: ServerPair, attempts: int, divergence: Divergence) -> tuple[Blocks, Divergence]:
     """Shrink a script, and return it with the last difference that was observed."""
     last = divergence
 
@@ -154,12 +154,12 @@ def reduce(script: Blocks, arena: Arena, attempts: int, divergence: Divergence) 
     return shrink(script, differs, attempts), last
 
 
-def replay(blocks: Blocks, arena: Arena) -> Divergence | None:
+def replay(blocks: Blocks, arena: ServerPair) -> Divergence | None:
     """Run a script on new servers. Return None if both agree or if the script cannot run."""
     try:
         with arena.fight(_NOTHING) as lockstep:
             return next(filter(None, (_play(lockstep, blocks, at, None) for at in range(len(blocks)))), None)
-    except (*MISPLAYED, grpc.RpcError, NotReady, Disturbed):
+    except (*MISPLAYED, grpc.RpcError, NotReady, UnexpectedElection):
         return None
 
 
@@ -176,4 +176,4 @@ def story(seed: int, blocks: Blocks, divergence: Divergence) -> str:
     )
 
 
-__all__ = ["Arena", "Step", "duel", "fight", "reduce", "replay", "story"]
+__all__ = ["ServerPair", "Step", "duel", "fight", "reduce", "replay", "story"]

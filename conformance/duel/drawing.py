@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from random import Random
 
-from .values import Values, World
+from .values import StoreModel, Values
 
 STREAMS = ["w0", "w1", "w2"]
 Lines = list[str]
@@ -24,7 +24,7 @@ class Draw:
 
     def __init__(self, random: Random, members: int, streams: bool) -> None:
         self.random = random
-        self.world = World(members=members, salted=members > 1)  # Hash includes member data
+        self.world = StoreModel(members=members, salted=members > 1)  # Hash includes member data
         self.v = Values(random, self.world)
         self.streams = streams
 

@@ -18,7 +18,7 @@ from ..kept import KeptClusters
 from ..probe import CannotJudge
 from ..target import ManagedTarget
 from ..text import TextError
-from .arena import Arena, Disturbed, undisturbed
+from .arena import ServerPair, UnexpectedElection, undisturbed
 from .deaths import spread
 from .lockstep import Divergence, Lockstep
 
@@ -42,7 +42,7 @@ Members update their versions only every few seconds.
 """
 
 
-def recorded(names: list[str], seed: int, arena: Arena, console: Console) -> bool:
+def recorded(names: list[str], seed: int, arena: ServerPair, console: Console) -> bool:
     """Run the named cases, and return whether any of them differs. Raises CannotJudge if the run is inconclusive."""
     with _keeping(arena) as kept:
         played = {case.name: _outcome(case, seed, kept, console) for case in load_all(only=names)}
@@ -56,7 +56,7 @@ def recorded(names: list[str], seed: int, arena: Arena, console: Console) -> boo
 
 
 @contextmanager
-def _keeping(arena: Arena) -> Iterator[Arena]:
+def _keeping(arena: ServerPair) -> Iterator[ServerPair]:
     """Yield an arena that reuses one cluster per side for all cases that can share it."""
     kept = [KeptClusters(target) for target in (arena.reference, arena.endpoint) if isinstance(target, ManagedTarget)]
     try:
@@ -66,7 +66,7 @@ def _keeping(arena: Arena) -> Iterator[Arena]:
             target.close()
 
 
-def _outcome(case: Case, seed: int, arena: Arena, console: Console) -> str:
+def _outcome(case: Case, seed: int, arena: ServerPair, console: Console) -> str:
     """Run a case, print the details, and return its result."""
     if case.name in LEFT_OUT:
         console.print(f"{case.name}: left out: {LEFT_OUT[case.name]}")
@@ -90,14 +90,14 @@ def _outcome(case: Case, seed: int, arena: Arena, console: Console) -> str:
     return SAME if divergence is None else DIFFERENT
 
 
-def play(case: Case, arena: Arena, seed: int) -> Divergence | None:
+def play(case: Case, arena: ServerPair, seed: int) -> Divergence | None:
     """Run a case, and return the first difference. Raises Disturbed."""
     random = Random(f"{seed} {case.name}")
     with arena.fight(case) as lockstep:
         for at, step in enumerate(spread(case.steps, arena.members, random)):
             divergence = _step(lockstep, step, at)
             if divergence is not None and lockstep.disturbed():
-                raise Disturbed
+                raise UnexpectedElection
             if divergence is not None:
                 return divergence
     return None

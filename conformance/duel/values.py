@@ -14,7 +14,7 @@ ROLES = ["r1", "r2", "nobody"]
 
 
 @dataclass
-class World:
+class StoreModel:
     """What the script knows about the two stores, so that requests can deliberately hit or miss."""
 
     revision: int = 1
@@ -36,7 +36,7 @@ class World:
 class Values:
     """Generates one random field value at a time."""
 
-    def __init__(self, random: Random, world: World) -> None:
+    def __init__(self, random: Random, world: StoreModel) -> None:
         self.random = random
         self.world = world
 

@@ -14,12 +14,12 @@ from ..report.files import must_be_writable, write_reports
 from ..terminal import terminal
 from .faults.table import FAULTS
 from .hunter import Hunter
-from .known import Known
+from .known import KnownViolations
 from .plan import Plan
 from .reports import as_html, as_json, as_json_summary, as_junit
 from .site.namespaces import enter
 from .site.places import NAMES, Site
-from .stage import Stage
+from .stage import RoundExecutor
 from .verdict import Verdict
 
 
@@ -27,11 +27,11 @@ def hunt(arguments: argparse.Namespace) -> int:
     """Return 0 if all guarantees held and 1 otherwise.  Raises CannotJudge."""
     plan = _plan(arguments)
     enter("pyetcd.conformance.cli", arguments.words, network=plan.members > 1)
-    known, verdict = Known(arguments.known), Verdict(arguments.title or ", ".join(plan.servers))
+    known, verdict = KnownViolations(arguments.known), Verdict(arguments.title or ", ".join(plan.servers))
     must_be_writable(arguments, "json_summary")
     if arguments.keep:
         Path(arguments.keep).mkdir(parents=True, exist_ok=True)
-    with closing(Site(plan.members)) as site, closing(Stage(site)) as stage:
+    with closing(Site(plan.members)) as site, closing(RoundExecutor(site)) as stage:
         plan = _fitted(plan, stage, verdict)
         _hunt(Hunter(stage, verdict, known, arguments.again, arguments.keep), plan, verdict, arguments)
     return int(bool(verdict.finds))
@@ -72,7 +72,7 @@ def _check_words(command: str) -> None:
         raise CannotJudge(f"--server must be a command, got `{command}`: the hunt tests only servers that it starts")
 
 
-def _fitted(plan: Plan, stage: Stage, verdict: Verdict) -> Plan:
+def _fitted(plan: Plan, stage: RoundExecutor, verdict: Verdict) -> Plan:
     fitted, verdict.left_out = stage.fit(plan)
     for line in verdict.omissions():
         terminal().print(line)

@@ -23,7 +23,7 @@ LAST_SECONDS = 60.0  # the wait for watchers to receive all events
 FAILED_SECONDS = 0.05  # the delay after a failed request
 
 
-class Crowd:
+class Workload:
     """The workload of one round.
 
     Attributes:

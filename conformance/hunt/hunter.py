@@ -10,19 +10,21 @@ from functools import partial
 from ..terminal import terminal
 from .faults.table import NONE
 from .guarantees import Broken
-from .known import Known
+from .known import KnownViolations
 from .outages import Outages
 from .plan import Plan
 from .round import Round
 from .shortest import shortest
-from .stage import Stage
-from .verdict import Find, Verdict
+from .stage import RoundExecutor
+from .verdict import Verdict, Violation
 
 
 class Hunter:
     """``again`` is the number of attempts to reproduce a violation.  ``keep`` is the directory for logs and data."""
 
-    def __init__(self, stage: Stage, verdict: Verdict, known: Known, again: int, keep: str = "") -> None:
+    def __init__(
+        self, stage: RoundExecutor, verdict: Verdict, known: KnownViolations, again: int, keep: str = ""
+    ) -> None:
         self._stage, self._verdict, self._known, self._again, self._keep = stage, verdict, known, again, keep
         self._say, self._began = terminal().print, time.monotonic()
         self.outages = Outages()
@@ -46,22 +48,22 @@ class Hunter:
         self._say(f"{verdict.seconds:5.0f} s  {played.describe()}")
         return played
 
-    def _note(self, broken: Broken, played: Round) -> Find | None:
+    def _note(self, broken: Broken, played: Round) -> Violation | None:
         """Return a new violation, or None if it is a known one or its guarantee has been reported already."""
         if any(self._known.has(broken.guarantee, fault) for fault in played.faults):
             self._verdict.known[broken.guarantee] += 1
         elif (first := self._verdict.finds.get(broken.guarantee)) is None:
-            return self._announce(Find(*broken, self._verdict.seconds, list(played.faults), played.plan.command()))
+            return self._announce(Violation(*broken, self._verdict.seconds, list(played.faults), played.plan.command()))
         elif not set(first.faults) <= {NONE, *played.faults}:
             first.also.setdefault(", ".join(played.faults), broken.sentence)
         return None
 
-    def _announce(self, find: Find) -> Find:
+    def _announce(self, find: Violation) -> Violation:
         self._verdict.finds[find.guarantee] = find
         self._say(f"VIOLATED: {find.headline()}")
         return find
 
-    def _follow_up(self, finds: list[Find], plan: Plan) -> None:
+    def _follow_up(self, finds: list[Violation], plan: Plan) -> None:
         if finds and self._keep:
             self._say(f"  logs and data: {self._stage.save(self._keep, finds[0].guarantee)}")
         for find in finds:
@@ -70,13 +72,13 @@ class Hunter:
                 self._repeat(find, shortest(plan, partial(self._shows, find)))
             self._say(f"  {find.guarantee}: {find.certainty()}\n  {find.command}")
 
-    def _repeat(self, find: Find, plan: Plan) -> None:
+    def _repeat(self, find: Violation, plan: Plan) -> None:
         find.faults, find.command = list(plan.faults), plan.command()
         for _ in range(self._again):
             find.again += self._shows(find, plan)
             find.rounds += 1
 
-    def _shows(self, find: Find, plan: Plan) -> bool:
+    def _shows(self, find: Violation, plan: Plan) -> bool:
         """Run a round on new servers, and return whether it violates the same guarantee."""
         self._stage.close()
         with closing(self._stage):

@@ -10,7 +10,7 @@ from .faults.table import FAULTS
 from .guarantees import MEANINGS
 
 
-class Known:
+class KnownViolations:
     """Each line names a guarantee, and optionally the fault after which it may be violated.
 
     Raises CannotJudge for an unknown name, and OSError.

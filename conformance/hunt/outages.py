@@ -12,7 +12,7 @@ from ..stress.history import Operation
 
 
 @dataclass
-class Blow:
+class InjectedFault:
     """An injected fault. ``led`` means that it hit the leader, and ``alone`` that all members were healthy before."""
 
     fault: str
@@ -28,7 +28,7 @@ class Outages:
     def __init__(self) -> None:
         self._gaps: dict[str, list[float]] = defaultdict(list)
 
-    def note(self, blows: list[Blow], history: list[Operation]) -> None:
+    def note(self, blows: list[InjectedFault], history: list[Operation]) -> None:
         writes = sorted(one.end for one in history if one.kind == "put" and one.seen)
         for blow in blows:
             if blow.alone and blow.ended:
@@ -39,7 +39,7 @@ class Outages:
             yield f"{fault:40} {len(gaps):4} times, median {median(gaps):5.2f} s, maximum {max(gaps):5.2f} s"
 
 
-def _longest_gap(blow: Blow, writes: list[float]) -> float:
+def _longest_gap(blow: InjectedFault, writes: list[float]) -> float:
     during = [write for write in writes if blow.began < write < blow.ended]
     after = next((write for write in writes if write >= blow.ended), blow.ended)
     return max(late - early for early, late in pairwise([blow.began, *during, after]))

@@ -9,7 +9,7 @@ from itertools import count, cycle, islice
 from random import Random
 
 from .faults.table import FAULTS
-from .site.places import Need
+from .site.places import Requirement
 
 MIXED = 3  # the number of faults in a mixed round
 
@@ -60,7 +60,7 @@ class Plan:
         for turn in count(self.seed):
             order = random.sample(self.faults, len(self.faults))
             if turn == self.seed:  # a short hunt on a cluster should begin with the faults that need a cluster
-                order.sort(key=lambda name: Need.MEMBERS not in FAULTS[name].needs)
+                order.sort(key=lambda name: Requirement.MEMBERS not in FAULTS[name].needs)
             groups = [order[at : at + MIXED] for at in range(0, len(order) - 1, MIXED)]
             for faults in [*([fault] for fault in order), *groups]:
                 load = ("never", "always")[(turn + self.faults.index(faults[0])) % 2]

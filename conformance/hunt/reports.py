@@ -10,7 +10,7 @@ from xml.etree.ElementTree import Element, SubElement
 from ..report.html import page, table
 from ..report.junit import clean, document
 from .guarantees import MEANINGS
-from .verdict import Find, Verdict
+from .verdict import Verdict, Violation
 
 
 def as_json(verdict: Verdict) -> str:
@@ -72,7 +72,7 @@ def as_html(verdict: Verdict) -> str:
     return page("Fault injection test of", verdict.name, verdict.summary(), not verdict.finds, parts)
 
 
-def _section(find: Find) -> str:
+def _section(find: Violation) -> str:
     also = table(("also violated after", "observation"), find.also.items()) if find.also else ""
     return (
         f"<section><h3>{find.guarantee} <small>after {find.seconds:.0f} s; {find.certainty()}</small></h3>"

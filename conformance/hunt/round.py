@@ -15,12 +15,12 @@ from ..stress.command import Run, store_verdicts, watch_verdicts
 from ..stress.history import Operation
 from ..stress.traffic import Load
 from .agreement import check_hashes, check_revisions
-from .crowd import Crowd
+from .crowd import Workload
 from .faults.table import FAULTS
-from .faults.victim import Victim
+from .faults.victim import FaultTarget
 from .guarantees import STARTS, Broken, Violated
 from .leases.checker import violations
-from .outages import Blow
+from .outages import InjectedFault
 from .plan import Plan
 from .site.cluster import Cluster
 from .site.node import Node
@@ -44,7 +44,7 @@ class Round:
         self.plan, self._cluster, self._random = plan, cluster, Random(f"{plan.seed}/{number}")
         seed, prefix = self._random.randrange(1 << 30), b"hunt/%06d/" % number
         self._load = Load(plan.clients, plan.keys, seed, PAUSE, prefix, PATIENCE, PADDING, plan.kubernetes)
-        self.blows: list[Blow] = []
+        self.blows: list[InjectedFault] = []
         self.history: list[Operation] = []
         self.requests = 0
         self.broken: list[Broken] = []
@@ -69,7 +69,7 @@ class Round:
             self.broken = [Broken(STARTS, error.sentence)]
 
     def _play(self) -> None:
-        crowd = Crowd(self._cluster, self._load)
+        crowd = Workload(self._cluster, self._load)
         try:
             crowd.begin(self._random.choice(self._cluster.nodes) if self.plan.load == "always" else None)
             if self.plan.leases:
@@ -87,17 +87,17 @@ class Round:
             self.history = crowd.history
             self.requests = len(self.history) + len(crowd.leases.calls)
 
-    def _inject_faults(self, crowd: Crowd) -> None:
+    def _inject_faults(self, crowd: Workload) -> None:
         end, faults = time.monotonic() + ROUND_SECONDS, cycle(self.plan.faults)
         while time.monotonic() < end or len(self.blows) < self.plan.least_blows:
             crowd.renew_load()
             node, blow = self._choose_target(next(faults))
             self.blows.append(blow)
             with suppress(grpc.RpcError):  # a request of the fault failed; its effects so far are still checked
-                FAULTS[blow.fault].hurt(Victim(node, self._cluster, crowd, self._random))
+                FAULTS[blow.fault].hurt(FaultTarget(node, self._cluster, crowd, self._random))
             blow.ended = time.monotonic()
 
-    def _choose_target(self, fault: str) -> tuple[Node, Blow]:
+    def _choose_target(self, fault: str) -> tuple[Node, InjectedFault]:
         """Wait until the next fault is due and choose its member.  The leader is twice as likely as any follower."""
         if alone := self._random.random() < AFTER_RECOVERY:
             self._cluster.settle()
@@ -105,9 +105,9 @@ class Round:
         self._cluster.look_after()
         leader = self._cluster.leader()
         node = self._random.choice([leader, *self._cluster.nodes])
-        return node, Blow(fault, node is leader, alone, time.monotonic())
+        return node, InjectedFault(fault, node is leader, alone, time.monotonic())
 
-    def _check_store(self, crowd: Crowd) -> Run:
+    def _check_store(self, crowd: Workload) -> Run:
         """Raise Violated if the store is wrong.  Watch and lease violations would then only be consequences."""
         crowd.stop_calling()
         self._cluster.settle()
@@ -118,10 +118,10 @@ class Round:
             raise Violated(guarantee, sentences[0])
         return run
 
-    def _check_leases(self, crowd: Crowd) -> list[Broken]:
+    def _check_leases(self, crowd: Workload) -> list[Broken]:
         history = crowd.leases.finish()
         return violations(replace(history, pauses=[]) if self.plan.strict_leases else history)
 
-    def _check_watches(self, crowd: Crowd, run: Run) -> list[Broken]:
+    def _check_watches(self, crowd: Workload, run: Run) -> list[Broken]:
         verdicts = watch_verdicts(replace(run, watched=crowd.watches()))
         return [Broken(guarantee, sentences[0]) for guarantee, sentences in verdicts.items()]

@@ -8,7 +8,7 @@ from dataclasses import replace
 from ..duel.shrink import Blocks, shrink
 from .faults.table import FAULTS, NONE
 from .plan import Plan
-from .site.places import Need
+from .site.places import Requirement
 
 
 def shortest(plan: Plan, shows: Callable[[Plan], bool]) -> Plan:
@@ -40,7 +40,7 @@ def _no_load(plan: Plan) -> Plan:
 
 
 def _one_member(plan: Plan) -> Plan:
-    needs_several = len(plan.servers) > 1 or any(Need.MEMBERS in FAULTS[name].needs for name in plan.faults)
+    needs_several = len(plan.servers) > 1 or any(Requirement.MEMBERS in FAULTS[name].needs for name in plan.faults)
     return plan if needs_several else replace(plan, members=1)
 
 

@@ -16,10 +16,10 @@ from .plan import Plan
 from .round import Round
 from .site.cluster import Cluster
 from .site.node import Node
-from .site.places import Need, Site
+from .site.places import Requirement, Site
 
 
-class Stage:
+class RoundExecutor:
     def __init__(self, site: Site) -> None:
         self._site, self._rounds = site, 0
         self._cluster: Cluster | None = None
@@ -33,7 +33,7 @@ class Stage:
         if not (faults := tuple(name for name in wanted if name not in left_out)):
             raise CannotJudge(f"cannot inject {wanted[0]} because {left_out[wanted[0]]}")
         return replace(
-            plan, faults=faults, kubernetes=Need.ALL_CALLS in lacks, leases=Need.LEASES not in lacks
+            plan, faults=faults, kubernetes=Requirement.ALL_CALLS in lacks, leases=Requirement.LEASES not in lacks
         ), left_out
 
     def play(self, plan: Plan) -> Round:
@@ -70,14 +70,14 @@ class Stage:
             self._cluster = None
 
 
-def _lacks(plan: Plan, nodes: list[Node]) -> dict[Need, str]:
+def _lacks(plan: Plan, nodes: list[Node]) -> dict[Requirement, str]:
     kubernetes = plan.kubernetes or any(serves_only_kubernetes(node.channel) for node in nodes)
     questions = {
-        Need.MEMBERS: (len(nodes) == 1, "the cluster has only one member (see --members)"),
-        Need.ETCD_FLAGS: (any(node.own_flags for node in nodes), "the server does not take etcd's flags"),
-        Need.DEFRAGMENT: (any(map(_cannot_defragment, nodes)), "the server does not implement Defragment"),
-        Need.ALL_CALLS: (kubernetes, "the workload is limited to the requests of Kubernetes"),
-        Need.LEASES: (kubernetes or any(map(_cannot_renew, nodes)), "the workload does not use leases"),
+        Requirement.MEMBERS: (len(nodes) == 1, "the cluster has only one member (see --members)"),
+        Requirement.ETCD_FLAGS: (any(node.own_flags for node in nodes), "the server does not take etcd's flags"),
+        Requirement.DEFRAGMENT: (any(map(_cannot_defragment, nodes)), "the server does not implement Defragment"),
+        Requirement.ALL_CALLS: (kubernetes, "the workload is limited to the requests of Kubernetes"),
+        Requirement.LEASES: (kubernetes or any(map(_cannot_renew, nodes)), "the workload does not use leases"),
     }
     return {need: reason for need, (lacking, reason) in questions.items() if lacking}
 

@@ -10,7 +10,7 @@ from .guarantees import LEASE_MEANINGS, MEANINGS
 
 
 @dataclass
-class Find:
+class Violation:
     """A violation of a guarantee.  The fields are those of the JSON report.
 
     Attributes:
@@ -60,7 +60,7 @@ class Verdict:
     planned: tuple[str, ...] = ()
     left_out: dict[str, str] = field(default_factory=dict)
     leases: bool = True
-    finds: dict[str, Find] = field(default_factory=dict)
+    finds: dict[str, Violation] = field(default_factory=dict)
     faults: Counter[str] = field(default_factory=Counter)
     known: Counter[str] = field(default_factory=Counter)
     rounds: int = 0

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from collections import defaultdict
 
-from .history import NEVER, Operation, Pair, Seen
+from .history import NEVER, ObservedEvent, Operation, Pair
 from .watching import Log
 
 
@@ -58,7 +58,7 @@ class _Authors:
             if one.kind == "delete":
                 self._deletes[one.key].append(one)
 
-    def of(self, event: Seen) -> Operation | None:
+    def of(self, event: ObservedEvent) -> Operation | None:
         """Return the operation that caused an event. Each is used once. Deletes look alike, so the earliest is used."""
         if event.pair is not None:
             return self._writes.pop(event.pair.value, None)
@@ -71,7 +71,7 @@ def _changed(one: Operation) -> bool:
     return one.seen is not None and (one.kind == "put" or (one.kind in ("delete", "cas") and bool(one.seen[1])))
 
 
-def _after(state: dict[bytes, Pair], events: tuple[Seen, ...]) -> dict[bytes, Pair]:
+def _after(state: dict[bytes, Pair], events: tuple[ObservedEvent, ...]) -> dict[bytes, Pair]:
     state = dict(state) if events else state
     for event in events:
         if event.pair is None:

@@ -55,7 +55,7 @@ class Operation:
 
 
 @dataclass(frozen=True, slots=True)
-class Seen:
+class ObservedEvent:
     """One event."""
 
     revision: int
@@ -73,7 +73,7 @@ class WatchReport:
     """One watch response. It has either events, or a progress guarantee that no event up to ``revision`` is missing."""
 
     revision: int
-    events: tuple[Seen, ...] = ()
+    events: tuple[ObservedEvent, ...] = ()
 
     @property
     def promise(self) -> bool:
@@ -100,7 +100,7 @@ class Watched:
     resumed: int = 0  # how often the watch was canceled and resumed at the next revision
     complete: bool = False  # a progress response confirmed all events up to the last revision
 
-    def wants(self, event: Seen) -> bool:
+    def wants(self, event: ObservedEvent) -> bool:
         inside = (
             event.key == self.key
             if not self.end

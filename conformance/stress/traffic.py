@@ -14,7 +14,7 @@ import grpc
 from pyetcd.pb import kv_pb2, rpc_pb2
 
 from ..client import Credentials, abandon, connect
-from .history import NEVER, Operation, Pair, Seen, Watched, WatchReport
+from .history import NEVER, ObservedEvent, Operation, Pair, Watched, WatchReport
 
 PREFIX = b"stress/"
 CALL_SECONDS = 10.0
@@ -83,10 +83,10 @@ def pair_of(kv: kv_pb2.KeyValue) -> Pair:
     return Pair(kv.value, kv.create_revision, kv.mod_revision, kv.version)
 
 
-def seen_of(event: kv_pb2.Event) -> Seen:
+def seen_of(event: kv_pb2.Event) -> ObservedEvent:
     before = pair_of(event.prev_kv) if event.HasField("prev_kv") else None
     deleted = event.type == kv_pb2.Event.DELETE
-    return Seen(event.kv.mod_revision, event.kv.key, deleted, None if deleted else pair_of(event.kv), before)
+    return ObservedEvent(event.kv.mod_revision, event.kv.key, deleted, None if deleted else pair_of(event.kv), before)
 
 
 class Client:
@@ -183,7 +183,7 @@ class Watcher:
         self._owed, self._owed_until = 0, 0.0
         self._call: grpc.Future | None = None
 
-    def expect(self, log: dict[int, tuple[Seen, ...]]) -> None:
+    def expect(self, log: dict[int, tuple[ObservedEvent, ...]]) -> None:
         """Wait a while for these events despite progress responses, so that late events do not count as lost."""
         self._owed = max((at for at, events in log.items() if any(map(self.watched.wants, events))), default=0)
         self._owed_until = time.monotonic() + OWED_SECONDS
@@ -282,7 +282,7 @@ def _ask_again(requests: queue.SimpleQueue[bytes | None], ask: bytes, over: thre
         requests.put(ask)
 
 
-def read_log(members: Members, load: Load, start: int, last: int) -> dict[int, tuple[Seen, ...]]:
+def read_log(members: Members, load: Load, start: int, last: int) -> dict[int, tuple[ObservedEvent, ...]]:
     """Read all changes of the run up to revision ``last``, which has one change, without relying on progress responses.
 
     Changes that do not arrive within READ_SECONDS are omitted, and the checks report them as missing.
@@ -290,9 +290,11 @@ def read_log(members: Members, load: Load, start: int, last: int) -> dict[int, t
     return read_changes(members, load, start, last)[0]
 
 
-def read_changes(members: Members, load: Load, start: int, last: int) -> tuple[dict[int, tuple[Seen, ...]], int]:
+def read_changes(
+    members: Members, load: Load, start: int, last: int
+) -> tuple[dict[int, tuple[ObservedEvent, ...]], int]:
     """Return the result of ``read_log``, and the revision up to which it is complete."""
-    log: dict[int, list[Seen]] = {}
+    log: dict[int, list[ObservedEvent]] = {}
     end = time.monotonic() + READ_SECONDS
     while start <= last and time.monotonic() < end:
         for event in _changes(members, load, start, end):
@@ -308,7 +310,7 @@ def read_changes(members: Members, load: Load, start: int, last: int) -> tuple[d
     return {revision: tuple(events) for revision, events in log.items()}, start - 1
 
 
-def _changes(members: Members, load: Load, start: int, end: float) -> Iterator[Seen]:
+def _changes(members: Members, load: Load, start: int, end: float) -> Iterator[ObservedEvent]:
     """Yield the events of one watch from revision ``start``, until the watch fails or the deadline passes."""
     create = rpc_pb2.WatchCreateRequest(key=load.mark, range_end=load.end, start_revision=start, prev_kv=True)
     requests: queue.SimpleQueue[bytes | None] = queue.SimpleQueue()

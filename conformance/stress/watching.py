@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from .history import Pair, Seen, Watched
+from .history import ObservedEvent, Pair, Watched
 
-Log = dict[int, tuple[Seen, ...]]
+Log = dict[int, tuple[ObservedEvent, ...]]
 """The changes by revision, in order of sub-revision."""
 
 GUARANTEES = (
@@ -67,7 +67,7 @@ def _batches(watched: Watched, broken: dict[str, str]) -> None:
             broken.setdefault("unique", f"an event twice in one report at revision {report.events[0].revision}")
 
 
-def _content(watched: Watched, events: list[Seen], log: Log, compacted: int, broken: dict[str, str]) -> None:
+def _content(watched: Watched, events: list[ObservedEvent], log: Log, compacted: int, broken: dict[str, str]) -> None:
     """Check that only requested events arrive (filtered), and that they match the log (prev_kv and is_create)."""
     for event in events:
         if not watched.wants(event):
@@ -83,7 +83,7 @@ def _content(watched: Watched, events: list[Seen], log: Log, compacted: int, bro
             broken.setdefault("is_create", f"{event}")
 
 
-def _gaps(watched: Watched, events: list[Seen], log: Log, last: int, broken: dict[str, str]) -> None:
+def _gaps(watched: Watched, events: list[ObservedEvent], log: Log, last: int, broken: dict[str, str]) -> None:
     """Check that no revision is missing (reliable), even after a resumption (resumable), or incomplete (atomic)."""
     told: dict[int, set[bytes]] = {}
     for event in events:

@@ -15,7 +15,7 @@ from pyetcd.source.auth import auth_status
 from pyetcd.source.errors import SourceLost
 from pyetcd.source.leases import lease_ids
 from pyetcd.source.supervised import AGAIN_SECONDS, Supervised, until_done
-from pyetcd.source.troubles import Troubles
+from pyetcd.source.troubles import ErrorTracker
 
 from ..errors import MigrateError
 from ..follow.leases import Leases
@@ -34,7 +34,7 @@ NOTES = "the notes of the verification"
 class Verification:
     """Runs one verification at a time. An interrupted verification resumes where it stopped."""
 
-    def __init__(self, journal: Journal, leases: Leases, users: Users, troubles: Troubles) -> None:
+    def __init__(self, journal: Journal, leases: Leases, users: Users, troubles: ErrorTracker) -> None:
         self.path = journal.folder / VERIFIED
         self.troubles = troubles
         self.source = leases.source

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from functools import partial
 
-from pyetcd.source.errors import Unproven, WrongCluster
+from pyetcd.source.errors import UnverifiedCluster, WrongCluster
 from pyetcd.source.identity import ClusterIdentity
 from pyetcd.source.progress import Progress
-from pyetcd.source.troubles import Troubles, described
+from pyetcd.source.troubles import ErrorTracker, described
 
 from ..errors import MigrateError
 from ..journal import Journal
@@ -22,7 +22,7 @@ class Preparation:
     """Builds the member's data directory. ``progress`` tracks the current copy."""
 
     def __init__(
-        self, options: Options, journal: Journal, builder: Builder, identity: ClusterIdentity, troubles: Troubles
+        self, options: Options, journal: Journal, builder: Builder, identity: ClusterIdentity, troubles: ErrorTracker
     ) -> None:
         self.options = options
         self.journal = journal
@@ -93,7 +93,7 @@ class Preparation:
         try:
             self.identity.check_endpoints(strict=self.options.overwrite or begun)
         except WrongCluster as problem:
-            if not (self.options.overwrite or (begun and isinstance(problem, Unproven))):
+            if not (self.options.overwrite or (begun and isinstance(problem, UnverifiedCluster))):
                 raise
             self.troubles.log.warn("mirror: another cluster takes the place of the source", problem=str(problem))
             self._take_another()

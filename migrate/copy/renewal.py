@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 
 from pyetcd.source.supervised import Supervised
-from pyetcd.source.troubles import Troubles
+from pyetcd.source.troubles import ErrorTracker
 
 from ..errors import MigrateError
 
@@ -18,7 +18,7 @@ class Renewal:
     ``copy`` builds the copy. ``start_again`` stops the member, so that the process restarts with the new data.
     """
 
-    def __init__(self, copy: Callable[[], object], start_again: Callable[[], object], troubles: Troubles) -> None:
+    def __init__(self, copy: Callable[[], object], start_again: Callable[[], object], troubles: ErrorTracker) -> None:
         self.start_again = start_again
         self._copy = copy
         self._troubles = troubles

@@ -7,7 +7,7 @@ import shutil
 from pyetcd.errors import DamagedState, DiskFailure
 from pyetcd.source.errors import Diverged, SourceCompacted
 from pyetcd.source.supervised import AGAIN_SECONDS, Supervised
-from pyetcd.source.troubles import Troubles
+from pyetcd.source.troubles import ErrorTracker
 
 from ..copy.renewal import Renewal
 from ..errors import MigrateError
@@ -28,7 +28,9 @@ class Follower:
     source's, so it can no longer be used to identify the source.
     """
 
-    def __init__(self, leases: Leases, users: Users, journal: Journal, renewal: Renewal, troubles: Troubles) -> None:
+    def __init__(
+        self, leases: Leases, users: Users, journal: Journal, renewal: Renewal, troubles: ErrorTracker
+    ) -> None:
         self.source = leases.source
         self.member = leases.member
         self.leases = leases

@@ -7,7 +7,7 @@ from dataclasses import replace
 from urllib.parse import urlsplit
 
 from .exchanges import NOBODY
-from .view import ClusterView, Exchange, MemberView, Place
+from .view import ClusterView, Exchange, MemberAddress, MemberView
 
 CommandOf = Callable[[MemberView], Sequence[str]]
 
@@ -20,13 +20,13 @@ def with_addresses(exchanges: Iterable[Exchange], view: ClusterView, command_of:
     return [replace(each, old=_old(each, view, command_of)) for each in exchanges]
 
 
-def _old(exchange: Exchange, view: ClusterView, command_of: CommandOf) -> Place:
+def _old(exchange: Exchange, view: ClusterView, command_of: CommandOf) -> MemberAddress:
     leaver, new, old = view.by_id(exchange.leaver), exchange.newcomer(view), exchange.old
     if leaver and leaver.answers and not old.listen_urls:
         return replace(old, listen_urls=urls_of(command_of(leaver), "listen-client-urls"))
     if old == NOBODY and new and new.answers:
         words = command_of(new)
-        return Place("", (), urls_of(words, "inherited-from"), urls_of(words, "inherited-client-urls"))
+        return MemberAddress("", (), urls_of(words, "inherited-from"), urls_of(words, "inherited-client-urls"))
     return old
 
 

@@ -10,7 +10,7 @@ from urllib.parse import urlsplit
 
 from ..plan import parse_version
 from .exchanges import host_of
-from .view import OLDER_RELEASES, ClusterView, Exchange, MemberView, Place
+from .view import OLDER_RELEASES, ClusterView, Exchange, MemberAddress, MemberView
 
 
 @dataclass(frozen=True, slots=True)
@@ -63,7 +63,7 @@ def _of_ours(exchange: Exchange, view: ClusterView) -> Iterator[str]:
         yield f"--inherited-from={','.join(old.peer_urls)}"
 
 
-def _for_clients(place: Place) -> str:
+def _for_clients(place: MemberAddress) -> str:
     """Return a member's client listen URLs, or derive them from its advertised URLs if they are unknown."""
     return ",".join(place.listen_urls or map(_listened, place.client_urls))
 
@@ -84,7 +84,7 @@ def _has_address(url: str) -> bool:
     return True
 
 
-def _initial_cluster(place: Place, view: ClusterView) -> str:
+def _initial_cluster(place: MemberAddress, view: ClusterView) -> str:
     """List all current members and the new member, which checks their number against the cluster's."""
     others = [(each.name, each.peer_urls) for each in view.members if not set(each.peer_urls) & set(place.peer_urls)]
     return ",".join(f"{name}={url}" for name, urls in [*others, (place.name, place.peer_urls)] for url in urls)

@@ -8,16 +8,16 @@ from typing import Any
 from urllib.parse import urlsplit
 
 from ..errors import MigrateError
-from .view import ClusterView, Exchange, MemberView, Place
+from .view import ClusterView, Exchange, MemberAddress, MemberView
 
-NOBODY = Place("", (), ())
-
-
-def place_of(member: MemberView) -> Place:
-    return Place(member.name, member.client_urls, member.peer_urls)
+NOBODY = MemberAddress("", (), ())
 
 
-def parse_place(text: str) -> Place:
+def place_of(member: MemberView) -> MemberAddress:
+    return MemberAddress(member.name, member.client_urls, member.peer_urls)
+
+
+def parse_place(text: str) -> MemberAddress:
     """Parse ``NAME=CLIENT_URL,PEER_URL``. Raises MigrateError."""
     name, _, rest = text.partition("=")
     urls = tuple(each.strip().rstrip("/") for each in rest.split(","))
@@ -25,10 +25,10 @@ def parse_place(text: str) -> Place:
         raise MigrateError(
             f"--new {text}: give NAME=CLIENT_URL,PEER_URL, such as p1=http://10.0.0.4:2379,http://10.0.0.4:2380"
         )
-    return Place(name, urls[:1], urls[1:])
+    return MemberAddress(name, urls[:1], urls[1:])
 
 
-def parse_places(texts: Sequence[str]) -> list[Place]:
+def parse_places(texts: Sequence[str]) -> list[MemberAddress]:
     """Parse the new members, whose names and URLs must be unique. Raises MigrateError."""
     places = [parse_place(each) for each in texts]
     said = [word for each in places for word in (each.name, *each.client_urls, *each.peer_urls)]
@@ -45,12 +45,12 @@ def _is_url(text: str) -> bool:
         return False
 
 
-def host_of(place: Place) -> str:
+def host_of(place: MemberAddress) -> str:
     """Return the host of a member's peer URL."""
     return next((urlsplit(each).hostname or "" for each in place.peer_urls), "")
 
 
-def exchanges_of(view: ClusterView, places: Sequence[Place]) -> list[Exchange]:
+def exchanges_of(view: ClusterView, places: Sequence[MemberAddress]) -> list[Exchange]:
     """Pair every member that is not in ``places`` with a new member, preferably on the same host. Raises MigrateError.
 
     New members that have already joined stay, so a replacement can resume after its state file is lost.
@@ -97,7 +97,7 @@ def _corrected(view: ClusterView, exchange: Exchange) -> Exchange:
     return replace(exchange, leaver=anew.id) if anew and exchange.has_left(view) else exchange
 
 
-def _learns(view: ClusterView, place: Place) -> bool:
+def _learns(view: ClusterView, place: MemberAddress) -> bool:
     """Return whether the member at ``place`` is a learner."""
     member = view.at(place.peer_urls)
     return member is not None and member.is_learner
@@ -133,5 +133,7 @@ def exchange_from_dict(record: dict[str, Any]) -> Exchange:
     return Exchange(int(record["leaver"]), _place(record["old"]), _place(record["joins"]), **facts)
 
 
-def _place(record: dict[str, Any]) -> Place:
-    return Place(str(record["name"]), *(tuple(record[name]) for name in ("client_urls", "peer_urls", "listen_urls")))
+def _place(record: dict[str, Any]) -> MemberAddress:
+    return MemberAddress(
+        str(record["name"]), *(tuple(record[name]) for name in ("client_urls", "peer_urls", "listen_urls"))
+    )

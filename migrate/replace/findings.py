@@ -29,7 +29,7 @@ from .exchanges import host_of
 from .launch import is_here
 from .membership import Membership
 from .over_http import clock_offset
-from .view import ClusterView, Exchange, MemberView, Place
+from .view import ClusterView, Exchange, MemberAddress, MemberView
 
 OLDEST = (3, 5, 0)
 NEWEST = (3, 8, 0)
@@ -170,7 +170,7 @@ def _clocks(membership: Membership, view: ClusterView) -> Iterator[Finding]:
 # -- new members ------------------------------------------------------------------------------------------------------
 
 
-def _place(membership: Membership, view: ClusterView, place: Place) -> Iterator[Finding]:
+def _place(membership: Membership, view: ClusterView, place: MemberAddress) -> Iterator[Finding]:
     what = f"new member {place.name}"
     if any(each.name == place.name for each in view.members):
         yield Finding(what, BLOCKER, "there is a member of this name: choose another one")
@@ -201,7 +201,7 @@ def _is_busy(url: str) -> bool:
         return False
 
 
-def _disk(view: ClusterView, coming: Sequence[Place], folder: Path) -> Iterator[Finding]:
+def _disk(view: ClusterView, coming: Sequence[MemberAddress], folder: Path) -> Iterator[Finding]:
     """Check the free space for the members that start on this machine. Other machines cannot be checked."""
     here = sum(is_here(host_of(place)) for place in coming)
     needed = COPIES * max((each.size for each in view.members), default=0)

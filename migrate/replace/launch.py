@@ -15,7 +15,7 @@ from pyetcd.durable_files import write_whole
 from ..errors import MigrateError
 from .command_line import shown
 from .exchanges import host_of
-from .view import Place
+from .view import MemberAddress
 
 PAUSE_SECONDS = 5.0  # delay before restarting a member that failed
 LEFT_SECONDS = 60.0  # delay after a start command that succeeded, because the member may still be starting
@@ -36,7 +36,7 @@ class Launcher:
         self._started: dict[str, tuple[subprocess.Popen[bytes], float]] = {}
         self._told: set[str] = set()
 
-    def start(self, place: Place, words: Sequence[str], before: Sequence[str] = ()) -> None:
+    def start(self, place: MemberAddress, words: Sequence[str], before: Sequence[str] = ()) -> None:
         """Start a member. If it was already started, raise MigrateError with its status.
 
         ``before`` is a command prefix that runs the member's command line.
@@ -52,24 +52,24 @@ class Launcher:
         else:
             raise MigrateError(f"{place.name} was started, and does not answer yet ({self._log(place)})")
 
-    def has_started(self, place: Place, words: Sequence[str]) -> bool:
+    def has_started(self, place: MemberAddress, words: Sequence[str]) -> bool:
         """Return whether this command or an earlier one has started a member with this data directory."""
         known = shlex.split(self._noted(place))
         return any(word in known for word in words if word.startswith("--data-dir="))
 
-    def has_done_its_part(self, place: Place) -> bool:
+    def has_done_its_part(self, place: MemberAddress) -> bool:
         """Return whether the user's command succeeded so long ago that the member should be running."""
         process, since = self._started.get(place.name, (None, 0.0))
         has_ended_well = bool(self._run) and process is not None and process.poll() == 0
         return has_ended_well and time.monotonic() - since > LEFT_SECONDS
 
-    def _tell(self, place: Place, words: Sequence[str]) -> None:
+    def _tell(self, place: MemberAddress, words: Sequence[str]) -> None:
         text = shown(words)
         if text not in self._told:
             self._told.add(text)
             self._say(f"run this on {host_of(place)}, it goes on by itself then:\n\n    {text}\n")
 
-    def _launch(self, place: Place, words: Sequence[str]) -> None:
+    def _launch(self, place: MemberAddress, words: Sequence[str]) -> None:
         command = ["/bin/sh", "-c", filled(self._run, place, words)] if self._run else list(words)
         with self._log(place).open("ab") as log:
             try:
@@ -80,19 +80,19 @@ class Launcher:
                 raise MigrateError(f"{command[0]} cannot be started: {error.strerror}") from None
         self._started[place.name] = process, time.monotonic()
 
-    def _note(self, place: Place, words: Sequence[str]) -> None:
+    def _note(self, place: MemberAddress, words: Sequence[str]) -> None:
         """Write the member's command line to a file, for later use in a process supervisor."""
         if self._noted(place) != shown(words) + "\n":
             write_whole(self._folder / f"{place.name}.command", shown(words))
 
-    def _noted(self, place: Place) -> str:
+    def _noted(self, place: MemberAddress) -> str:
         file = self._folder / f"{place.name}.command"
         return file.read_text() if file.exists() else ""
 
-    def _log(self, place: Place) -> Path:
+    def _log(self, place: MemberAddress) -> Path:
         return self._folder / f"{place.name}.log"
 
-    def _last_line(self, place: Place) -> str:
+    def _last_line(self, place: MemberAddress) -> str:
         lines = self._log(place).read_text(errors="replace").strip().splitlines()
         return f"{lines[-1][:SHOWN_LINE] if lines else 'it said nothing'} ({self._log(place)})"
 
@@ -102,7 +102,7 @@ def _has_failed(process: subprocess.Popen[bytes], seconds: float) -> bool:
     return status is not None and seconds > (PAUSE_SECONDS if status else LEFT_SECONDS)
 
 
-def filled(run: str, place: Place, words: Sequence[str]) -> str:
+def filled(run: str, place: MemberAddress, words: Sequence[str]) -> str:
     """Fill in the user's command template. The member's command is quoted again for the shell that passes it on."""
     text = run.replace("{name}", shlex.quote(place.name)).replace("{host}", shlex.quote(host_of(place)))
     return text.replace("{command}", shlex.quote(shown(words)))

@@ -13,15 +13,15 @@ from ..errors import MigrateError
 from ..ui.actions import OF_REPLACEMENT, Actions
 from ..ui.metrics import exposed, standstills
 from ..ui.page import live_page
-from ..ui.server import Subject
+from ..ui.server import PageModel
 from .record import TO_OURS
 from .replacement import Replacement
 from .status import acts, name_of, role_of
 
 
-def subject(replacement: Replacement) -> Subject:
+def subject(replacement: Replacement) -> PageModel:
     actions = Actions({"stop": replacement.end}, OF_REPLACEMENT)
-    return Subject(
+    return PageModel(
         page=live_page("replacement"),
         picture=partial(picture, replacement, actions),
         actions=actions,

@@ -12,7 +12,7 @@ from ..ui.formatting import duration, size
 from .exchanges import host_of
 from .findings import findings_of
 from .membership import Membership
-from .steps import STEPS, Act, ReplaceStep, next_exchange, next_step
+from .steps import STEPS, Action, ReplaceStep, next_exchange, next_step
 from .view import ClusterView, Exchange
 
 SECONDS_EACH = 15  # to add, start, promote and remove; mostly etcd's wait for stable peer connections
@@ -73,7 +73,7 @@ def steps_to_come(view: ClusterView, exchanges: Sequence[Exchange]) -> list[str]
 
 def _is_idle(step: ReplaceStep, view: ClusterView, exchange: Exchange) -> bool:
     """Return whether a step will have nothing to do, because no member joins or the old member is not the leader."""
-    return (exchange.stays or step.act in (Act.HAND_OVER, Act.RESTART)) and step.is_done(view, exchange)
+    return (exchange.stays or step.act in (Action.HAND_OVER, Action.RESTART)) and step.is_done(view, exchange)
 
 
 def make_replace_plan(

@@ -21,7 +21,7 @@ from pyetcd.source.client import plain
 
 from ..errors import MigrateError
 from .exchanges import exchange_as_dict, exchange_from_dict, exchanges_of, parse_places, turned_round
-from .view import ClusterView, Exchange, MemberView, Place
+from .view import ClusterView, Exchange, MemberAddress, MemberView
 
 NAME = "replace.json"
 TO_OURS, TO_OFFICIAL = "pyetcd", "official"
@@ -138,5 +138,5 @@ def exchanges_for(record: ReplaceRecord, towards: str, view: ClusterView, new: S
     return exchanges_of(view, places)
 
 
-def _named(places: Iterable[Place]) -> set[tuple[str, tuple[str, ...]]]:
+def _named(places: Iterable[MemberAddress]) -> set[tuple[str, tuple[str, ...]]]:
     return {(each.name, each.peer_urls) for each in places}

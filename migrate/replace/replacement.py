@@ -9,7 +9,7 @@ from collections.abc import Callable
 from dataclasses import replace
 from typing import Any
 
-from pyetcd.source.troubles import FORESEEN, Troubles, described
+from pyetcd.source.troubles import FORESEEN, ErrorTracker, described
 
 from ..errors import MigrateError
 from .command_line import Program, command_line
@@ -19,7 +19,7 @@ from .launch import Launcher
 from .membership import Membership
 from .record import ReplaceRecord
 from .status import summary
-from .steps import Act, next_exchange, next_step, successor
+from .steps import Action, next_exchange, next_step, successor
 from .view import ClusterView, Exchange
 
 POLL_SECONDS = 0.25
@@ -37,7 +37,7 @@ class Replacement:
         membership: Membership,
         program: Program,
         launcher: Launcher,
-        troubles: Troubles,
+        troubles: ErrorTracker,
         say: Callable[[str], None],
     ) -> None:
         self.record = record
@@ -114,21 +114,21 @@ class Replacement:
         self.said.append({"at": time.time(), "text": text.strip()})
         self._say(f"{time.strftime('%H:%M:%S')} {text}")
 
-    def _act(self, act: Act, view: ClusterView, exchange: Exchange) -> None:
+    def _act(self, act: Action, view: ClusterView, exchange: Exchange) -> None:
         new = exchange.newcomer(view)
-        if act is Act.ADD:
+        if act is Action.ADD:
             self._membership.add_learner(view, exchange.joins.peer_urls)
-        elif act is Act.START:
+        elif act is Action.START:
             self._start(view, exchange)
-        elif act is Act.RESTART:
+        elif act is Action.RESTART:
             self._restart(view, exchange)
-        elif act is Act.PROMOTE and new:
+        elif act is Action.PROMOTE and new:
             self._membership.promote(view, new.id)
-        elif act is Act.COMPARE and self._membership.compare(view):
+        elif act is Action.COMPARE and self._membership.compare(view):
             self._note_compared(exchange)
-        elif act is Act.HAND_OVER and (next_leader := successor(view, exchange)):
+        elif act is Action.HAND_OVER and (next_leader := successor(view, exchange)):
             self._membership.move_leader(view, next_leader.id)
-        elif act is Act.REMOVE:
+        elif act is Action.REMOVE:
             self._membership.remove(view, exchange.leaver)
 
     def _command_line(self, view: ClusterView, exchange: Exchange) -> list[str]:

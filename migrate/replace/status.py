@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Any
 
 from .record import ReplaceRecord
-from .steps import Act, next_step
+from .steps import Action, next_step
 from .view import ClusterView, Exchange, MemberView
 
 STATES = {
@@ -56,4 +56,4 @@ def role_of(member: MemberView, view: ClusterView) -> str:
 
 def acts(state: str) -> list[str]:
     """Return the names of the steps for each member, in order. The restart step applies only to finalization."""
-    return [each.value for each in Act if state in ("completing", "complete") or each is not Act.RESTART]
+    return [each.value for each in Action if state in ("completing", "complete") or each is not Action.RESTART]

@@ -16,7 +16,7 @@ IN_STEP = 500
 """The maximum number of entries by which a learner may lag at promotion. etcd itself requires 90% of the log."""
 
 
-class Act(Enum):
+class Action(Enum):
     """An action on the cluster or on the new member's machine."""
 
     ADD = "add"
@@ -39,7 +39,7 @@ class ReplaceStep:
         text: A human-readable description.
     """
 
-    act: Act
+    act: Action
     is_done: Callable[[ClusterView, Exchange], bool]
     obstacle: Callable[[ClusterView, Exchange], str]
     text: str
@@ -146,15 +146,15 @@ def successor(view: ClusterView, exchange: Exchange) -> MemberView | None:
 # -- the steps, in order ----------------------------------------------------------------------------------------------
 
 STEPS = (
-    ReplaceStep(Act.ADD, _is_added, _may_add, "{new} is added as a learner: it gets all data and has no vote"),
-    ReplaceStep(Act.START, _is_started, _at_any_time, "{new} starts"),
-    ReplaceStep(Act.CATCH_UP, _is_in_step, _at_any_time, "{new} catches up with the leader"),
-    ReplaceStep(Act.PROMOTE, _is_promoted, _may_promote, "{new} is promoted: it votes"),
-    ReplaceStep(Act.COMPARE, _is_compared, _at_any_time, "hashes of all members are compared at one revision"),
-    ReplaceStep(Act.HAND_OVER, _is_handed_over, _may_hand_over, "{old} hands leadership over"),
-    ReplaceStep(Act.REMOVE, _is_removed, _may_remove, "{old} is removed: its process ends by itself"),
+    ReplaceStep(Action.ADD, _is_added, _may_add, "{new} is added as a learner: it gets all data and has no vote"),
+    ReplaceStep(Action.START, _is_started, _at_any_time, "{new} starts"),
+    ReplaceStep(Action.CATCH_UP, _is_in_step, _at_any_time, "{new} catches up with the leader"),
+    ReplaceStep(Action.PROMOTE, _is_promoted, _may_promote, "{new} is promoted: it votes"),
+    ReplaceStep(Action.COMPARE, _is_compared, _at_any_time, "hashes of all members are compared at one revision"),
+    ReplaceStep(Action.HAND_OVER, _is_handed_over, _may_hand_over, "{old} hands leadership over"),
+    ReplaceStep(Action.REMOVE, _is_removed, _may_remove, "{old} is removed: its process ends by itself"),
     ReplaceStep(
-        Act.RESTART,
+        Action.RESTART,
         _is_complete,
         _may_restart,
         "{new} restarts, and says from now on which release it is",

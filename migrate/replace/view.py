@@ -77,7 +77,7 @@ def is_quorum(answers: Iterable[bool]) -> bool:
 
 
 @dataclass(frozen=True, slots=True)
-class Place:
+class MemberAddress:
     """The name and URLs of a member. ``listen_urls`` is empty if they are unknown.
 
     Clients can use addresses that are not in the member list. For example, kubeadm's API servers use 127.0.0.1.
@@ -102,8 +102,8 @@ class Exchange:
     """
 
     leaver: int
-    old: Place
-    joins: Place
+    old: MemberAddress
+    joins: MemberAddress
     stays: bool = False
     compared: bool = False
     completes: bool = False

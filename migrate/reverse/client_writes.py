@@ -8,7 +8,7 @@ import grpc
 from pyetcd.pb import kv_pb2 as kvpb
 from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.source.client import ELSEWHERE, TXN, ClusterClient, details
-from pyetcd.source.errors import Touched, Unanswered
+from pyetcd.source.errors import Unanswered, UnexpectedWrite
 
 from .leases import ReverseLeases
 
@@ -38,7 +38,7 @@ def write(cluster: ClusterClient, operations: list[rpc.RequestOp]) -> int:
             raise
         if not answer.succeeded:
             cluster.identity.refused()
-            raise Touched(f"{cluster.endpoint} is not as it was left: somebody else writes there")
+            raise UnexpectedWrite(f"{cluster.endpoint} is not as it was left: somebody else writes there")
         revision = answer.header.revision
         cluster.identity.wrote(part, revision)
     return revision

@@ -22,7 +22,7 @@ from pyetcd.source.errors import Diverged, SourceCompacted, Unanswered, WrongClu
 from pyetcd.source.identity import ClusterIdentity
 from pyetcd.source.leases import granted_seconds
 from pyetcd.source.supervised import AGAIN_SECONDS, Supervised
-from pyetcd.source.troubles import FORESEEN, Log, Troubles
+from pyetcd.source.troubles import FORESEEN, ErrorTracker, Log
 
 from ..compare.hashes import HASH_KV, compare_hashes, equal_hashes
 from ..errors import MigrateError
@@ -78,7 +78,7 @@ class Export:
         self.target = target
         self.journal = journal
         self.log = log
-        self.troubles = Troubles(log)
+        self.troubles = ErrorTracker(log)
         self.overwrite = overwrite
         self.truth = SourceMember(source)
         self.position: int = journal.get("position", 0)

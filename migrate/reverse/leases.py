@@ -13,9 +13,9 @@ from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.source.client import ClusterClient, details
 from pyetcd.source.leases import GRANT, KEEP_ALIVE, REVOKE, describe_leases, lease_ids
 from pyetcd.source.supervised import AGAIN_SECONDS, Supervised
-from pyetcd.source.troubles import Troubles
+from pyetcd.source.troubles import ErrorTracker
 
-from ..member import Original
+from ..member import ReplicationSource
 
 ROUND_SECONDS = 0.5
 RENEW_SHARE = 3  # number of renewals per TTL
@@ -32,9 +32,9 @@ class ReverseLeases:
     def __init__(
         self,
         source: ClusterClient,
-        original: Original,
+        original: ReplicationSource,
         has: Callable[[int], bool],
-        troubles: Troubles,
+        troubles: ErrorTracker,
         spared: int = 0,
     ) -> None:
         self.source = source

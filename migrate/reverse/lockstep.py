@@ -88,7 +88,7 @@ def step_of(revision: int, changes: Changes) -> Step:
 def next_window(waiting: Iterable[Step], most: int, left: Guards) -> list[tuple[Step, Guards]]:
     """Return the steps that can be in flight together, each with its guards. ``left`` guards the first step."""
     window: list[tuple[Step, Guards]] = []
-    trail = Trail(left)
+    trail = PendingChanges(left)
     guards: Guards | None = left
     size = 0
     for step in waiting:
@@ -100,7 +100,7 @@ def next_window(waiting: Iterable[Step], most: int, left: Guards) -> list[tuple[
     return window
 
 
-class Trail:
+class PendingChanges:
     """Tracks the changes that the steps of a window make. ``left`` holds before the first step."""
 
     def __init__(self, left: Guards) -> None:

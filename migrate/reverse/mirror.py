@@ -20,7 +20,7 @@ from pyetcd.source.client import ClusterClient
 from pyetcd.source.compaction import compact
 from pyetcd.source.errors import Unanswered
 from pyetcd.source.supervised import AGAIN_SECONDS, Supervised
-from pyetcd.source.troubles import FORESEEN, Troubles
+from pyetcd.source.troubles import FORESEEN, ErrorTracker
 
 from ..compare.hashes import compare_hashes, same_history
 from ..errors import MigrateError
@@ -48,7 +48,7 @@ class Reverse:
     ``position`` is this member's revision up to which the old cluster has all changes.
     """
 
-    def __init__(self, source: ClusterClient, member: FencedMember, journal: Journal, troubles: Troubles) -> None:
+    def __init__(self, source: ClusterClient, member: FencedMember, journal: Journal, troubles: ErrorTracker) -> None:
         self.source = source
         self.member = member
         self.journal = journal

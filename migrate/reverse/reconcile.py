@@ -9,13 +9,13 @@ from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.source.client import ClusterClient
 
 from ..compare.diff import PAGE
-from ..member import Original
+from ..member import ReplicationSource
 from .client_writes import write
 from .leases import ReverseLeases
 
 
 def reconcile(
-    cluster: ClusterClient, original: Original, leases: ReverseLeases, spared: Callable[[Any, bool], bool]
+    cluster: ClusterClient, original: ReplicationSource, leases: ReverseLeases, spared: Callable[[Any, bool], bool]
 ) -> int:
     """Make the old cluster's keys match this member's current revision, and return that revision.
 

@@ -23,7 +23,7 @@ from ..reverse.leases import renew
 from ..standstills import FENCE
 from ..states import State
 from .fences import Fence
-from .terms import Terms
+from .terms import CutoverOptions
 
 POLL_SECONDS = 0.005
 HASH_SECONDS = 0.25
@@ -37,7 +37,7 @@ SOON_SECONDS = 30.0
 class Cutover:
     """One cutover attempt that uses ``fence``."""
 
-    def __init__(self, replication: Replication, terms: Terms, fence: Fence) -> None:
+    def __init__(self, replication: Replication, terms: CutoverOptions, fence: Fence) -> None:
         self.replication = replication
         self.terms = terms
         self.fence = fence

@@ -9,7 +9,7 @@ from __future__ import annotations
 import time
 
 from pyetcd.source.client import Access, ClusterClient
-from pyetcd.source.troubles import Log, Troubles, described
+from pyetcd.source.troubles import ErrorTracker, Log, described
 
 from ..journal import Journal
 from ..options import Options
@@ -53,7 +53,7 @@ def _open(journal: Journal, source: ClusterClient, log: Log) -> None:
     from .standing_fence import StandingFence
 
     options = Options(endpoints=(), data_dir=journal.data_dir)
-    standing = StandingFence(options, source, journal, Troubles(log))
+    standing = StandingFence(options, source, journal, ErrorTracker(log))
     ClusterIdentity(source, journal, "cluster", standing.claim.stands_at, lambda: "Check --from")
     standing.lower()
     if journal.state is State.CUTTING_OVER:

@@ -8,7 +8,7 @@ from threading import Event, Lock, RLock
 
 from pyetcd.source.client import ClusterClient
 from pyetcd.source.supervised import until_done
-from pyetcd.source.troubles import Troubles
+from pyetcd.source.troubles import ErrorTracker
 
 from ..errors import MigrateError
 from ..standstills import SWITCH
@@ -22,7 +22,7 @@ class SwitchLock:
     Work that must not overlap with them holds ``mutex``. ``ending`` is set when the process is shutting down.
     """
 
-    def __init__(self, troubles: Troubles) -> None:
+    def __init__(self, troubles: ErrorTracker) -> None:
         self.mutex = RLock()
         self.ending = Event()
         self._under_way = Lock()  # separate from ``mutex``, so that shutdown does not wait for periodic tasks

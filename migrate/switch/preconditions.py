@@ -7,12 +7,12 @@ from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
-from pyetcd.source.troubles import Troubles
+from pyetcd.source.troubles import ErrorTracker
 
 from ..compare.verify import Verification
 from ..states import State
 from .health import PASSING
-from .terms import Terms
+from .terms import CutoverOptions
 
 if TYPE_CHECKING:
     from ..replication import Replication
@@ -35,7 +35,7 @@ class Condition:
 
 
 def before_cutover(
-    state: State, replication: Replication | None, verification: Verification | None, terms: Terms
+    state: State, replication: Replication | None, verification: Verification | None, terms: CutoverOptions
 ) -> list[Condition]:
     """Return the preconditions of a cutover.
 
@@ -86,7 +86,7 @@ def _current(who: str, revisions: int, seconds: float, most: int, most_seconds: 
     return Condition(met, f"{who} is {revisions} revisions, {seconds:.1f} s behind; {limits}", passing=True)
 
 
-def _verified(verification: Verification, terms: Terms) -> Iterator[Condition]:
+def _verified(verification: Verification, terms: CutoverOptions) -> Iterator[Condition]:
     last = verification.last()
     if not last.get("passed"):
         yield Condition(False, f"no verify has passed: {VERIFY}")
@@ -104,7 +104,7 @@ def _well(who: str, problems: list[str]) -> list[Condition]:
     return found or [Condition(True, f"{who} can take writes")]
 
 
-def _going_on(troubles: Troubles) -> list[Condition]:
+def _going_on(troubles: ErrorTracker) -> list[Condition]:
     """Return a failed condition for each stalled component, which would also stall during the write pause."""
     standing = [
         Condition(False, f"{each['what']} stands still: {each['why']}", passing=True) for each in troubles.standing()

@@ -31,7 +31,7 @@ PATIENCE_SECONDS = 1.0
 BOOT = Path("/proc/sys/kernel/random/boot_id")
 
 
-class Presence:
+class PrimaryLease:
     """The lease of the process that accepts writes. Its ID is derived from the claim."""
 
     def __init__(self, source: ClusterClient, journal: Journal) -> None:

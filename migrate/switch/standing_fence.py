@@ -10,7 +10,7 @@ from typing import Any
 
 from pyetcd.secret_words import shown_command
 from pyetcd.source.client import ClusterClient
-from pyetcd.source.troubles import Troubles
+from pyetcd.source.troubles import ErrorTracker
 
 from ..journal import Journal
 from ..options import Options
@@ -18,7 +18,7 @@ from ..standstills import FENCE
 from ..states import TAKES_WRITES, State
 from .claim import Claim
 from .fences import ANSWER_SECONDS, PASSWORD, ROOT, CommandFence, Fence, make_fence
-from .presence import Presence
+from .presence import PrimaryLease
 
 
 class StandingFence:
@@ -28,12 +28,17 @@ class StandingFence:
     """
 
     def __init__(
-        self, options: Options, source: ClusterClient, journal: Journal, troubles: Troubles, ending: Event | None = None
+        self,
+        options: Options,
+        source: ClusterClient,
+        journal: Journal,
+        troubles: ErrorTracker,
+        ending: Event | None = None,
     ) -> None:
         self.source = source
         self.journal = journal
         self.claim = Claim(source, journal, options.name, options.serves)
-        self.presence = Presence(source, journal)
+        self.presence = PrimaryLease(source, journal)
         self.troubles = troubles
         self._options = options
         self._ending = ending

@@ -8,7 +8,7 @@ from functools import partial
 from typing import Any
 
 from pyetcd.source.supervised import until_done
-from pyetcd.source.troubles import Troubles
+from pyetcd.source.troubles import ErrorTracker
 
 from ..compare.verify import Verification
 from ..errors import MigrateError
@@ -23,7 +23,7 @@ from .lock import SwitchLock
 from .preconditions import Condition, before_cutover, before_rollback, may_pass, obstacles
 from .rollback import Rollback
 from .standing_fence import StandingFence
-from .terms import Terms
+from .terms import CutoverOptions
 
 SETTLE_SECONDS = 3.0  # how long to wait for transient blockers to clear
 POLL_SECONDS = 0.1
@@ -36,7 +36,7 @@ class Switches:
     ``replication`` and ``verification`` are None until the member serves.
     """
 
-    def __init__(self, journal: Journal, fence: StandingFence, lock: SwitchLock, troubles: Troubles) -> None:
+    def __init__(self, journal: Journal, fence: StandingFence, lock: SwitchLock, troubles: ErrorTracker) -> None:
         self.replication: Replication | None = None
         self.verification: Verification | None = None
         self._journal = journal
@@ -46,7 +46,7 @@ class Switches:
 
     # -- preconditions ------------------------------------------------------------------------------------------------
 
-    def plan_cutover(self, terms: Terms, *, poll: bool = False) -> dict[str, Any]:
+    def plan_cutover(self, terms: CutoverOptions, *, poll: bool = False) -> dict[str, Any]:
         """Return the steps and blockers of a cutover. With ``poll``, refresh the clusters' health first."""
         self._make_fence(terms)
         if poll:
@@ -59,7 +59,7 @@ class Switches:
             self._settle(partial(self._before_rollback, max_lag))
         return _shown(self._before_rollback(max_lag))
 
-    def _before_cutover(self, terms: Terms) -> list[Condition]:
+    def _before_cutover(self, terms: CutoverOptions) -> list[Condition]:
         return before_cutover(self._journal.state, self.replication, self.verification, terms)
 
     def _before_rollback(self, max_lag: int) -> list[Condition]:
@@ -78,7 +78,7 @@ class Switches:
 
     # -- operations ---------------------------------------------------------------------------------------------------
 
-    def cutover(self, terms: Terms) -> dict[str, Any]:
+    def cutover(self, terms: CutoverOptions) -> dict[str, Any]:
         """Cut over and return the report. Raises MigrateError."""
         fence, conditions = self._make_fence(terms), partial(self._before_cutover, terms)
         self._settle(conditions)
@@ -87,7 +87,7 @@ class Switches:
             assert self.replication is not None  # otherwise a precondition would have failed
             return Cutover(self.replication, terms, fence).run()
 
-    def _make_fence(self, terms: Terms) -> Fence:
+    def _make_fence(self, terms: CutoverOptions) -> Fence:
         """Return the fence that ``terms`` selects. Raises MigrateError if that fence is not available."""
         replication = self.replication
         forwarder = replication.member if replication is not None and replication.forwards else None

@@ -10,7 +10,7 @@ from ..errors import MigrateError
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Terms:
+class CutoverOptions:
     """The options of a cutover. Durations are in seconds, and ``max_lag`` is in revisions."""
 
     fence: str = "auth"

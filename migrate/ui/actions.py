@@ -18,7 +18,7 @@ from ..errors import MigrateError
 Verb = Callable[[dict[str, Any]], dict[str, Any]]
 
 
-class Offer(NamedTuple):
+class ActionSpec(NamedTuple):
     """An action: its control command, the arguments that the browser may set, and the arguments that are fixed."""
 
     verb: str
@@ -27,12 +27,12 @@ class Offer(NamedTuple):
 
 
 OF_MIGRATION = {
-    "verify": Offer("verify", {"restart": bool}),
-    "cutover": Offer("cutover", {"fence": str, "max_pause": float}),
-    "rollback": Offer("rollback", {"max_pause": float}),
-    "complete": Offer("stop", always={"complete": True}),
+    "verify": ActionSpec("verify", {"restart": bool}),
+    "cutover": ActionSpec("cutover", {"fence": str, "max_pause": float}),
+    "rollback": ActionSpec("rollback", {"max_pause": float}),
+    "complete": ActionSpec("stop", always={"complete": True}),
 }
-OF_REPLACEMENT = {"stop": Offer("stop")}
+OF_REPLACEMENT = {"stop": ActionSpec("stop")}
 FENCES = ("auth", "corrupt", "nospace", "none")
 """The ``command`` fence is excluded, because it would let a visitor run arbitrary shell commands."""
 
@@ -43,7 +43,7 @@ class Actions:
     ``verbs`` are the commands of the control socket. ``offered`` maps each action name to one of those commands.
     """
 
-    def __init__(self, verbs: Mapping[str, Verb], offered: Mapping[str, Offer]) -> None:
+    def __init__(self, verbs: Mapping[str, Verb], offered: Mapping[str, ActionSpec]) -> None:
         self._verbs = verbs
         self._offered = offered
         self._lock = threading.Lock()
@@ -73,7 +73,7 @@ class Actions:
             self._last = {**self._last, "running": False, "ended": time.time(), **came}
 
 
-def checked(offered: Mapping[str, Offer], name: str, given: Any) -> dict[str, Any]:
+def checked(offered: Mapping[str, ActionSpec], name: str, given: Any) -> dict[str, Any]:
     """Validate an action and return the request for its command. Raises MigrateError if it is not offered."""
     if name not in offered or not isinstance(given, dict):
         raise MigrateError(f"there is no action {name!r}")

@@ -9,7 +9,7 @@ from collections.abc import Callable
 from typing import Any
 
 from pyetcd.source.supervised import Supervised
-from pyetcd.source.troubles import Troubles, described
+from pyetcd.source.troubles import ErrorTracker, described
 
 SECONDS = 0.5  # interval between updates
 STOP_SECONDS = 2.0  # how long ``stop`` waits for an update in progress
@@ -23,7 +23,7 @@ class Feed:
     skips updates instead of queueing them.
     """
 
-    def __init__(self, look: Callable[[], dict[str, Any]], troubles: Troubles) -> None:
+    def __init__(self, look: Callable[[], dict[str, Any]], troubles: ErrorTracker) -> None:
         self._look = look
         self._points: deque[list[float | None]] = deque(maxlen=KEPT)
         self._news = threading.Condition()

@@ -11,20 +11,20 @@ from ..plan import FENCES as FENCE_TEXTS
 from ..states import State
 from ..status import status_of
 from ..switch.preconditions import VERIFY
-from ..switch.terms import Terms
+from ..switch.terms import CutoverOptions
 from .actions import FENCES, OF_MIGRATION, Actions, Verb
 from .metrics import exposition
 from .page import live_page
-from .server import Subject
+from .server import PageModel
 
 if TYPE_CHECKING:
     from ..migration import Migration
 
 
-def subject(migration: Migration, verbs: Mapping[str, Verb]) -> Subject:
+def subject(migration: Migration, verbs: Mapping[str, Verb]) -> PageModel:
     """Return the web UI's model of a migration. ``verbs`` are the commands of the control socket."""
     actions = Actions(verbs, OF_MIGRATION)
-    return Subject(
+    return PageModel(
         page=live_page("migration"),
         picture=partial(picture, migration, actions),
         actions=actions,
@@ -52,14 +52,14 @@ def picture(migration: Migration, actions: Actions) -> dict[str, Any]:
 
 def plan(migration: Migration, fence: str) -> dict[str, Any]:
     """Return the output of ``cutover --dry-run``. Raises MigrateError."""
-    return migration.switches.plan_cutover(Terms(fence=fence))
+    return migration.switches.plan_cutover(CutoverOptions(fence=fence))
 
 
 def conditions(migration: Migration) -> list[dict[str, Any]]:
     """Return the preconditions of the next cutover or rollback, with button names in place of commands."""
     switches = migration.switches
     reversing = migration.journal.state is State.REVERSING
-    planned = switches.plan_rollback() if reversing else switches.plan_cutover(Terms())
+    planned = switches.plan_rollback() if reversing else switches.plan_cutover(CutoverOptions())
     return [{**each, "text": each["text"].replace(VERIFY, "press Verify now")} for each in planned["conditions"]]
 
 

@@ -24,7 +24,7 @@ from pyetcd.local_page.address import PageError, access, page_url
 from pyetcd.local_page.page import Page
 from pyetcd.local_page.server import JSON, PageHandler, PageServer
 from pyetcd.source.supervised import Supervised
-from pyetcd.source.troubles import Troubles
+from pyetcd.source.troubles import ErrorTracker
 
 from ..errors import MigrateError
 from .actions import Actions
@@ -38,7 +38,7 @@ END_SECONDS = 2.0
 
 
 @dataclass(frozen=True, slots=True)
-class Subject:
+class PageModel:
     """The data and the actions of a web UI.
 
     Attributes:
@@ -60,7 +60,7 @@ class Site:
     ``folder`` is the directory that stores the access token.
     """
 
-    def __init__(self, address: str, subject: Subject, folder: Path, troubles: Troubles) -> None:
+    def __init__(self, address: str, subject: PageModel, folder: Path, troubles: ErrorTracker) -> None:
         key = lasting_key(folder)
         self.subject = subject
         self.streams = threading.BoundedSemaphore(STREAMS)

@@ -9,7 +9,7 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
-from pyetcd.migrate.control_socket import CutShort, NotRunning, ask
+from pyetcd.migrate.control_socket import NotRunning, RequestInterrupted, ask
 from pyetcd.migrate.errors import MigrateError
 from pyetcd.migrate.journal import Journal
 from pyetcd.migrate.states import State
@@ -36,7 +36,11 @@ def answer_of(data_dir: Path, question: Question, *, once: bool = False) -> dict
         try:
             return question()
         except NotRunning as problem:
-            if (once and isinstance(problem, CutShort)) or time.monotonic() > give_up or not _is_starting(data_dir):
+            if (
+                (once and isinstance(problem, RequestInterrupted))
+                or time.monotonic() > give_up
+                or not _is_starting(data_dir)
+            ):
                 raise
         time.sleep(PAUSE_SECONDS)
 

@@ -136,7 +136,7 @@ def _run(given: argparse.Namespace, rest: list[str], towards: str, begun: Begun 
     from pyetcd.migrate.replace.replacement import Replacement
     from pyetcd.migrate.ui.bar import bar
     from pyetcd.server.datadir.contents import REPLACED
-    from pyetcd.source.troubles import Troubles
+    from pyetcd.source.troubles import ErrorTracker
 
     data_dir = Path(given.data_dir)
     claim_for(given.data_dir, REPLACED)  # The directory stays locked until the process exits.
@@ -145,7 +145,7 @@ def _run(given: argparse.Namespace, rest: list[str], towards: str, begun: Begun 
     settings = _settings(given, rest, record, towards)
     if not (begun or _begun)(record, membership, towards, settings, given):
         return FAILED
-    program, troubles = _program(settings, towards, record.exchanges), Troubles(_Lines())
+    program, troubles = _program(settings, towards, record.exchanges), ErrorTracker(_Lines())
     replacement = Replacement(record, membership, program, Launcher(data_dir, settings["run"], _say), troubles, _say)
     for number in (signal.SIGINT, signal.SIGTERM):
         signal.signal(number, lambda *_: replacement.stop())

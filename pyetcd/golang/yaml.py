@@ -86,7 +86,7 @@ def _value(word: str) -> Any:
     return word if number in (float("inf"), float("-inf")) else number
 
 
-class Word(str):
+class PlainScalar(str):
     """A plain (unquoted) scalar, exactly as it was written."""
 
     __slots__ = ()
@@ -102,8 +102,8 @@ def parse_yaml(data: bytes) -> Any:
 def parse_as_written(data: bytes) -> list[Any]:
     """Return every document, with a Word for each JSON number and each plain YAML scalar. Raises YamlSyntax."""
     with suppress(ValueError, RecursionError):
-        return [_parse_json(data, Word)]
-    return list(_documents(data, Word))
+        return [_parse_json(data, PlainScalar)]
+    return list(_documents(data, PlainScalar))
 
 
 def _documents(data: bytes, meaning: Callable[[str], Any]) -> Iterator[Any]:

@@ -29,7 +29,7 @@ _FEW: Final = 8
 """The maximum number of entries per commit that a client with sequential writes produces."""
 
 
-class CommitNews:
+class CommitBroadcaster:
     """Decides after each commit whether to notify the followers now or with the next append."""
 
     def __init__(self, loop: EventLoop, tell_now: Callable[[], object], tell: Callable[[], object]) -> None:

@@ -20,7 +20,7 @@ from pyetcd.consensus.raft.ready import Ready
 from pyetcd.errors import DiskFailure, EtcdError, NotPrimaryLessor, RequestTooLarge, Stopped
 from pyetcd.event_loop import WaitingCall, for_call
 from pyetcd.member.applier import Applier
-from pyetcd.member.commit_news import CommitNews
+from pyetcd.member.commit_news import CommitBroadcaster
 from pyetcd.member.consensus import Consensus, Successor
 from pyetcd.member.lateness import Lateness
 from pyetcd.member.leadership import Leadership
@@ -91,7 +91,7 @@ class Member:
         self._wal = wal
         self._events = events
         self.log = events.log
-        self._commit_news = CommitNews(
+        self._commit_news = CommitBroadcaster(
             loop, lambda: self.engine.tell_commit(), lambda: self.next_turn(self.engine.tell_commit)
         )
         self._has_answers = False

@@ -27,9 +27,9 @@ class WrongCluster(SourceError):
     """An endpoint belongs to a different cluster than expected. Nothing is read from it or written to it."""
 
 
-class Unproven(WrongCluster):
+class UnverifiedCluster(WrongCluster):
     """The identity of the cluster at an endpoint cannot be verified, so it is treated as a different cluster."""
 
 
-class Touched(SourceError):
+class UnexpectedWrite(SourceError):
     """A transaction's guard failed, because another client modified the cluster or it is a different cluster."""

@@ -26,7 +26,7 @@ from pyetcd.pb import rpc_pb2 as rpc
 
 from .check import PASSING, READS
 from .client import TXN, ClusterClient
-from .errors import SourceError, SourceLost, Unproven, WrongCluster
+from .errors import SourceError, SourceLost, UnverifiedCluster, WrongCluster
 from .foreign_writes import ForeignWrites
 from .known_changes import KEPT, KnownChanges, LastChanges, has_change, last_changed
 
@@ -162,7 +162,7 @@ class ClusterIdentity:
         try:
             try:
                 self._take_first()
-            except Unproven:  # the cluster was empty a moment ago and now has a key
+            except UnverifiedCluster:  # the cluster was empty a moment ago and now has a key
                 self._take_first()
         except WrongCluster:
             self.forget()
@@ -184,7 +184,7 @@ class ClusterIdentity:
     def _check_endpoint(self, endpoint: str, strict: bool) -> None:
         try:
             self.prove(endpoint)
-        except Unproven:
+        except UnverifiedCluster:
             if strict:
                 raise
         except (grpc.RpcError, SourceLost):
@@ -225,7 +225,7 @@ class ClusterIdentity:
         if shares is False:
             raise self._wrong_cluster(endpoint, there, "its history is another one")
         if not (recognised or shares):
-            raise Unproven(f"nothing proves that {endpoint} is the cluster of {self.work}. {self.advice()}")
+            raise UnverifiedCluster(f"nothing proves that {endpoint} is the cluster of {self.work}. {self.advice()}")
         self.remember(cluster)
         with suppress(OSError):  # the previously saved record also identifies this cluster
             self.journal.note(**self.record())

@@ -10,7 +10,7 @@ from __future__ import annotations
 import threading
 from collections.abc import Callable
 
-from .troubles import Troubles
+from .troubles import ErrorTracker
 
 AGAIN_SECONDS = 0.3
 
@@ -31,7 +31,7 @@ class Supervised:
         self,
         name: str,
         step: Callable[[], object],
-        troubles: Troubles,
+        troubles: ErrorTracker,
         *,
         every: float = 0.0,
         on_failure: Callable[[Exception], float] = wait_a_little,
@@ -89,7 +89,7 @@ class Supervised:
             return AGAIN_SECONDS
 
 
-def until_done(name: str, action: Callable[[], object], troubles: Troubles) -> bool:
+def until_done(name: str, action: Callable[[], object], troubles: ErrorTracker) -> bool:
     """Run ``action`` now, and keep retrying on a thread if it fails. Return whether the first attempt succeeded."""
 
     def step() -> None:

@@ -31,7 +31,7 @@ class Log(Protocol):
     def error(self, text: str, /, **fields: Any) -> object: ...
 
 
-class Troubles:
+class ErrorTracker:
     """Tracks the most recent errors and the components that are currently stalled.
 
     ``count`` is the number of errors since the process started. ``work`` is the prefix of each log line.

@@ -8,7 +8,7 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
-from pyetcd.golang.yaml import Word, YamlSyntax, parse_as_written
+from pyetcd.golang.yaml import PlainScalar, YamlSyntax, parse_as_written
 
 # JSON syntax, so 0123 and 12:30 are strings.
 NUMBER = re.compile(r"-?(?:0|[1-9][0-9]*)(?:\.[0-9]+)?(?:[eE][-+]?[0-9]+)?")
@@ -52,6 +52,6 @@ def _json(value: object) -> str:
         return "[" + ", ".join(map(_json, value)) + "]"
     if isinstance(value, bytes):
         raise ValueError("binary data can be a value, and not a part of one")
-    if isinstance(value, Word):
+    if isinstance(value, PlainScalar):
         return WORDS.get(value) or (str(value) if NUMBER.fullmatch(value) else json.dumps(value))
     return json.dumps(value)

@@ -14,7 +14,7 @@ from pyetcd import errors
 from pyetcd.api.rpc.errors import status
 from pyetcd.local_port import LocalPort
 from pyetcd.testing.etcd import Etcd
-from pyetcd.testing.faults.faults import Lasting
+from pyetcd.testing.faults.faults import ActiveFault
 
 FAULT = "/faults/"
 BODY_BYTES = 1 << 20
@@ -45,7 +45,7 @@ class Control:
 
     def __init__(self, make: Callable[[], Etcd]) -> None:
         self._make = make
-        self._lasting: dict[str, Lasting] = {}
+        self._lasting: dict[str, ActiveFault] = {}
         self.etcd = make().start()
 
     def state(self) -> dict[str, object]:
@@ -62,7 +62,7 @@ class Control:
         given = signature(work).bind(**{name: FROM_TEXT.get(name, str)(text) for name, text in arguments.items()})
         self.end(path)
         done = work(*given.args, **given.kwargs)
-        if isinstance(done, Lasting):
+        if isinstance(done, ActiveFault):
             self._lasting[path] = done
 
     def end(self, path: str) -> None:

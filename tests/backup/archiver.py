@@ -13,7 +13,7 @@ from urllib.request import urlopen
 from pyetcd.backup.archive import Archive
 from pyetcd.backup.contents import as_dict
 from pyetcd.backup.storage.folder import Folder
-from pyetcd.backup.storage.place import Place
+from pyetcd.backup.storage.place import ArchiveLocation
 
 from pyetcd.launch.etcd_process import PYETCD
 from pyetcd.launch.ports import free_port
@@ -60,7 +60,7 @@ class Archiver(Program):
         super().__init__(PYETCD, archive.with_name(f"{archive.name}-log"), flags)
         self.source = source
         self.archive = archive
-        self.place = Place(place or str(archive), key)
+        self.place = ArchiveLocation(place or str(archive), key)
         self.words = [self.place.name, *key_flags(self.folder, key)]
         self.spool = self.folder / "spool"
         self.metrics_port = free_port()

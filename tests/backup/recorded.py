@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from pyetcd.backup.dating import Mark
+from pyetcd.backup.dating import RevisionTimestamp
 from pyetcd.backup.names import Base
 from pyetcd.backup.recording.draft import Draft
 from pyetcd.backup.recording.writing import Writer
@@ -92,7 +92,7 @@ class Recording:
             self.storage = unlocked(Folder(folder), key, Folder(folder.parent))
         self.writer = Writer(self.storage, lambda _: None)
         self.compacted = 0
-        self.draft = Draft(1, source.revision, Mark(source.now, source.revision))
+        self.draft = Draft(1, source.revision, RevisionTimestamp(source.now, source.revision))
         self.draft.leases({}, (), are_all=True)
         self.base()
 
@@ -111,7 +111,7 @@ class Recording:
 
     def ask(self) -> None:
         """Ask where the source is."""
-        self.draft.mark(Mark(self.source.now, self.source.revision))
+        self.draft.mark(RevisionTimestamp(self.source.now, self.source.revision))
 
     def write(self, *, ends: bool = False) -> None:
         """Have what has come on the disk."""

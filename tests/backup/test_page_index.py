@@ -6,7 +6,7 @@ import tempfile
 from pathlib import Path
 
 from hypothesis import given, settings
-from pyetcd.backup.dating import Mark
+from pyetcd.backup.dating import RevisionTimestamp
 from pyetcd.backup.names import Base
 from pyetcd.backup.page.index import Index
 from pyetcd.backup.page.listing import COUNTED, PAGE, Question, entries, only_folder
@@ -18,14 +18,14 @@ from pyetcd.backup.storage.storage import Storage
 
 from pyetcd.cli.backup.run import PlainLog
 from pyetcd.server.datadir.past_state import key_at, key_rows
-from pyetcd.source.troubles import Troubles
+from pyetcd.source.troubles import ErrorTracker
 from tests.backup.recorded import Recording, Source, State
 from tests.backup.test_any_history import STEPS, replay
 from tests.examples import examples
 
 
 def read(storage: Storage) -> Reading:
-    reading = Reading(storage, Index(), key_rows, Troubles(PlainLog()))
+    reading = Reading(storage, Index(), key_rows, ErrorTracker(PlainLog()))
     reading.read()
     return reading
 
@@ -92,7 +92,7 @@ def test_index_shows_both_timelines_after_source_is_restored_from_older_backup(t
     restored.write([(b"changed", b"NEW")])  # the same revision and size as in the other history
     restored.snapshot(recording.storage.incoming("base"), 0)
     recording.storage.take(recording.storage.incoming("base"), Base(2, 3, 0, 2, restored.now).name)
-    recording.source, recording.draft = restored, Draft(2, 3, Mark(restored.now, 3))
+    recording.source, recording.draft = restored, Draft(2, 3, RevisionTimestamp(restored.now, 3))
     restored.now += 1000
     restored.write([(b"later", b"1")])
     recording.hear()

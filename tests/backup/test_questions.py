@@ -5,22 +5,23 @@ from __future__ import annotations
 from unittest.mock import Mock
 
 import pytest
-from pyetcd.backup.dating import Mark
+from pyetcd.backup.dating import RevisionTimestamp
 from pyetcd.backup.recording.draft import Draft
-from pyetcd.backup.recording.questions import Questions
+from pyetcd.backup.recording.questions import SourcePoller
 
 from pyetcd.pb import rpc_pb2 as rpc
 
 
 @pytest.mark.parametrize(
-    ("answered", "revision", "safe"), [(1100, 9, Mark(1000, 9)), (9000, 9, Mark(0, 5)), (9000, 5, Mark(1000, 5))]
+    ("answered", "revision", "safe"),
+    [(1100, 9, RevisionTimestamp(1000, 9)), (9000, 9, RevisionTimestamp(0, 5)), (9000, 5, RevisionTimestamp(1000, 5))],
 )
 def test_slow_response_advances_safe_until_only_if_revision_is_unchanged(
-    answered: int, revision: int, safe: Mark
+    answered: int, revision: int, safe: RevisionTimestamp
 ) -> None:
-    source, draft = Mock(), Draft(1, 5, Mark(0, 5))
+    source, draft = Mock(), Draft(1, 5, RevisionTimestamp(0, 5))
     source.range.return_value = rpc.RangeResponse(header=rpc.ResponseHeader(revision=revision))
     source.call.return_value, source.many.return_value = rpc.LeaseLeasesResponse(), []
-    Questions(source, draft, iter((1000, answered)).__next__, 0).ask()
+    SourcePoller(source, draft, iter((1000, answered)).__next__, 0).ask()
     draft.add(answered, revision, b"")
     assert draft.safe_until == safe

@@ -17,7 +17,7 @@ from pyetcd.cli.backup.check.archive import hash_of
 from pyetcd.cli.backup.moment import state_of
 from pyetcd.cli.backup.run import PlainLog
 from pyetcd.pb.backup_pb2 import SourceHash
-from pyetcd.source.troubles import Troubles
+from pyetcd.source.troubles import ErrorTracker
 from pyetcd.state.lease.lease import from_record
 from tests.backup.recorded import NOON, Recording, Source
 from tests.backup.test_any_history import restored
@@ -64,7 +64,7 @@ def test_retention_cleanup_is_skipped_within_the_slack_period(recording: Recordi
 
 
 def test_forward_clock_jump_causes_no_early_deletion(recording: Recording, monkeypatch: pytest.MonkeyPatch) -> None:
-    storage, troubles = recording.storage, Troubles(PlainLog())
+    storage, troubles = recording.storage, ErrorTracker(PlainLog())
     work = upkeep.upkeep(storage, 60 * SECOND, BaseMaker(str(storage)), lambda: None, troubles)
     monkeypatch.setattr(upkeep, "join_small", lambda storage: None)
 

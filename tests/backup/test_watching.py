@@ -9,15 +9,15 @@ from typing import Any
 
 import grpc
 import pytest
-from pyetcd.backup.dating import Mark
+from pyetcd.backup.dating import RevisionTimestamp
 from pyetcd.backup.recording.draft import Draft
-from pyetcd.backup.recording.watching import Overtaken, Watching
+from pyetcd.backup.recording.watching import WatchCompacted, Watching
 
 from pyetcd.dial.answers import CallEnded
 from pyetcd.launch.etcd_process import EtcdProcess
 from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.pb.kv_pb2 import Event, KeyValue
-from pyetcd.source.troubles import Troubles
+from pyetcd.source.troubles import ErrorTracker
 from tests.backup.archiver import Archiver, contents
 from tests.backup.load import delete, put
 from tests.migrate.workload import KV, Client
@@ -87,8 +87,8 @@ def watch() -> Iterator[Callable[[Source], Watching]]:
     watching: list[Watching] = []
 
     def begin(source: Source) -> Watching:
-        draft = Draft(1, 1, Mark(0, 1))
-        watching.append(Watching(source, CLUSTER, draft, lambda: 0, Troubles(Silence())))  # type: ignore[arg-type]
+        draft = Draft(1, 1, RevisionTimestamp(0, 1))
+        watching.append(Watching(source, CLUSTER, draft, lambda: 0, ErrorTracker(Silence())))  # type: ignore[arg-type]
         return watching[-1]
 
     yield begin
@@ -113,7 +113,7 @@ def test_revisions_read_after_a_compaction_are_not_treated_as_complete(watch: Ca
     behind = Call(answer(event(2)), answer(event(3), event(4)))
     watching = watch(Source(3, behind, Call(answer(compacted=3))))
     wait_for(lambda: watching.ending)
-    assert isinstance(watching.ending, Overtaken) and watching.draft.last == 2
+    assert isinstance(watching.ending, WatchCompacted) and watching.draft.last == 2
 
 
 def test_revisions_read_late_are_accepted_if_nothing_was_compacted(watch: Callable[[Source], Watching]) -> None:

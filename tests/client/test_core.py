@@ -15,7 +15,7 @@ from pyetcd.client.core.failures import KNOWN, Unanswered
 from pyetcd.client.core.logins import Login
 from pyetcd.client.core.methods import GRANT, PUT
 from pyetcd.client.core.names import Names, after_all
-from pyetcd.client.core.session import Session, Space
+from pyetcd.client.core.session import Namespace, Session
 from pyetcd.client.core.store import Store
 from pyetcd.client.core.transport import DEADLINE_EXCEEDED, UNAVAILABLE, CallFailed, NotSent, Stream, Target, Task
 from pyetcd.client.sync.running import run
@@ -55,7 +55,7 @@ class Scripted(Alone):
 
 def store(answer: Answer, *endpoints: str, login: Login | None = None) -> tuple[Store, Scripted]:
     transport = Scripted(answer)
-    return Store(Space(Session(transport, endpoints or ("a",), login, 5.0), Names(""))), transport
+    return Store(Namespace(Session(transport, endpoints or ("a",), login, 5.0), Names(""))), transport
 
 
 def failing(*failures: CallFailed) -> Answer:
@@ -145,7 +145,7 @@ def test_read_is_retried_until_its_timeout() -> None:
 def test_request_without_timeout_is_retried_indefinitely() -> None:
     refused = [NotSent(UNAVAILABLE, "refused")] * 5000
     _, transport = store(failing(*refused))
-    space = Space(Session(transport, ["a"], None, seconds(None, "timeout")), Names(""))
+    space = Namespace(Session(transport, ["a"], None, seconds(None, "timeout")), Names(""))
     run(Store(space).put("x", "1"))
     assert transport.clock > 400
 

@@ -10,13 +10,13 @@ from random import Random
 import pytest
 
 from pyetcd.client.core.candidates import Candidate
-from pyetcd.client.core.copies import Copy, ignore
+from pyetcd.client.core.copies import PrefixCache, ignore
 from pyetcd.client.core.grants import Grant
 from pyetcd.client.core.methods import Message
 from pyetcd.client.core.names import Names
 from pyetcd.client.core.observing import Observing
 from pyetcd.client.core.registrations import Instance, Registered
-from pyetcd.client.core.session import Session, Space
+from pyetcd.client.core.session import Namespace, Session
 from pyetcd.client.core.transport import UNAVAILABLE, CallFailed, Stream, Target, Task
 from pyetcd.client.sync.running import run
 from pyetcd.pb import kv_pb2 as kv
@@ -67,8 +67,8 @@ class Member(Alone):
     def now(self) -> float:
         return self.clock
 
-    def space(self) -> Space:
-        return Space(Session(self, ["a"], None, 5.0), Names(""))
+    def space(self) -> Namespace:
+        return Namespace(Session(self, ["a"], None, 5.0), Names(""))
 
 
 class Gap:
@@ -194,7 +194,7 @@ def test_mapping_closed_during_reload_does_not_watch_again() -> None:
         run(copy.close())
 
     member = Member()
-    copy = Copy(member.space(), "app/", bytes.decode, ignore, lambda: None)
+    copy = PrefixCache(member.space(), "app/", bytes.decode, ignore, lambda: None)
     run(copy.open())
     copy.follow()
     member.before = close

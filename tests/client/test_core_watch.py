@@ -9,7 +9,7 @@ import pytest
 from pyetcd import errors
 from pyetcd.client.core.logins import Login
 from pyetcd.client.core.names import Names, Range
-from pyetcd.client.core.session import Session, Space
+from pyetcd.client.core.session import Namespace, Session
 from pyetcd.client.core.transport import UNAVAILABLE, CallFailed, Target, Task
 from pyetcd.client.core.watching import Watching
 from pyetcd.client.sync.running import run
@@ -59,7 +59,7 @@ class Answers:
 
 
 def watching(streams: Streams, after: int | None = None) -> Watching:
-    space = Space(Session(streams, ["a"], Login("u", "p"), 5.0), Names("in/"))
+    space = Namespace(Session(streams, ["a"], Login("u", "p"), 5.0), Names("in/"))
     return Watching(space, Range(b"in/", b"in0"), after=after)
 
 

@@ -17,7 +17,7 @@ from typing import NamedTuple
 from pyetcd.conformance.hunt.plan import Plan
 from pyetcd.conformance.hunt.round import Round
 from pyetcd.conformance.hunt.site.places import Site
-from pyetcd.conformance.hunt.stage import Stage
+from pyetcd.conformance.hunt.stage import RoundExecutor
 
 from tests.namespaces import enter
 from tests.peers import FOLDER
@@ -72,7 +72,7 @@ BUGS = {  # by release and number of members
 def hunt(site: Site, plan: Plan, bugs: list[Bug], end: float) -> list[Bug]:
     """Return the bugs that were not found in time."""
     began = time.monotonic()
-    with closing(Stage(site)) as stage:
+    with closing(RoundExecutor(site)) as stage:
         rounds = stage.fit(plan)[0].rounds()
         while bugs and time.monotonic() < end:
             played = stage.play(next(rounds))

@@ -7,7 +7,7 @@ from dataclasses import replace
 from hypothesis import given
 from hypothesis import strategies as st
 from pyetcd.conformance.stress.by_log import violation
-from pyetcd.conformance.stress.history import NEVER, Operation, Seen
+from pyetcd.conformance.stress.history import NEVER, ObservedEvent, Operation
 from pyetcd.conformance.stress.watching import Log
 
 from tests.conformance.linear import State, check, step
@@ -21,7 +21,7 @@ def log_of(history: list[Operation]) -> Log:
         before, (state, _) = state, step(state, operation)
         if state is not before:
             key, now = operation.key, state.get(operation.key)
-            log[state.revision] = (Seen(state.revision, key, now is None, now, before.get(key)),)
+            log[state.revision] = (ObservedEvent(state.revision, key, now is None, now, before.get(key)),)
     return log
 
 

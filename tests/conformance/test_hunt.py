@@ -13,7 +13,7 @@ import pytest
 from pyetcd.conformance.cli import main
 from pyetcd.conformance.hunt.site.disk import PoweredDisk
 from pyetcd.conformance.hunt.site.namespaces import MARK, has_own
-from pyetcd.conformance.hunt.site.system import SystemRefuses
+from pyetcd.conformance.hunt.site.system import UnsupportedHost
 
 from tests.conformance.test_kubernetes import with_own_flags
 from tests.peers import need
@@ -29,7 +29,7 @@ def power_cuts(tmp_path: Path) -> None:
         pytest.skip("mounting a disk needs root")
     try:
         PoweredDisk(tmp_path / "tried").close()
-    except SystemRefuses as problem:
+    except UnsupportedHost as problem:
         pytest.skip(str(problem))
 
 

@@ -12,7 +12,7 @@ from pathlib import Path
 import pytest
 from pyetcd.conformance.hunt.site.namespaces import enter, possible
 from pyetcd.conformance.hunt.site.stall import check_stalls, stalled_syncs
-from pyetcd.conformance.hunt.site.system import SystemRefuses
+from pyetcd.conformance.hunt.site.system import UnsupportedHost
 
 from tests.peers import ROOT
 
@@ -28,7 +28,7 @@ with open(sys.argv[1], "wb") as file:
 
 
 def test_stall_is_refused_outside_the_hunts_namespaces() -> None:
-    with pytest.raises(SystemRefuses, match="namespaces are not available"):
+    with pytest.raises(UnsupportedHost, match="namespaces are not available"):
         check_stalls()
     with pytest.raises(AssertionError, match="own PID namespace"), stalled_syncs(0):
         pass

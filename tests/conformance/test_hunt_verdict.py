@@ -15,8 +15,8 @@ import pytest
 from pyetcd.conformance.hunt.faults.table import FAULTS
 from pyetcd.conformance.hunt.guarantees import MEANINGS, Broken
 from pyetcd.conformance.hunt.hunter import Hunter
-from pyetcd.conformance.hunt.known import Known
-from pyetcd.conformance.hunt.outages import Blow
+from pyetcd.conformance.hunt.known import KnownViolations
+from pyetcd.conformance.hunt.outages import InjectedFault
 from pyetcd.conformance.hunt.plan import Plan
 from pyetcd.conformance.hunt.reports import as_html, as_json, as_json_summary, as_junit
 from pyetcd.conformance.hunt.round import Round
@@ -24,7 +24,7 @@ from pyetcd.conformance.hunt.shortest import shortest
 from pyetcd.conformance.hunt.site import cluster
 from pyetcd.conformance.hunt.site.cluster import Cluster
 from pyetcd.conformance.hunt.site.last_words import last_words
-from pyetcd.conformance.hunt.stage import Stage
+from pyetcd.conformance.hunt.stage import RoundExecutor
 from pyetcd.conformance.hunt.verdict import Verdict
 from pyetcd.conformance.probe import CannotJudge
 
@@ -35,7 +35,7 @@ PLAN = Plan(("my etcd",), 3, ("kill", "mute", "pause"), load="always")
 SMALL = Plan(("etcd",), 1, ("kill",), "never", clients=2, keys=2)
 
 
-class Scripted(Stage):
+class Scripted(RoundExecutor):
     """A stage without servers, which is interrupted after 30 rounds."""
 
     def __init__(self, breaks: Callable[[Plan], bool]) -> None:
@@ -46,7 +46,7 @@ class Scripted(Stage):
         if self._rounds > 30:
             raise KeyboardInterrupt
         played = Round(plan, Cluster([], []), self._rounds)
-        played.blows = [Blow(fault, False, False, 0.0) for fault in plan.faults]
+        played.blows = [InjectedFault(fault, False, False, 0.0) for fault in plan.faults]
         played.broken = [Broken("durable", "revision 7 is <gone>\0")] * self._breaks(plan)
         return played
 
@@ -54,7 +54,7 @@ class Scripted(Stage):
 def hunted(plan: Plan, breaks: Callable[[Plan], bool], known: str = "") -> Verdict:
     verdict = Verdict("etcd")
     with pytest.raises(KeyboardInterrupt):
-        Hunter(Scripted(breaks), verdict, Known(known), again=10).hunt(plan, float("inf"))
+        Hunter(Scripted(breaks), verdict, KnownViolations(known), again=10).hunt(plan, float("inf"))
     return verdict
 
 
@@ -108,7 +108,7 @@ def test_known_violation_is_reported_but_does_not_fail(tmp_path: Path) -> None:
 
 def test_summary_and_reports_name_the_faults_that_were_not_tried() -> None:
     verdict = Verdict("etcd", left_out={"power_cut": "root is required"})
-    Hunter(Scripted(lambda plan: False), verdict, Known(""), again=0).hunt(PLAN, seconds=0)
+    Hunter(Scripted(lambda plan: False), verdict, KnownViolations(""), again=0).hunt(PLAN, seconds=0)
     assert verdict.summary() == "no violations in 1 round; no time to try 2 faults: kill, pause"
     summary = json.loads(as_json_summary(verdict))
     assert (summary["faults_injected"], summary["faults_not_tried"]) == ({"mute": 1}, ["kill", "pause"])
@@ -131,7 +131,7 @@ def test_reproduction_command_keeps_strict_leases() -> None:
 @pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16", "cp1252"])
 def test_known_violation_matches_any_fault_or_the_named_fault(tmp_path: Path, encoding: str) -> None:
     (tmp_path / "known").write_text("Bookmarkable  # corrigé\r\n\r\nreliable\tcompact\r\n", encoding)
-    known = Known(str(tmp_path / "known"))
+    known = KnownViolations(str(tmp_path / "known"))
     assert known.has("bookmarkable", "kill") and known.has("reliable", "compact")
     assert not known.has("reliable", "kill") and not known.has("durable", "compact")
 
@@ -142,7 +142,7 @@ def test_known_violation_matches_any_fault_or_the_named_fault(tmp_path: Path, en
 def test_typo_in_known_violations_file_is_reported_with_line_number(tmp_path: Path, line: str, said: str) -> None:
     (tmp_path / "known").write_text(f"# accepted\n{line}\n")
     with pytest.raises(CannotJudge, match=f"known:2: {line}: {said}"):
-        Known(str(tmp_path / "known"))
+        KnownViolations(str(tmp_path / "known"))
 
 
 def test_guide_names_every_fault_and_guarantee() -> None:

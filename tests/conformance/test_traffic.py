@@ -6,7 +6,7 @@ import threading
 from collections.abc import Callable, Iterable, Iterator
 
 import pytest
-from pyetcd.conformance.stress.history import Seen, Watched, WatchReport
+from pyetcd.conformance.stress.history import ObservedEvent, Watched, WatchReport
 from pyetcd.conformance.stress.traffic import Load, Members, Watcher, read_log
 from pyetcd.conformance.stress.watching import judge
 
@@ -74,7 +74,7 @@ def test_events_after_premature_progress_count_as_late_not_lost(monkeypatch: pyt
 
 
 def test_unacknowledged_write_after_end_marker_is_not_a_violation() -> None:
-    late = Seen(MARK + 1, LOAD.prefix + b"1", True, None, None)
+    late = ObservedEvent(MARK + 1, LOAD.prefix + b"1", True, None, None)
     watched = Watched("everything", LOAD.prefix, LOAD.end, 5, False, reports=[WatchReport(MARK + 1, (late,))])
     assert judge(watched, {}, MARK) == {}
     assert list(judge(watched, {}, MARK + 1)) == ["reliable"]

@@ -6,17 +6,17 @@ from collections.abc import Callable
 from dataclasses import replace
 
 import pytest
-from pyetcd.conformance.stress.history import Pair, Seen, Watched, WatchReport
+from pyetcd.conformance.stress.history import ObservedEvent, Pair, Watched, WatchReport
 from pyetcd.conformance.stress.watching import GUARANTEES, Log, judge, replay
 
 A1, A2, A4 = Pair(b"1", 2, 2, 1), Pair(b"2", 2, 3, 2), Pair(b"4", 5, 5, 1)
 B3 = Pair(b"x", 3, 3, 1)
 LOG: Log = {
-    2: (Seen(2, b"a", False, A1, None),),
-    3: (Seen(3, b"a", False, A2, A1), Seen(3, b"b", False, B3, None)),
-    4: (Seen(4, b"a", True, None, A2),),
-    5: (Seen(5, b"a", False, A4, None),),
-    6: (Seen(6, b"z", False, Pair(b"", 6, 6, 1), None),),
+    2: (ObservedEvent(2, b"a", False, A1, None),),
+    3: (ObservedEvent(3, b"a", False, A2, A1), ObservedEvent(3, b"b", False, B3, None)),
+    4: (ObservedEvent(4, b"a", True, None, A2),),
+    5: (ObservedEvent(5, b"a", False, A4, None),),
+    6: (ObservedEvent(6, b"z", False, Pair(b"", 6, 6, 1), None),),
 }
 
 
@@ -74,7 +74,7 @@ def test_gap_after_resume_violates_resumable() -> None:
 
 def test_create_event_for_existing_key_violates_is_create() -> None:
     """The log shows that the key existed, but its create revision says that it is new."""
-    false = {**LOG, 3: (Seen(3, b"a", False, replace(A2, create=3), A1), LOG[3][1])}
+    false = {**LOG, 3: (ObservedEvent(3, b"a", False, replace(A2, create=3), A1), LOG[3][1])}
     assert "is_create" in judge(watcher([WatchReport(3, false[3])], start=3), false, 3)
 
 
@@ -84,5 +84,5 @@ def test_every_watch_guarantee_is_tested() -> None:
 
 def test_replay_detects_inconsistent_event_log() -> None:
     assert replay(LOG, {}) == ""
-    assert "instead of" in replay({**LOG, 2: (Seen(2, b"a", False, replace(A1, version=2), None),)}, {})
-    assert "the pair before" in replay({**LOG, 5: (Seen(5, b"a", False, A4, A2),)}, {})
+    assert "instead of" in replay({**LOG, 2: (ObservedEvent(2, b"a", False, replace(A1, version=2), None),)}, {})
+    assert "the pair before" in replay({**LOG, 5: (ObservedEvent(5, b"a", False, A4, A2),)}, {})

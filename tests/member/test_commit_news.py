@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from pyetcd.consensus.raft.records import Entry
-from pyetcd.member.commit_news import WAIT, CommitNews
+from pyetcd.member.commit_news import WAIT, CommitBroadcaster
 from pyetcd.member.proposal import Proposal
 from tests.member.stepped import SteppedLoop
 
@@ -17,7 +17,7 @@ class World:
         self.loop = SteppedLoop()
         self.told: list[float] = []
         self.told_first = 0
-        self.news = CommitNews(self.loop, self.tell_first, lambda: self.told.append(self.loop.time))
+        self.news = CommitBroadcaster(self.loop, self.tell_first, lambda: self.told.append(self.loop.time))
 
     def tell_first(self) -> None:
         self.told_first += 1

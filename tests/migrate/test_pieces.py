@@ -14,7 +14,7 @@ from pyetcd.migrate.journal import Journal
 from pyetcd.migrate.plan import make_plan
 from pyetcd.migrate.reverse.client_writes import MAX_OPS, as_operations, joined, parts
 from pyetcd.migrate.states import FOLLOWS, State
-from pyetcd.migrate.switch.terms import Terms
+from pyetcd.migrate.switch.terms import CutoverOptions
 
 from pyetcd.cli.migrate import main
 from pyetcd.pb import kv_pb2 as kv
@@ -135,8 +135,8 @@ def test_status_reports_corrupt_state_file_in_one_line(
 )
 def test_invalid_cutover_options_are_rejected(given: dict[str, object], told: str) -> None:
     with pytest.raises(MigrateError, match=told):
-        Terms.from_json(given)
-    assert Terms.from_json({"max_pause": 3}) == Terms(max_pause=3.0)
+        CutoverOptions.from_json(given)
+    assert CutoverOptions.from_json({"max_pause": 3}) == CutoverOptions(max_pause=3.0)
 
 
 @given(st.lists(st.tuples(keys, st.booleans()), min_size=1, max_size=8))

@@ -13,7 +13,7 @@ from pyetcd.migrate.control_socket import NotRunning, ask
 from pyetcd.migrate.states import State
 from pyetcd.migrate.switch.health import problems_of
 from pyetcd.migrate.switch.preconditions import Condition, before_cutover, may_pass
-from pyetcd.migrate.switch.terms import Terms
+from pyetcd.migrate.switch.terms import CutoverOptions
 
 from pyetcd.pb import rpc_pb2 as rpc
 from tests.migrate.cluster_contents import ALARM
@@ -138,4 +138,4 @@ def test_migration_lock_seen_in_mirror_is_a_temporary_blocker() -> None:
     follower = SimpleNamespace(lag=SimpleNamespace(revisions=0, seconds=0.0))
     replication: Any = SimpleNamespace(follower=follower, health=health, troubles=SimpleNamespace(standing=list))
     verification: Any = SimpleNamespace(last=lambda: {"passed": True, "finished": time.time()})
-    assert may_pass(before_cutover(State.FOLLOWING, replication, verification, Terms()))
+    assert may_pass(before_cutover(State.FOLLOWING, replication, verification, CutoverOptions()))

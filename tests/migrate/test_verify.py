@@ -20,7 +20,7 @@ from pyetcd.operations.logs.logger import Logger, LogOutput
 from pyetcd.pb import kv_pb2 as kv
 from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.pb.varint import without_header
-from pyetcd.source.troubles import Troubles
+from pyetcd.source.troubles import ErrorTracker
 from tests.migrate.migration_process import Mirror, official, verb
 from tests.migrate.workload import Client, Writer, until
 from tests.peers import need
@@ -65,7 +65,7 @@ def test_a_header_of_any_size_is_left_out(rest: bytes, name: bytes) -> None:
     "text", ['{"passed": tr', '["passed"]', '{"passed": true}', '{"progress": {"speed": 1}}', "{}"]
 )
 def test_corrupt_result_file_counts_as_no_verification(tmp_path: Path, text: str) -> None:
-    journal, troubles = Journal(tmp_path), Troubles(Logger(LogOutput([])))
+    journal, troubles = Journal(tmp_path), ErrorTracker(Logger(LogOutput([])))
     write_whole(journal.folder / "verify.json", text)
     leases = cast(Leases, SimpleNamespace(source=None, member=None))
     verification = Verification(journal, leases, cast(Users, None), troubles)

@@ -10,7 +10,7 @@ import pytest
 
 from pyetcd.operations.logs.logger import Logger, LogOutput
 from pyetcd.source.supervised import Supervised, until_done
-from pyetcd.source.troubles import Troubles
+from pyetcd.source.troubles import ErrorTracker
 from tests.migrate.workload import until
 
 
@@ -30,12 +30,12 @@ def lines() -> Lines:
 
 
 @pytest.fixture
-def troubles(lines: Lines) -> Troubles:
-    return Troubles(Logger(LogOutput([], sinks=[lines])))
+def troubles(lines: Lines) -> ErrorTracker:
+    return ErrorTracker(Logger(LogOutput([], sinks=[lines])))
 
 
 @pytest.mark.parametrize("problem", [OSError(errno.ENOSPC, "full"), ValueError("nobody foresaw this"), KeyError()])
-def test_failed_step_is_reported_and_retried(troubles: Troubles, lines: Lines, problem: Exception) -> None:
+def test_failed_step_is_reported_and_retried(troubles: ErrorTracker, lines: Lines, problem: Exception) -> None:
     problems = [problem] * 3
     met: list[Exception] = []
     steps: list[int] = []
@@ -62,7 +62,7 @@ def test_failed_step_is_reported_and_retried(troubles: Troubles, lines: Lines, p
     assert [line["msg"] for line in lines.all] == ["mirror: stands still: work", "mirror: goes on: work"]
 
 
-def test_error_in_failure_handler_does_not_stop_retries(troubles: Troubles) -> None:
+def test_error_in_failure_handler_does_not_stop_retries(troubles: ErrorTracker) -> None:
     tries: list[int] = []
 
     def step() -> None:
@@ -79,7 +79,7 @@ def test_error_in_failure_handler_does_not_stop_retries(troubles: Troubles) -> N
     assert len(tries) == 3 and troubles.standing() == []
 
 
-def test_until_done_retries_until_action_succeeds_once(troubles: Troubles) -> None:
+def test_until_done_retries_until_action_succeeds_once(troubles: ErrorTracker) -> None:
     full = [True]
     done: list[int] = []
 
@@ -97,7 +97,7 @@ def test_until_done_retries_until_action_succeeds_once(troubles: Troubles) -> No
 
 
 def test_alternating_errors_are_deduplicated_and_counted() -> None:
-    troubles = Troubles(Logger(LogOutput([])))
+    troubles = ErrorTracker(Logger(LogOutput([])))
     for n in range(50):
         troubles.record("no answer", f"endpoint {n % 2}")
     troubles.record("once", "only")

@@ -7,7 +7,7 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 
 from pyetcd.source.supervised import Supervised
-from pyetcd.source.troubles import Troubles
+from pyetcd.source.troubles import ErrorTracker
 
 from ...errors import ArchiveInUse
 from ..spool import Spool
@@ -24,7 +24,7 @@ class Uploading:
     ``give_up`` is called if the lock is lost.
     """
 
-    def __init__(self, spool: Spool, lock: BucketLock, troubles: Troubles, give_up: Callable[[], object]) -> None:
+    def __init__(self, spool: Spool, lock: BucketLock, troubles: ErrorTracker, give_up: Callable[[], object]) -> None:
         self._spool = spool
         self._lock = lock
         self._give_up = give_up

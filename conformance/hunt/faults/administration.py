@@ -12,16 +12,16 @@ from pyetcd.pb import rpc_pb2 as rpc
 from ..agreement import check_revisions
 from ..site.node import Node
 from .snapshots import outrun
-from .victim import Victim
+from .victim import FaultTarget
 
 PASSWORD, KEY = "hunt", b"guarded"
 
 
-def move_leader(victim: Victim) -> None:
+def move_leader(victim: FaultTarget) -> None:
     victim.cluster.leader().hand_over(victim.node)
 
 
-def replace(victim: Victim) -> None:
+def replace(victim: FaultTarget) -> None:
     """Kill a member and delete its data, remove it from the cluster, and add a new member in its place."""
     node = victim.node
     victim.cluster.settle()
@@ -35,7 +35,7 @@ def replace(victim: Victim) -> None:
     victim.start(node)
 
 
-def authentication_while_behind(victim: Victim) -> None:
+def authentication_while_behind(victim: FaultTarget) -> None:
     """Make a member learn about authentication and a user from a snapshot. It must then apply that user's writes."""
     with victim.crowd.silent():
         user = f"writer-{check_revisions(victim.cluster)}"
@@ -46,7 +46,7 @@ def authentication_while_behind(victim: Victim) -> None:
         check_revisions(victim.cluster)
 
 
-def _enable_while_away(victim: Victim, user: str) -> None:
+def _enable_while_away(victim: FaultTarget, user: str) -> None:
     victim.node.kill()
     victim.cluster.leader(besides=victim.node)
     _add_user(victim, "root")
@@ -57,7 +57,7 @@ def _enable_while_away(victim: Victim, user: str) -> None:
     victim.node.launch()
 
 
-def _add_user(victim: Victim, name: str) -> None:
+def _add_user(victim: FaultTarget, name: str) -> None:
     permission = rpc.AuthRoleGrantPermissionRequest(name=name, perm={"permType": "READWRITE", "key": KEY})
     _order(victim, "Auth/RoleAdd", rpc.AuthRoleAddRequest(name=name))
     _order(victim, "Auth/RoleGrantPermission", permission)
@@ -70,7 +70,7 @@ def _token(node: Node, user: str) -> str:
     return node.call("Auth/Authenticate", request, rpc.AuthenticateResponse, 5).token
 
 
-def _order(victim: Victim, path: str, request: Message, *, user: str = "", done: str = "already exist") -> None:
+def _order(victim: FaultTarget, path: str, request: Message, *, user: str = "", done: str = "already exist") -> None:
     """Retry a request on another member until it succeeds or fails with ``done``, because a response may be lost."""
     node = victim.others[0]
 

@@ -10,22 +10,22 @@ from pyetcd.pb import rpc_pb2
 
 from ..agreement import check_revisions
 from ..full_load import flood
-from .victim import Victim
+from .victim import FaultTarget
 
 BATCH = 1000  # the number of revisions that etcd compacts in one batch
 
 
-def compact(victim: Victim) -> None:
+def compact(victim: FaultTarget) -> None:
     victim.compact(victim.crowd.read_on(), physical=victim.random.random() < 0.5)
 
 
-def kill_in_compaction(victim: Victim) -> None:
+def kill_in_compaction(victim: FaultTarget) -> None:
     victim.compact(victim.crowd.read_on())
     victim.wait(0.0, 0.15)
     victim.crash()
 
 
-def compact_at_a_delete(victim: Victim) -> None:
+def compact_at_a_delete(victim: FaultTarget) -> None:
     """Compact at the revision of a delete, and start a watch at that revision."""
     with victim.crowd.silent():
         victim.crowd.leases.revoke_all(victim.node)
@@ -34,7 +34,7 @@ def compact_at_a_delete(victim: Victim) -> None:
             _watch_from(victim, edge)
 
 
-def kill_behind_a_compacted_delete(victim: Victim) -> None:
+def kill_behind_a_compacted_delete(victim: FaultTarget) -> None:
     """Compact at a delete, kill the member before it records the compaction as finished, and watch from the delete."""
     with victim.crowd.silent():
         victim.crowd.leases.revoke_all(victim.node)
@@ -47,7 +47,7 @@ def kill_behind_a_compacted_delete(victim: Victim) -> None:
             _watch_from(victim, edge)
 
 
-def _fill_a_batch(victim: Victim, but: int) -> None:
+def _fill_a_batch(victim: FaultTarget, but: int) -> None:
     """Write until the stored revisions are ``but`` short of full batches.
 
     After a full batch, etcd sleeps before it finishes the compaction.
@@ -59,7 +59,7 @@ def _fill_a_batch(victim: Victim, but: int) -> None:
     flood(victim.node.channel, range(-(stored + but) % BATCH))
 
 
-def _put_and_delete(victim: Victim) -> int:
+def _put_and_delete(victim: FaultTarget) -> int:
     """Put and delete a key, and read the history up to the delete. Return its revision, or 0 if a request failed."""
     hand, key = victim.crowd.hand, victim.crowd.load.prefix + b"0"
     answered = all(hand.call(kind, key) for kind in ("get", "cas", "delete"))
@@ -67,12 +67,12 @@ def _put_and_delete(victim: Victim) -> int:
     return victim.crowd.read_to(hand.newest_told) if deleted else 0
 
 
-def _watch_from(victim: Victim, edge: int) -> None:
+def _watch_from(victim: FaultTarget, edge: int) -> None:
     victim.crowd.watch(f"from the compacted revision {edge}", victim.node, edge)
     time.sleep(0.3)  # lets the watch be served before the next compaction
 
 
-def compacted_read_in_transaction(victim: Victim) -> None:
+def compacted_read_in_transaction(victim: FaultTarget) -> None:
     """Send one member a transaction that reads a compacted revision and writes. All members must reject it."""
     check_revisions(victim.cluster)
     gone = victim.compact(victim.crowd.read_on(), physical=True) - 1

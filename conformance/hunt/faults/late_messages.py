@@ -14,13 +14,13 @@ from ..guarantees import LINEARIZABLE, Violated
 from ..site.network import Machine
 from ..site.node import Node
 from .links import both_ways, cut
-from .victim import Victim, begin, paused
+from .victim import FaultTarget, begin, paused
 
 ARRIVAL_SECONDS = 0.1
 ASKS_AGAIN_SECONDS = 0.55
 
 
-def pause_with_late_messages(victim: Victim) -> None:
+def pause_with_late_messages(victim: FaultTarget) -> None:
     with victim.crowd.silent(), ExitStack() as links:
         victim.cluster.settle()
         leader = victim.cluster.leader()

@@ -15,7 +15,7 @@ from pyetcd.pb import rpc_pb2
 from ..leases.checker import step_down_seconds
 from ..leases.scripts import SHORT_TTL
 from ..site.node import Node
-from .victim import Victim, begin, paused
+from .victim import FaultTarget, begin, paused
 
 POLL_SECONDS, ARRIVAL_SECONDS = 0.03, 0.1
 STEP_DOWN_TIMEOUTS, EXPIRY_TIMEOUTS = 5, 8
@@ -27,7 +27,7 @@ BULK, BULK_END = b"bulk/", b"bulk0"
 BULK_TRANSACTIONS, BULK_PUTS, BULK_WATCHERS = 16, 125, 60
 
 
-def refuse_leader_connections(victim: Victim) -> None:
+def refuse_leader_connections(victim: FaultTarget) -> None:
     """Make the followers see a closed port at the leader, which keeps running and keeps serving its clients.
 
     A follower may conclude that the leader's process has exited, and start an election early.  The last renewal that
@@ -44,7 +44,7 @@ def refuse_leader_connections(victim: Victim) -> None:
         _poll(lambda: leases.client.read(followers[0], lease) is False, EXPIRY_TIMEOUTS * timeout)
 
 
-def pause_leader(victim: Victim) -> None:
+def pause_leader(victim: FaultTarget) -> None:
     """Pause the leader, revoke a lease at its successor, and have a renewal waiting when the old leader resumes."""
     victim.cluster.settle()
     leader, leases = victim.cluster.leader(), victim.crowd.leases
@@ -57,7 +57,7 @@ def pause_leader(victim: Victim) -> None:
     renewal.join()
 
 
-def slow_first_commit(victim: Victim) -> None:
+def slow_first_commit(victim: FaultTarget) -> None:
     """Elect a leader whose quorum depends on a follower that is far behind on a slow link.
 
     The first entry of the new term takes longer than a request timeout to commit.  Leases must expire afterwards.
@@ -83,7 +83,7 @@ def slow_first_commit(victim: Victim) -> None:
                     node.launch()
 
 
-def _elect_over_slow_links(victim: Victim, behind: Node, candidates: list[Node]) -> None:
+def _elect_over_slow_links(victim: FaultTarget, behind: Node, candidates: list[Node]) -> None:
     with ExitStack() as stack:
         for node in candidates:
             node.machine.slow_down(SLOW_RATE, queue="50ms")  # a long queue would delay heartbeats and cause elections
@@ -99,7 +99,7 @@ def _has_no_leader(node: Node) -> bool:
     return False
 
 
-def busy_leader(victim: Victim) -> None:
+def busy_leader(victim: FaultTarget) -> None:
     """Make the leader apply an entry more slowly than a follower, and use leases through that follower.
 
     The leader has then not yet applied the grants and revokes that the follower acknowledges.

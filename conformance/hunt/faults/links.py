@@ -7,7 +7,7 @@ from contextlib import contextmanager
 
 from ..site.network import Machine
 from ..site.node import Node
-from .victim import Victim
+from .victim import FaultTarget
 
 Links = list[tuple[Node, Node]]
 """Directed links, as (sender, receiver)."""
@@ -28,28 +28,28 @@ def cut(links: Links, how: Callable[[Machine, Machine], None] = Machine.lose) ->
             source.machine.reach(target.machine)
 
 
-def cut_off(victim: Victim) -> None:
+def cut_off(victim: FaultTarget) -> None:
     _cut_for_a_while(victim, both_ways(victim.node, victim.others))
 
 
-def mute(victim: Victim) -> None:
+def mute(victim: FaultTarget) -> None:
     _cut_for_a_while(victim, [(victim.node, other) for other in victim.others])
 
 
-def deafen(victim: Victim) -> None:
+def deafen(victim: FaultTarget) -> None:
     _cut_for_a_while(victim, [(other, victim.node) for other in victim.others])
 
 
-def cut_one_link(victim: Victim) -> None:
+def cut_one_link(victim: FaultTarget) -> None:
     _cut_for_a_while(victim, both_ways(victim.node, [victim.random.choice(victim.others)]))
 
 
-def _cut_for_a_while(victim: Victim, links: Links) -> None:
+def _cut_for_a_while(victim: FaultTarget, links: Links) -> None:
     with cut(links):
         victim.wait(0.5, 8)
 
 
-def slow_down(victim: Victim) -> None:
+def slow_down(victim: FaultTarget) -> None:
     victim.node.machine.slow_down(victim.random.choice(["200kbit", "1mbit"]))
     victim.wait(1, 6)
     victim.node.machine.speed_up()

@@ -17,7 +17,7 @@ from pyetcd.pb import rpc_pb2
 from ...client import abandon
 from ..guarantees import RELIABLE, Violated
 from ..site.node import Node
-from .victim import Victim
+from .victim import FaultTarget
 
 KEY, VALUE = b"for-slow-readers", bytes(4000)
 WATCHERS, UNREAD_PUTS, READS_FOR_A_PUT = 300, 20, 30
@@ -34,7 +34,7 @@ def narrow_channel(node: Node) -> Iterator[grpc.Channel]:
         abandon(channel)
 
 
-def slow_readers(victim: Victim) -> None:
+def slow_readers(victim: FaultTarget) -> None:
     """Check that each slow watcher is either canceled because of the compaction or misses no event."""
     with _crowded_stream(victim.node) as answers:
         written = [victim.node.put(KEY, VALUE) for _ in range(UNREAD_PUTS)]

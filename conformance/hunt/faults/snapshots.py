@@ -10,19 +10,19 @@ from ..full_load import flood
 from ..site.node import Node
 from .links import both_ways, cut
 from .slow_readers import narrow_channel
-from .victim import Victim, begin
+from .victim import FaultTarget, begin
 
 FAR_FUTURE = 1 << 40
 SNAPSHOT_SECONDS = 6.0  # the wait for reconnection and a snapshot, if the member cannot be queried
 
 
-def outrun(victim: Victim) -> None:
+def outrun(victim: FaultTarget) -> None:
     """Write more entries through the other members than their logs keep."""
     leader = victim.cluster.leader(besides=victim.node)
     flood(leader.channel, range(leader.log_entries))
 
 
-def cut_off_until_snapshot(victim: Victim) -> None:
+def cut_off_until_snapshot(victim: FaultTarget) -> None:
     """Partition a member that has one watcher at the current revision and one at a future revision."""
     victim.crowd.watch(f"stays with {victim.node.name}", victim.node, victim.cluster.wait_for(victim.node) + 1)
     victim.crowd.watch("from a future revision", victim.node, FAR_FUTURE)
@@ -35,19 +35,19 @@ def cut_off_until_snapshot(victim: Victim) -> None:
     victim.wait(0.5, 1.0)
 
 
-def defragment_at_a_snapshot(victim: Victim) -> None:
+def defragment_at_a_snapshot(victim: FaultTarget) -> None:
     """Deliver a snapshot during a defragmentation, and then crash the member to reveal what is on its disk."""
     _send_snapshots_while_defragmenting(victim, 1)
     victim.wait(0.5, 1.0)
     victim.crash()
 
 
-def two_snapshots_while_busy(victim: Victim) -> None:
+def two_snapshots_while_busy(victim: FaultTarget) -> None:
     """Deliver a second snapshot while the first is still waiting for a defragmentation to finish."""
     _send_snapshots_while_defragmenting(victim, 2)
 
 
-def _send_snapshots_while_defragmenting(victim: Victim, count: int) -> None:
+def _send_snapshots_while_defragmenting(victim: FaultTarget, count: int) -> None:
     with victim.crowd.silent():
         victim.cluster.settle()
         victim.cluster.leader().hand_over(victim.others[0])
@@ -57,7 +57,7 @@ def _send_snapshots_while_defragmenting(victim: Victim, count: int) -> None:
     victim.cluster.settle()
 
 
-def _send_a_snapshot(victim: Victim) -> None:
+def _send_a_snapshot(victim: FaultTarget) -> None:
     """Make a new leader send the snapshot, so that the entries which the old leader sent are discarded.
 
     Those entries would arrive first and wait for the defragmentation. Also, etcd keeps its log for 30 s after it sends

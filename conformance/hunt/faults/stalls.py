@@ -11,7 +11,7 @@ from ..leases.checker import step_down_seconds
 from ..leases.scripts import LONG_TTL, RENEW_SECONDS
 from ..site.node import Node
 from ..site.stall import stalled_syncs
-from .victim import Victim, begin
+from .victim import FaultTarget, begin
 
 LARGE_VALUE = bytes(100_000)
 ARRIVAL_SECONDS = 0.2
@@ -19,12 +19,12 @@ ELECTION_TIMEOUTS = 10
 """The longest wait for a new leader.  A leader may keep sending heartbeats while its disk is stalled."""
 
 
-def stall_disk(victim: Victim) -> None:
+def stall_disk(victim: FaultTarget) -> None:
     with _stalled(victim, victim.node, large_write=victim.random.random() < 0.5):
         victim.wait(0.5, 7)
 
 
-def stall_leader_disk(victim: Victim) -> None:
+def stall_leader_disk(victim: FaultTarget) -> None:
     """Stall the leader's disk for longer than a TTL, while a client keeps its lock alive through another member.
 
     The stalled leader must not renew a lease that its successor has revoked.  When the disk recovers, the old leader
@@ -60,7 +60,7 @@ def stall_leader_disk(victim: Victim) -> None:
 
 
 @contextmanager
-def _stalled(victim: Victim, node: Node, *, large_write: bool) -> Iterator[None]:
+def _stalled(victim: FaultTarget, node: Node, *, large_write: bool) -> Iterator[None]:
     """Stall the disk of a member.
 
     A server may write small entries on its main thread and large entries in the background.  With ``large_write``,

@@ -5,13 +5,13 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import NamedTuple
 
-from ..site.places import Need
+from ..site.places import Requirement
 from . import administration, compactions, late_messages, leaders, links, processes, slow_readers, snapshots, stalls
-from .victim import Victim
+from .victim import FaultTarget
 
 NONE = "none"
-LINKS = (Need.MEMBERS, Need.NETWORK)
-LEASES = (Need.MEMBERS, Need.LEASES)
+LINKS = (Requirement.MEMBERS, Requirement.NETWORK)
+LEASES = (Requirement.MEMBERS, Requirement.LEASES)
 
 
 class Fault(NamedTuple):
@@ -21,8 +21,8 @@ class Fault(NamedTuple):
     bug only with the right timing.
     """
 
-    hurt: Callable[[Victim], None]
-    needs: tuple[Need, ...] = ()
+    hurt: Callable[[FaultTarget], None]
+    needs: tuple[Requirement, ...] = ()
     times: int = 1
 
 
@@ -30,35 +30,38 @@ FAULTS = {
     fault.hurt.__name__: fault
     for fault in (
         Fault(processes.kill, times=5),
-        Fault(processes.power_cut, (Need.POWER,), times=6),
+        Fault(processes.power_cut, (Requirement.POWER,), times=6),
         Fault(processes.restart),
         Fault(processes.pause),
-        Fault(processes.fill_disk, (Need.DISK,)),
-        Fault(stalls.stall_disk, (Need.STALLS,), times=2),
-        Fault(processes.defragment, (Need.DEFRAGMENT,)),
-        Fault(processes.kill_in_defragmentation, (Need.DEFRAGMENT,), times=4),
+        Fault(processes.fill_disk, (Requirement.DISK,)),
+        Fault(stalls.stall_disk, (Requirement.STALLS,), times=2),
+        Fault(processes.defragment, (Requirement.DEFRAGMENT,)),
+        Fault(processes.kill_in_defragmentation, (Requirement.DEFRAGMENT,), times=4),
         Fault(compactions.compact),
         Fault(compactions.kill_in_compaction),
         Fault(compactions.compact_at_a_delete),
         Fault(compactions.kill_behind_a_compacted_delete, times=3),
         Fault(slow_readers.slow_readers),
-        Fault(processes.kill_all, (Need.MEMBERS,)),
-        Fault(compactions.compacted_read_in_transaction, (Need.MEMBERS, Need.ALL_CALLS)),
-        Fault(administration.move_leader, (Need.MEMBERS, Need.ALL_CALLS)),
-        Fault(administration.replace, (Need.MEMBERS, Need.ETCD_FLAGS)),
-        Fault(administration.authentication_while_behind, (Need.MEMBERS, Need.ETCD_FLAGS, Need.ALL_CALLS)),
+        Fault(processes.kill_all, (Requirement.MEMBERS,)),
+        Fault(compactions.compacted_read_in_transaction, (Requirement.MEMBERS, Requirement.ALL_CALLS)),
+        Fault(administration.move_leader, (Requirement.MEMBERS, Requirement.ALL_CALLS)),
+        Fault(administration.replace, (Requirement.MEMBERS, Requirement.ETCD_FLAGS)),
+        Fault(
+            administration.authentication_while_behind,
+            (Requirement.MEMBERS, Requirement.ETCD_FLAGS, Requirement.ALL_CALLS),
+        ),
         Fault(links.cut_off, LINKS),
         Fault(links.mute, LINKS),
         Fault(links.deafen, LINKS),
         Fault(links.cut_one_link, LINKS),
-        Fault(links.slow_down, (*LINKS, Need.THIN_LINE)),
+        Fault(links.slow_down, (*LINKS, Requirement.THIN_LINE)),
         Fault(late_messages.pause_with_late_messages, LINKS),
         Fault(snapshots.cut_off_until_snapshot, LINKS),
-        Fault(snapshots.defragment_at_a_snapshot, (*LINKS, Need.DEFRAGMENT, Need.ALL_CALLS)),
-        Fault(snapshots.two_snapshots_while_busy, (*LINKS, Need.DEFRAGMENT, Need.ALL_CALLS)),
-        Fault(stalls.stall_leader_disk, (*LEASES, Need.STALLS)),
-        Fault(leaders.refuse_leader_connections, (*LEASES, Need.NETWORK, Need.REFUSALS), times=5),
-        Fault(leaders.slow_first_commit, (*LEASES, Need.NETWORK, Need.THIN_LINE)),
+        Fault(snapshots.defragment_at_a_snapshot, (*LINKS, Requirement.DEFRAGMENT, Requirement.ALL_CALLS)),
+        Fault(snapshots.two_snapshots_while_busy, (*LINKS, Requirement.DEFRAGMENT, Requirement.ALL_CALLS)),
+        Fault(stalls.stall_leader_disk, (*LEASES, Requirement.STALLS)),
+        Fault(leaders.refuse_leader_connections, (*LEASES, Requirement.NETWORK, Requirement.REFUSALS), times=5),
+        Fault(leaders.slow_first_commit, (*LEASES, Requirement.NETWORK, Requirement.THIN_LINE)),
         Fault(leaders.pause_leader, LEASES),
         Fault(leaders.busy_leader, LEASES, times=4),
         Fault(processes.none),

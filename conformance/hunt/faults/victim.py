@@ -12,19 +12,19 @@ from random import Random
 
 import grpc
 
-from ..crowd import Crowd
+from ..crowd import Workload
 from ..guarantees import DURABLE, Violated
 from ..site.cluster import Cluster
 from ..site.node import Node
 
 
 @dataclass(frozen=True)
-class Victim:
+class FaultTarget:
     """The member that receives the fault, with its cluster and the workload."""
 
     node: Node
     cluster: Cluster
-    crowd: Crowd
+    crowd: Workload
     random: Random
 
     @property

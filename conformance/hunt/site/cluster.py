@@ -14,7 +14,7 @@ import grpc
 from pyetcd.launch.program import NotReady
 
 from .node import Node
-from .places import Place
+from .places import MemberSandbox
 
 PATIENCE = 120.0  # seconds; a member may need to receive a snapshot
 USUAL_LOAD = 5  # the load average per CPU of a hunt with background load
@@ -25,7 +25,7 @@ Result = TypeVar("Result")
 class Cluster:
     """One member for each command. Methods that wait raise NotReady if a member exits or stays unresponsive."""
 
-    def __init__(self, commands: Sequence[str | Sequence[str]], places: Sequence[Place]) -> None:
+    def __init__(self, commands: Sequence[str | Sequence[str]], places: Sequence[MemberSandbox]) -> None:
         self.nodes = list(map(Node, commands, places))
 
     def start(self) -> None:

@@ -11,7 +11,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 
 from .namespaces import has_own
-from .system import SystemRefuses, run
+from .system import UnsupportedHost, run
 
 HERE = "10.77.0.1"
 NOBODY = "02:00:00:00:00:ff"
@@ -21,7 +21,7 @@ NOBODY = "02:00:00:00:00:ff"
 def make_machines(count: int) -> list[Machine]:
     """Create a bridge, and machines that can reach each other and the clients. Raises SystemRefuses."""
     if not has_own("network"):
-        raise SystemRefuses("separate networks require Linux, iproute2 and permission to create namespaces")
+        raise UnsupportedHost("separate networks require Linux, iproute2 and permission to create namespaces")
     _make_switch()
     machines = [Machine(number) for number in range(1, count + 1)]
     for machine in machines:

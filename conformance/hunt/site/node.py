@@ -22,7 +22,7 @@ from ...launched import Launched
 from ...probe import Answer, ask
 from .last_words import last_words
 from .network import Machine
-from .places import Place
+from .places import MemberSandbox
 
 SHORT_LOG = ("--snapshot-count=1000", "--snapshot-catchup-entries=100")
 """Flags that make a lagging member need a snapshot sooner. A server gets only those that its help text lists."""
@@ -36,7 +36,7 @@ class Node(Launched):
 
     process_group = 0
 
-    def __init__(self, command: str | Sequence[str], place: Place) -> None:
+    def __init__(self, command: str | Sequence[str], place: MemberSandbox) -> None:
         super().__init__(command, place.folder)
         self.name, self.place, self.id = place.folder.name, place, 0
         self.host = place.machine.address if place.machine else self.host

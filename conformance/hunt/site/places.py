@@ -15,12 +15,12 @@ from .disk import Disk, PoweredDisk
 from .namespaces import has_own
 from .network import Machine, make_machines
 from .stall import check_stalls
-from .system import SystemRefuses
+from .system import UnsupportedHost
 
 NAMES = "abcdefg"
 
 
-class Need(Enum):
+class Requirement(Enum):
     """What a fault requires of the machine or of the server."""
 
     MEMBERS = auto()
@@ -36,7 +36,7 @@ class Need(Enum):
     LEASES = auto()
 
 
-class Place(NamedTuple):
+class MemberSandbox(NamedTuple):
     """Where one member runs.  The member is named after its directory."""
 
     folder: Path
@@ -48,37 +48,40 @@ class Site:
     """The places of the members, in a temporary directory.  ``lacks`` has the reason for each unmet need."""
 
     def __init__(self, members: int) -> None:
-        self.lacks: dict[Need, str] = {}
+        self.lacks: dict[Requirement, str] = {}
         self._folder = TemporaryFolder("hunt-")
         folders = [self._folder.path / name for name in NAMES[:members]]
-        self.places = list(map(Place, folders, map(self._disk, folders), self._machines(members)))
-        with self._trying(Need.STALLS, "stalling a disk requires strace and namespaces"):
+        self.places = list(map(MemberSandbox, folders, map(self._disk, folders), self._machines(members)))
+        with self._trying(Requirement.STALLS, "stalling a disk requires strace and namespaces"):
             check_stalls()
 
     def _disk(self, folder: Path) -> Disk | None:
-        for need, kind in ((Need.POWER, PoweredDisk), (Need.DISK, Disk)):
+        for need, kind in ((Requirement.POWER, PoweredDisk), (Requirement.DISK, Disk)):
             with self._trying(need, "mounting this kind of disk requires root on Linux"):
                 if not has_own("mounts"):
-                    raise SystemRefuses("namespaces are not available")
+                    raise UnsupportedHost("namespaces are not available")
                 return kind(folder)
         return None
 
     def _machines(self, count: int) -> Sequence[Machine | None]:
         machines: list[Machine] = []
-        with self._trying(Need.NETWORK, "the members have no separate networks"):
+        with self._trying(Requirement.NETWORK, "the members have no separate networks"):
             machines = make_machines(count)
-            with self._trying(Need.THIN_LINE, "bandwidth cannot be limited"):
+            with self._trying(Requirement.THIN_LINE, "bandwidth cannot be limited"):
                 machines[0].slow_down("1mbit")
                 machines[0].speed_up()
-            with self._trying(Need.REFUSALS, "connections cannot be refused"), machines[0].refused_by(machines[-1]):
+            with (
+                self._trying(Requirement.REFUSALS, "connections cannot be refused"),
+                machines[0].refused_by(machines[-1]),
+            ):
                 pass
         return machines or [None] * count
 
     @contextmanager
-    def _trying(self, need: Need, otherwise: str) -> Iterator[None]:
+    def _trying(self, need: Requirement, otherwise: str) -> Iterator[None]:
         try:
             yield
-        except SystemRefuses as problem:
+        except UnsupportedHost as problem:
             self.lacks[need] = f"{otherwise} ({problem})"
 
     def close(self) -> None:

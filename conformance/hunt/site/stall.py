@@ -14,7 +14,7 @@ from contextlib import contextmanager, suppress
 from pathlib import Path
 
 from .namespaces import has_own
-from .system import SystemRefuses
+from .system import UnsupportedHost
 
 SYNC_CALLS = "fsync,fdatasync,pwritev2"
 """pwritev2 is included because it writes and syncs in one call with RWF_DSYNC."""
@@ -24,7 +24,7 @@ LONGEST_MICROSECONDS = 600_000_000
 def check_stalls() -> None:
     """Raise SystemRefuses unless the hunt can stall its own processes on this machine."""
     if not has_own("mounts"):
-        raise SystemRefuses("namespaces are not available")
+        raise UnsupportedHost("namespaces are not available")
     with subprocess.Popen(["sleep", "60"], process_group=0) as sleeper:
         try:
             with stalled_syncs(sleeper.pid):
@@ -43,11 +43,11 @@ def stalled_syncs(group: int) -> Iterator[None]:
     try:
         tracer = subprocess.Popen([*command, *(f"-p{pid}" for pid in processes)], stderr=subprocess.DEVNULL)
     except FileNotFoundError:
-        raise SystemRefuses("strace is not installed") from None
+        raise UnsupportedHost("strace is not installed") from None
     try:
         while any(map(_has_untraced_thread, processes)):
             if tracer.poll() is not None:
-                raise SystemRefuses(f"strace could not attach to process group {group}")
+                raise UnsupportedHost(f"strace could not attach to process group {group}")
             time.sleep(0.005)
         yield
     finally:

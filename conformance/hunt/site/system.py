@@ -7,7 +7,7 @@ import subprocess
 from ...probe import CannotJudge
 
 
-class SystemRefuses(CannotJudge):
+class UnsupportedHost(CannotJudge):
     """This machine does not support or permit the operation. The message says why."""
 
 
@@ -16,6 +16,6 @@ def run(*command: str) -> None:
     try:
         done = subprocess.run(command, capture_output=True, text=True)
     except FileNotFoundError:
-        raise SystemRefuses(f"{command[0]} is not installed") from None
+        raise UnsupportedHost(f"{command[0]} is not installed") from None
     if done.returncode:
-        raise SystemRefuses(f"{command[0]}: {(done.stderr.strip() or 'failed').splitlines()[0]}")
+        raise UnsupportedHost(f"{command[0]}: {(done.stderr.strip() or 'failed').splitlines()[0]}")

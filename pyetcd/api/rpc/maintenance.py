@@ -28,7 +28,7 @@ from pyetcd.transport.http2.method import Code, Kind, Method
 GET: Final = 0
 
 
-class Space(Protocol):
+class DiskUsage(Protocol):
     """The storage operations that Status, Snapshot and Defragment need."""
 
     def size(self) -> int:
@@ -50,7 +50,7 @@ class MaintenanceService:
     def __init__(
         self,
         member: Member,
-        space: Space,
+        space: DiskUsage,
         release: Release = CURRENT,
         *,
         quota_bytes: int,

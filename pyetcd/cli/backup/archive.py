@@ -7,13 +7,13 @@ import os
 
 from pyetcd.backup.errors import WrongKey
 from pyetcd.backup.storage.key_file import read_key
-from pyetcd.backup.storage.place import Place
+from pyetcd.backup.storage.place import ArchiveLocation
 from pyetcd.backup.storage.storage import Storage
 
 
 def storage_of(given: argparse.Namespace) -> Storage:
     """Open the archive for reading. Raises BackupError or OSError."""
-    return Place(given.archive, key_of(given)).readable()
+    return ArchiveLocation(given.archive, key_of(given)).readable()
 
 
 def key_of(given: argparse.Namespace) -> bytes:

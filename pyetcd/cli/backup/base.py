@@ -18,7 +18,7 @@ from pyetcd.backup.archive import Archive
 from pyetcd.backup.errors import BackupError
 from pyetcd.backup.names import Base
 from pyetcd.backup.past import past
-from pyetcd.backup.storage.place import Place
+from pyetcd.backup.storage.place import ArchiveLocation
 from pyetcd.backup.storage.storage import Storage
 from pyetcd.cli.backup.moment import state_of
 from pyetcd.launch.python import python_module
@@ -66,5 +66,5 @@ if __name__ == "__main__":
     os.nice(NICE)
     signal.signal(signal.SIGTERM, lambda *_: sys.exit("it was ended"))  # SystemExit removes the temporary files.
     place, history, revision, moment, file = sys.argv[1:]
-    storage = Place(place, bytes.fromhex(sys.stdin.read())).readable()
+    storage = ArchiveLocation(place, bytes.fromhex(sys.stdin.read())).readable()
     print(make(storage, int(history), int(revision), int(moment), Path(file)))

@@ -12,7 +12,7 @@ from pyetcd.launch.kube_apiserver import READY_SECONDS
 from pyetcd.launch.program import NotReady
 
 
-class Companion:
+class APIServerMonitor:
     """Starts an API server and monitors it on a thread, because the event loop must serve its requests."""
 
     def __init__(self, server: PastAPIServer, end: Callable[[str], object]) -> None:

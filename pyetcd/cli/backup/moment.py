@@ -9,8 +9,8 @@ from collections.abc import Iterator
 
 from pyetcd.backup.archive import Archive
 from pyetcd.backup.blocks import Change
-from pyetcd.backup.dating import Dated, revision_at
-from pyetcd.backup.past import Past
+from pyetcd.backup.dating import ResolvedRevision, revision_at
+from pyetcd.backup.past import RestorePoint
 from pyetcd.backup.times import now, parse_moment, shown, shown_in_utc, shown_length
 from pyetcd.server.datadir.past_state import PastState
 
@@ -18,10 +18,10 @@ LATEST = "latest"
 SHOWN_SECONDS = 0.2
 
 
-def dated_by(archive: Archive, given: argparse.Namespace) -> Dated:
+def dated_by(archive: Archive, given: argparse.Namespace) -> ResolvedRevision:
     """Return the revision to restore. For ``--at``, print to standard error how the time was interpreted."""
     if given.at is None:
-        return Dated(given.revision)
+        return ResolvedRevision(given.revision)
     present = now()
     moment = archive.timeline.until if given.at == LATEST else parse_moment(given.at, present)
     said = f"{shown(moment)}, {shown_in_utc(moment)}, {shown_length(present - moment)} ago"
@@ -49,7 +49,7 @@ class ProgressLine:
             print("\r", end="\033[K", file=sys.stderr, flush=True)
 
 
-def state_of(found: Past, progress: ProgressLine | None = None) -> PastState:
+def state_of(found: RestorePoint, progress: ProgressLine | None = None) -> PastState:
     """Convert a restore point to the form that the server uses to write a snapshot file or to serve the data."""
     leases = found.leases
 

@@ -19,7 +19,7 @@ from pyetcd.cli.backup.log import PlainLog
 from pyetcd.local_page.address import PageError
 from pyetcd.pb.kv_pb2 import KeyValue
 from pyetcd.server.datadir.past_state import key_at, key_rows
-from pyetcd.source.troubles import Troubles
+from pyetcd.source.troubles import ErrorTracker
 from pyetcd.storage.bbolt.reader import BrokenFile
 
 
@@ -35,7 +35,7 @@ def _serve(given: argparse.Namespace, storage: KeptOpen) -> None:
     for number in (signal.SIGINT, signal.SIGTERM):
         signal.signal(number, lambda *_: over.set())
     index = Index()
-    reading = Reading(storage, index, key_rows, Troubles(log, "backup"))
+    reading = Reading(storage, index, key_rows, ErrorTracker(log, "backup"))
     answers = Answers(given.archive, reading, index, _key_at)
     try:
         site = Site(given.ui, answers, lambda problem: log.error("the page could not answer", problem=problem))

@@ -15,7 +15,7 @@ from pyetcd.backup.metrics_port import metrics_at
 from pyetcd.backup.recording.one_cluster import OneCluster
 from pyetcd.backup.recording.recorder import Recorder
 from pyetcd.backup.recording.upkeep import upkeep
-from pyetcd.backup.storage.place import Place, Writable
+from pyetcd.backup.storage.place import ArchiveLocation, Writable
 from pyetcd.backup.storage.storage import Storage
 from pyetcd.backup.times import parse_retention, shown_length
 from pyetcd.cli.backup.archive import key_of
@@ -28,7 +28,7 @@ from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.server.datadir.past_state import revisions_of
 from pyetcd.source.client import LOGIN_ADVICE, ClusterClient, details
 from pyetcd.source.errors import SourceError, SourceLost
-from pyetcd.source.troubles import Troubles
+from pyetcd.source.troubles import ErrorTracker
 
 
 def record(given: argparse.Namespace) -> int:
@@ -36,7 +36,7 @@ def record(given: argparse.Namespace) -> int:
     log, keep = PlainLog(), parse_retention(given.keep) if given.keep else 0
     if keep:
         log.info(f"what is older than {shown_length(keep)} is removed from the archive")
-    place = Place(given.archive, key_of(given), given.spool, log.info)
+    place = ArchiveLocation(given.archive, key_of(given), given.spool, log.info)
     place.refuse_other()  # Reject an unusable location before connecting to the cluster.
     with metrics_at(given.metrics) as metrics, _recorder(given, place, log) as (recorder, writable):
         status = Status(recorder, writable.spool, log)
@@ -48,9 +48,9 @@ def record(given: argparse.Namespace) -> int:
 
 
 @contextmanager
-def _recorder(given: argparse.Namespace, place: Place, log: PlainLog) -> Iterator[tuple[Recorder, Writable]]:
+def _recorder(given: argparse.Namespace, place: ArchiveLocation, log: PlainLog) -> Iterator[tuple[Recorder, Writable]]:
     source = OneCluster(endpoints_in(given.source), access_of(given))
-    cluster, troubles, stopped = _cluster_id(source, log), Troubles(log, "backup"), Event()
+    cluster, troubles, stopped = _cluster_id(source, log), ErrorTracker(log, "backup"), Event()
     with place.writable(cluster, given.spool_bytes, troubles, stopped.set) as writable:
         _stop_on_signals(stopped)
         yield Recorder(source, cluster, writable.inbox, revisions_of, troubles, stopped), writable
@@ -63,7 +63,7 @@ def _after_each_second(status: Status) -> None:
 
 
 @contextmanager
-def _kept_up(place: Place, archive: Storage, keep: int, recorder: Recorder) -> Iterator[None]:
+def _kept_up(place: ArchiveLocation, archive: Storage, keep: int, recorder: Recorder) -> Iterator[None]:
     maker = BaseMaker(place.name, place.key)
     work = upkeep(archive, keep, maker, lambda: recorder.session.auth_of_source, recorder.troubles)
     work.start()

@@ -16,7 +16,7 @@ from pyetcd.backup.kubernetes.api_server import PastAPIServer
 from pyetcd.backup.packed import unpacked
 from pyetcd.backup.past import past
 from pyetcd.cli.backup.archive import is_snapshot_file, storage_of
-from pyetcd.cli.backup.kubernetes import Companion
+from pyetcd.cli.backup.kubernetes import APIServerMonitor
 from pyetcd.cli.backup.moment import LATEST, dated_by, state_of
 from pyetcd.cli.backup.served import SERVING
 from pyetcd.cli.ending import on_end
@@ -74,14 +74,14 @@ def _past_server(
     return PastServer(server, serving)
 
 
-def _api_server(given: argparse.Namespace, process: Process) -> Companion:
+def _api_server(given: argparse.Namespace, process: Process) -> APIServerMonitor:
     def fail(problem: str) -> None:
         print(f"Error: {problem}", file=sys.stderr)
         process.exit_status = FAILED
         process.stop()
 
     server = PastAPIServer(given.listen_client_urls, given.kube_apiserver, given.kube_flags)
-    return Companion(server, partial(process.reactor.callFromThread, fail))
+    return APIServerMonitor(server, partial(process.reactor.callFromThread, fail))
 
 
 def _loaded(given: argparse.Namespace) -> tuple[int, MemoryState]:

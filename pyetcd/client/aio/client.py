@@ -13,7 +13,7 @@ from pyetcd.client.core.logins import login_of
 from pyetcd.client.core.names import Names, Text, encoded
 from pyetcd.client.core.pages import Order, Pages, Selection
 from pyetcd.client.core.registrations import Instance, instance_of
-from pyetcd.client.core.session import Session, Space
+from pyetcd.client.core.session import Namespace, Session
 from pyetcd.client.core.store import Store, commit
 from pyetcd.client.core.transactions import Outcome, RequestDraft
 from pyetcd.client.core.watching import Watching
@@ -43,7 +43,7 @@ async def each_of(pages: Pages) -> AsyncIterator[Item]:
 class AsyncTxn(RequestDraft):
     """A transaction builder. Add conditions and operations, and then call ``commit``."""
 
-    def __init__(self, space: Space) -> None:
+    def __init__(self, space: Namespace) -> None:
         super().__init__()
         self._space = space
 
@@ -94,7 +94,7 @@ class AsyncClient(Store):
         places = Places(endpoints, tls or None)
         self._transport = AsyncTransport(places)
         super().__init__(
-            Space(
+            Namespace(
                 Session(self._transport, places.targets, login_of(user, password), seconds(timeout, "timeout")),
                 Names(prefix),
             )

@@ -12,7 +12,7 @@ from types import TracebackType
 from typing import Protocol, Self, TypeVar
 
 from pyetcd.client.core.callbacks import ordinary
-from pyetcd.client.core.copies import Copy, OnChange, Readable
+from pyetcd.client.core.copies import OnChange, PrefixCache, Readable
 from pyetcd.client.core.failures import ClientClosed, NotAcquired
 from pyetcd.client.core.grants import Grant, begun
 from pyetcd.client.core.items import Change, Item
@@ -20,7 +20,7 @@ from pyetcd.client.core.locks import Locking, waiting
 from pyetcd.client.core.names import Text
 from pyetcd.client.core.observing import Observing
 from pyetcd.client.core.registrations import Instance, Registered
-from pyetcd.client.core.session import Space
+from pyetcd.client.core.session import Namespace
 from pyetcd.client.core.transactions import Condition
 from pyetcd.client.core.watching import Watching
 
@@ -67,7 +67,7 @@ class AsyncReusable(AsyncResource):
     _is_open = False
     _within = False
 
-    def __init__(self, space: Space) -> None:
+    def __init__(self, space: Namespace) -> None:
         self._session = space.session
         self._opening = asyncio.Lock()
 
@@ -183,7 +183,7 @@ class AsyncLease(AsyncReusable):
     An ``async with`` statement keeps the lease alive and revokes it on exit.
     """
 
-    def __init__(self, space: Space, ttl: int) -> None:
+    def __init__(self, space: Namespace, ttl: int) -> None:
         super().__init__(space)
         self._lost = asyncio.Event()
         self._seconds = ttl
@@ -271,7 +271,7 @@ class AsyncLock:
     If the lock is lost, the ``async with`` block is cancelled and raises ``LeaseLost``.
     """
 
-    def __init__(self, space: Space, name: Text, value: Text, ttl: int, wait: float | None) -> None:
+    def __init__(self, space: Namespace, name: Text, value: Text, ttl: int, wait: float | None) -> None:
         self._locking = Locking(space, name, value, ttl, TaskGate(), asyncio.Event, self._cancel)
         self._wait = wait
         self._body: Body | None = None  # the ``async with`` block that holds the lock
@@ -399,7 +399,7 @@ class AsyncOffice(AsyncLock):
 class AsyncObservation(AsyncResource):
     """An asynchronous iterator over the leaders of an election, returned by ``AsyncClient.observe``."""
 
-    def __init__(self, space: Space, name: Text) -> None:
+    def __init__(self, space: Namespace, name: Text) -> None:
         self._observing = Observing(space, name)
 
     async def _open(self) -> None:
@@ -424,7 +424,7 @@ class AsyncObservation(AsyncResource):
 class AsyncRegistration(AsyncReusable):
     """A registered service instance, returned by ``AsyncClient.register``."""
 
-    def __init__(self, space: Space, service: Text, instance: Instance, ttl: int) -> None:
+    def __init__(self, space: Namespace, service: Text, instance: Instance, ttl: int) -> None:
         super().__init__(space)
         self._make = partial(Registered, space, service, instance, ttl)
         self._registered = self._make()
@@ -447,10 +447,10 @@ class AsyncLiveMapping(Readable[V], AsyncReusable):
     A background task keeps the mapping up to date. Reading the mapping before it is opened raises ``NotHeld``.
     """
 
-    def __init__(self, space: Space, prefix: Text, load: Callable[[bytes], V], on_change: OnChange[V]) -> None:
+    def __init__(self, space: Namespace, prefix: Text, load: Callable[[bytes], V], on_change: OnChange[V]) -> None:
         self._changed = asyncio.Event()
         super().__init__(space)
-        self._make = partial(Copy[V], space, prefix, ordinary(load, "load"), on_change, self._notify)
+        self._make = partial(PrefixCache[V], space, prefix, ordinary(load, "load"), on_change, self._notify)
 
     async def _start(self) -> None:
         copy = self._make()

@@ -16,7 +16,7 @@ from .failures import LeaseLost, NotAcquired
 from .grants import Grant
 from .methods import READING_TXN, TXN
 from .names import Range, Text, encoded
-from .session import Space
+from .session import Namespace
 from .transactions import Condition, create_revision
 from .watching import Watching
 
@@ -24,7 +24,7 @@ from .watching import Watching
 class Candidate:
     """One position in the queue. ``on_lost`` is called if the candidate holds the lock and loses its lease."""
 
-    def __init__(self, space: Space, name: Text, value: Text, on_lost: Callable[[], None]) -> None:
+    def __init__(self, space: Namespace, name: Text, value: Text, on_lost: Callable[[], None]) -> None:
         self.key = b""  # without the client's prefix
         self.token = 0
         self._space, self._on_lost = space, on_lost

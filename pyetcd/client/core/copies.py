@@ -14,7 +14,7 @@ from .items import Item
 from .names import Text, encoded
 from .outages import pauses
 from .pages import Pages
-from .session import Space
+from .session import Namespace
 from .transport import Task
 from .watching import Watching
 
@@ -30,11 +30,11 @@ def ignore(key: str, value: object) -> None:
 log = logging.getLogger("pyetcd.client")
 
 
-class Foreign(ValueError):
+class SkipValue(ValueError):
     """Raised by ``load`` for a value of an unrelated kind. The cache skips the value."""
 
 
-class Copy(Generic[V]):
+class PrefixCache(Generic[V]):
     """A cache of all keys with a prefix.
 
     ``data`` maps each key, without the prefix, to the result of ``load``. The dictionary is replaced and never
@@ -44,7 +44,7 @@ class Copy(Generic[V]):
 
     def __init__(
         self,
-        space: Space,
+        space: Namespace,
         prefix: Text,
         load: Callable[[bytes], V],
         on_change: OnChange[V],
@@ -65,7 +65,7 @@ class Copy(Generic[V]):
         for key, item in found.items():
             try:
                 self.data[key] = self._load(item.value)
-            except Foreign as error:
+            except SkipValue as error:
                 log.warning("%s is passed over: %s", item.key, error)
         self._revisions = {key: item.mod_revision for key, item in found.items()}
         self._watch(revision)
@@ -167,7 +167,7 @@ class Copy(Generic[V]):
 class Readable(Mapping[str, V]):
     """A read-only mapping view of a cache. A single read, such as ``items()``, never sees part of a revision."""
 
-    _copy: Copy[V] | None = None  # the most recently opened cache
+    _copy: PrefixCache[V] | None = None  # the most recently opened cache
 
     @property
     def _data(self) -> dict[str, V]:

@@ -34,7 +34,7 @@ class NotAcquired(errors.EtcdError):
     """The lock or leadership was not acquired within the allowed time, or ``close`` interrupted the wait."""
 
 
-class Next(Enum):
+class RetryAction(Enum):
     """The action to take after a failed request."""
 
     RAISE = "another attempt would end in the same way, or do the same twice"
@@ -92,18 +92,18 @@ NO_ANSWER = (CANCELLED, DEADLINE_EXCEEDED, UNAVAILABLE)
 WRAPPED = re.compile(r"^rpc error: code = \w+ desc = ")  # etcd wraps the reason for a rejected watch in this
 
 
-def judge(failure: CallFailed, repeatable: bool) -> Next:
+def judge(failure: CallFailed, repeatable: bool) -> RetryAction:
     """Return the action to take after ``failure``. ``repeatable`` is true if the request is idempotent."""
     if KNOWN.get(failure.text) in LOGIN_ENDED:
-        return Next.LOG_IN
+        return RetryAction.LOG_IN
     if isinstance(failure, NotSent) or failure.text in NOTHING_DONE:
-        return Next.GO_ON
-    return Next.GO_ON if repeatable and failure.code in NO_ANSWER else Next.RAISE
+        return RetryAction.GO_ON
+    return RetryAction.GO_ON if repeatable and failure.code in NO_ANSWER else RetryAction.RAISE
 
 
 def may_be_done(failure: CallFailed) -> bool:
     """Return whether the server may have applied the request without acknowledging it."""
-    return failure.code in NO_ANSWER and judge(failure, repeatable=False) is Next.RAISE
+    return failure.code in NO_ANSWER and judge(failure, repeatable=False) is RetryAction.RAISE
 
 
 def error_of(failure: CallFailed, writes: bool = False) -> errors.EtcdError:

@@ -10,7 +10,7 @@ from .arguments import seconds, whole
 from .candidates import Candidate
 from .failures import LeaseLost, NotAcquired, NotHeld
 from .names import Text
-from .session import Space
+from .session import Namespace
 
 
 class Event(Protocol):
@@ -52,7 +52,7 @@ class Locking(Generic[E]):
 
     def __init__(
         self,
-        space: Space,
+        space: Namespace,
         name: Text,
         value: Text,
         ttl: int,

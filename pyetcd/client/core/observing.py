@@ -7,7 +7,7 @@ from pyetcd import errors
 from .items import Item
 from .names import Text, encoded
 from .pages import Pages
-from .session import Space
+from .session import Namespace
 from .watching import Watching
 
 
@@ -17,7 +17,7 @@ class Observing:
     None means that there is no leader.
     """
 
-    def __init__(self, space: Space, name: Text) -> None:
+    def __init__(self, space: Namespace, name: Text) -> None:
         self._space, self._prefix = space, encoded(name) + b"/"
         self._candidates: dict[str, Item] = {}
         self._told: Item | None = None

@@ -13,7 +13,7 @@ from .arguments import past, whole
 from .items import Item, item_of
 from .methods import RANGE
 from .names import Names, Text
-from .session import Space
+from .session import Namespace
 
 Order = Literal[
     "key", "version", "create_revision", "mod_revision", "value",
@@ -67,7 +67,7 @@ class Pages:
 
     def __init__(
         self,
-        space: Space,
+        space: Namespace,
         prefix: Text,
         revision: int = 0,
         keys_only: bool = False,

@@ -11,13 +11,13 @@ from dataclasses import dataclass
 from pyetcd import errors
 from pyetcd.pb import rpc_pb2 as rpc
 
-from .copies import Foreign
+from .copies import SkipValue
 from .failures import ClientClosed
 from .grants import Grant
 from .methods import PUT
 from .names import Text, encoded
 from .outages import pauses
-from .session import Space
+from .session import Namespace
 from .transport import Task
 
 LONGEST = 10.0  # maximum backoff in seconds between attempts to register again
@@ -43,14 +43,14 @@ def instance_of(value: bytes) -> Instance:
     except ValueError:
         fields = None
     if not isinstance(fields, dict) or not isinstance(fields.get("Addr"), str):
-        raise Foreign("it is no instance of a service")
+        raise SkipValue("it is no instance of a service")
     return Instance(fields["Addr"], fields.get("Metadata"))
 
 
 class Registered:
     """A key that exists while this process runs. If its lease expires during an outage, the key is put again."""
 
-    def __init__(self, space: Space, service: Text, instance: Instance, ttl: int) -> None:
+    def __init__(self, space: Namespace, service: Text, instance: Instance, ttl: int) -> None:
         self._session, self._value, self._ttl = space.session, instance.stored(), ttl
         self._key = space.names.full(encoded(service) + b"/" + encoded(instance.address))
         self._grant = Grant(space.session)

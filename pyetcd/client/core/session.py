@@ -8,7 +8,7 @@ from typing import NamedTuple, TypeVar
 
 from pyetcd.pb import rpc_pb2 as rpc
 
-from .failures import NO_ANSWER, ClientClosed, Next, error_of, judge, may_be_done
+from .failures import NO_ANSWER, ClientClosed, RetryAction, error_of, judge, may_be_done
 from .logins import Login, Tokens
 from .methods import RANGE, Message, Method
 from .names import Names
@@ -154,7 +154,7 @@ class Session:
                 return answer
             except CallFailed as failure:
                 tried += 1
-                refused = token if self._learn(failure, endpoint, repeatable) is Next.LOG_IN else None
+                refused = token if self._learn(failure, endpoint, repeatable) is RetryAction.LOG_IN else None
                 self._outage.lasts |= patient and refused is None
                 if writes and may_be_done(failure):
                     unsure = failure
@@ -176,7 +176,7 @@ class Session:
             try:
                 await self.transport.call(Target(endpoint, "", min(PATIENCE, self.timeout)), RANGE.path, ANY_KEY)
             except CallFailed as failure:  # rejecting the unauthenticated probe also counts as a response
-                if judge(failure, repeatable=True) is Next.GO_ON:
+                if judge(failure, repeatable=True) is RetryAction.GO_ON:
                     self._leave(endpoint)
                     continue
             return True
@@ -187,14 +187,14 @@ class Session:
         left = max(end - self.transport.now(), PAUSE)
         return left / 2 if repeatable and len(self.endpoints) > 1 else left
 
-    def _learn(self, failure: CallFailed, endpoint: str, repeatable: bool) -> Next:
+    def _learn(self, failure: CallFailed, endpoint: str, repeatable: bool) -> RetryAction:
         """Prepare the next attempt and return the action that it needs. Raises EtcdError if there is no retry."""
         following = judge(failure, repeatable)
-        if following is Next.LOG_IN and self.logs_in:
+        if following is RetryAction.LOG_IN and self.logs_in:
             return following
-        if following is Next.GO_ON or failure.code in NO_ANSWER:
+        if following is RetryAction.GO_ON or failure.code in NO_ANSWER:
             self._leave(endpoint)
-        if following is not Next.GO_ON:
+        if following is not RetryAction.GO_ON:
             raise error_of(failure, writes=not repeatable) from None
         return following
 
@@ -204,7 +204,7 @@ class Session:
             self._current = (self._current + 1) % len(self.endpoints)
 
 
-class Space(NamedTuple):
+class Namespace(NamedTuple):
     """The scope of one client: a session with a cluster, and a key namespace."""
 
     session: Session

@@ -13,7 +13,7 @@ from .grants import Grant
 from .items import Item, item_of
 from .methods import DELETE, PUT, RANGE, READING_TXN, TXN
 from .names import Range, Text, encoded
-from .session import Space
+from .session import Namespace
 from .transactions import LeaseOrId, Outcome, RequestDraft, counting, lease_id, only_reads, outcome_of
 
 A = TypeVar("A")
@@ -23,7 +23,7 @@ V = TypeVar("V", str, bytes, str | None, bytes | None)
 class Store:
     """The key-value operations of one client. Every method can raise EtcdError."""
 
-    def __init__(self, space: Space) -> None:
+    def __init__(self, space: Namespace) -> None:
         self._space = space
         self._session, self._names = space
 
@@ -235,7 +235,7 @@ class Store:
         return item_of(found[0], self._names) if found else None
 
 
-async def commit(space: Space, draft: RequestDraft) -> Outcome:
+async def commit(space: Namespace, draft: RequestDraft) -> Outcome:
     """Execute a transaction."""
     request = draft.request(space.names)
     answer = await space.session.call(READING_TXN if only_reads(request) else TXN, request)

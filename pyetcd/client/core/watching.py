@@ -13,7 +13,7 @@ from .failures import KNOWN, LOGIN_RAN_OUT, ClientClosed, error_of, refusal
 from .items import Change, change_of
 from .methods import WATCH
 from .names import Range
-from .session import PAUSE, Space
+from .session import PAUSE, Namespace
 from .transport import CallFailed, Stream
 
 
@@ -26,7 +26,7 @@ class Watching:
 
     def __init__(
         self,
-        space: Space,
+        space: Namespace,
         keys: Range,
         *,
         after: int | None = None,

@@ -14,7 +14,7 @@ from pyetcd.client.core.logins import login_of
 from pyetcd.client.core.names import Names, Text, encoded
 from pyetcd.client.core.pages import Order, Pages, Selection
 from pyetcd.client.core.registrations import Instance, instance_of
-from pyetcd.client.core.session import Session, Space
+from pyetcd.client.core.session import Namespace, Session
 from pyetcd.client.core.store import Store, V, commit
 from pyetcd.client.core.transactions import LeaseOrId, Outcome, RequestDraft
 from pyetcd.client.core.watching import Watching
@@ -35,7 +35,7 @@ def each_of(pages: Pages) -> Iterator[Item]:
 class Txn(RequestDraft):
     """A transaction builder. Add conditions and operations, and then call ``commit``."""
 
-    def __init__(self, space: Space) -> None:
+    def __init__(self, space: Namespace) -> None:
         super().__init__()
         self._space = space
 
@@ -90,7 +90,7 @@ class Client:
     ) -> None:
         places = Places(endpoints, tls or None)
         self._transport = SyncTransport(places)
-        self._space = Space(
+        self._space = Namespace(
             Session(self._transport, places.targets, login_of(user, password), seconds(timeout, "timeout")),
             Names(prefix),
         )

@@ -8,7 +8,7 @@ from functools import partial
 from typing import Self, TypeVar
 
 from pyetcd.client.core.callbacks import answered, ordinary
-from pyetcd.client.core.copies import Copy, OnChange, Readable
+from pyetcd.client.core.copies import OnChange, PrefixCache, Readable
 from pyetcd.client.core.failures import ClientClosed, NotAcquired
 from pyetcd.client.core.grants import Grant, begun
 from pyetcd.client.core.items import Change, Item
@@ -16,7 +16,7 @@ from pyetcd.client.core.locks import Locking, waiting
 from pyetcd.client.core.names import Text
 from pyetcd.client.core.observing import Observing
 from pyetcd.client.core.registrations import Instance, Registered
-from pyetcd.client.core.session import Space
+from pyetcd.client.core.session import Namespace
 from pyetcd.client.core.transactions import Condition
 from pyetcd.client.core.watching import Watching
 
@@ -49,7 +49,7 @@ class Reusable(Resource):
 
     _is_open = False
 
-    def __init__(self, space: Space) -> None:
+    def __init__(self, space: Namespace) -> None:
         self._session = space.session
         self._opening = threading.Lock()
         self._within = threading.Lock()  # held while a ``with`` block uses this resource
@@ -144,7 +144,7 @@ class Lease(Reusable):
     Each later ``with`` statement grants a new lease.
     """
 
-    def __init__(self, space: Space, ttl: int) -> None:
+    def __init__(self, space: Namespace, ttl: int) -> None:
         super().__init__(space)
         self._lost = threading.Event()
         self._seconds = ttl
@@ -231,7 +231,7 @@ class Lock(Resource):
     is released, but it is not reentrant. Threads that share this object hold the lock one at a time.
     """
 
-    def __init__(self, space: Space, name: Text, value: Text, ttl: int, wait: float | None) -> None:
+    def __init__(self, space: Namespace, name: Text, value: Text, ttl: int, wait: float | None) -> None:
         self._locking = Locking(space, name, value, ttl, ThreadGate(), threading.Event)
         self._wait = wait
 
@@ -337,7 +337,7 @@ class Observation(Resource):
     Calling ``close`` from any thread ends the iteration.
     """
 
-    def __init__(self, space: Space, name: Text) -> None:
+    def __init__(self, space: Namespace, name: Text) -> None:
         self._observing = Observing(space, name)
         run(self._observing.open())
 
@@ -359,7 +359,7 @@ class Observation(Resource):
 class Registration(Reusable):
     """A registered service instance, returned by ``Client.register``."""
 
-    def __init__(self, space: Space, service: Text, instance: Instance, ttl: int) -> None:
+    def __init__(self, space: Namespace, service: Text, instance: Instance, ttl: int) -> None:
         super().__init__(space)
         self._make = partial(Registered, space, service, instance, ttl)
         self._registered = self._make()
@@ -383,10 +383,10 @@ class LiveMapping(Readable[V], Reusable):
     A background thread keeps the mapping up to date. A single read, such as ``items()``, never sees part of a revision.
     """
 
-    def __init__(self, space: Space, prefix: Text, load: Callable[[bytes], V], on_change: OnChange[V]) -> None:
+    def __init__(self, space: Namespace, prefix: Text, load: Callable[[bytes], V], on_change: OnChange[V]) -> None:
         self._changed = threading.Condition()
         super().__init__(space)
-        self._make = partial(Copy[V], space, prefix, ordinary(load, "load"), answered(on_change), self._notify)
+        self._make = partial(PrefixCache[V], space, prefix, ordinary(load, "load"), answered(on_change), self._notify)
         self.open()
 
     def _start(self) -> None:

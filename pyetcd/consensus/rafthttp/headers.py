@@ -94,7 +94,7 @@ def parse_id(text: str) -> int | None:
     return number if number < 1 << 64 else None
 
 
-class Known(Protocol):
+class MemberRegistry(Protocol):
     """Looks up whether a sender is a current or a removed member."""
 
     def is_removed(self, id: int) -> bool: ...
@@ -110,7 +110,7 @@ class StreamRequest(NamedTuple):
 
 
 def judge_stream_request(
-    path: str, headers: Mapping[str, str], own: MemberIdentity, known: Known
+    path: str, headers: Mapping[str, str], own: MemberIdentity, known: MemberRegistry
 ) -> StreamRequest | Refusal:
     """Validate a stream request in the same order as etcd (docs/protocol/peers.md#streams).
 

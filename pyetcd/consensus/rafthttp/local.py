@@ -54,7 +54,7 @@ class Raft(Protocol):
         """Handle a peer's report that this member has been removed from the cluster."""
 
 
-class Local(NamedTuple):
+class TransportContext(NamedTuple):
     """The parts of this member that connections to its peers need."""
 
     own: MemberIdentity

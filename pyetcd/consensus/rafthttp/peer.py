@@ -7,7 +7,7 @@ from collections.abc import AsyncIterable, Callable, Sequence
 from functools import partial
 
 from pyetcd.consensus.rafthttp.http_client import PeerConnection
-from pyetcd.consensus.rafthttp.local import Local
+from pyetcd.consensus.rafthttp.local import TransportContext
 from pyetcd.consensus.rafthttp.message import MessageType
 from pyetcd.consensus.rafthttp.peer_process import PeerProcess
 from pyetcd.consensus.rafthttp.peer_status import PeerStatus
@@ -16,7 +16,7 @@ from pyetcd.consensus.rafthttp.prober import Prober
 from pyetcd.consensus.rafthttp.snapshot_body import encode_snapshot_message
 from pyetcd.consensus.rafthttp.stream_reader import StreamReader
 from pyetcd.consensus.rafthttp.stream_writer import StreamWriter
-from pyetcd.consensus.rafthttp.under_way import UnderWay
+from pyetcd.consensus.rafthttp.under_way import TaskGroup
 from pyetcd.consensus.rafthttp.urls import Urls
 from pyetcd.pb import raft_pb2
 
@@ -29,7 +29,13 @@ class Peer:
     """
 
     def __init__(
-        self, local: Local, status: PeerStatus, urls: Sequence[str], lost: Callable[[], object], *, remote: bool = False
+        self,
+        local: TransportContext,
+        status: PeerStatus,
+        urls: Sequence[str],
+        lost: Callable[[], object],
+        *,
+        remote: bool = False,
     ) -> None:
         self.remote = remote
         self.takes_tables = False
@@ -40,7 +46,7 @@ class Peer:
         self._lost = lost
         self._writers: dict[str, StreamWriter] = {}
         self._pipeline = Pipeline(local, status, self.urls, lost)
-        self._under_way = UnderWay(local.dialer.reactor)
+        self._under_way = TaskGroup(local.dialer.reactor)
         self._start = self._under_way.start
         if not remote:
             self._open_streams()

@@ -6,9 +6,9 @@ from collections import deque
 from collections.abc import Callable
 
 from pyetcd.consensus.rafthttp.http_client import Answer, PeerConnection
-from pyetcd.consensus.rafthttp.local import Local
+from pyetcd.consensus.rafthttp.local import TransportContext
 from pyetcd.consensus.rafthttp.peer_status import PeerStatus
-from pyetcd.consensus.rafthttp.under_way import UnderWay
+from pyetcd.consensus.rafthttp.under_way import TaskGroup
 from pyetcd.consensus.rafthttp.urls import Urls
 
 MOST_WAITING = 64
@@ -24,14 +24,14 @@ def check_taken(answer: Answer) -> None:
 class Pipeline:
     """Sends each message in its own request, at most four at a time. ``lost`` is called for each failure."""
 
-    def __init__(self, local: Local, status: PeerStatus, urls: Urls, lost: Callable[[], object]) -> None:
+    def __init__(self, local: TransportContext, status: PeerStatus, urls: Urls, lost: Callable[[], object]) -> None:
         self._local = local
         self._status = status
         self._urls = urls
         self._lost = lost
         self._waiting: deque[bytes] = deque()
         self._idle = [PeerConnection(local.dialer) for _ in range(_CONNECTIONS)]
-        self._workers = UnderWay(local.dialer.reactor)
+        self._workers = TaskGroup(local.dialer.reactor)
 
     @property
     def has_waiting(self) -> bool:

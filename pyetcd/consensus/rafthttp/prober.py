@@ -9,7 +9,7 @@ from datetime import datetime
 from twisted.internet.task import deferLater
 
 from pyetcd.consensus.rafthttp.http_client import PeerConnection
-from pyetcd.consensus.rafthttp.local import Local
+from pyetcd.consensus.rafthttp.local import TransportContext
 from pyetcd.consensus.rafthttp.peer_status import PeerStatus
 from pyetcd.consensus.rafthttp.urls import Urls
 
@@ -21,7 +21,7 @@ _DRIFT = 1.0
 class Prober:
     """Measures the round-trip time to a peer and the drift of its clock."""
 
-    def __init__(self, local: Local, status: PeerStatus, urls: Urls) -> None:
+    def __init__(self, local: TransportContext, status: PeerStatus, urls: Urls) -> None:
         self._local = local
         self._status = status
         self._urls = urls

@@ -15,7 +15,7 @@ from pyetcd.consensus.rafthttp.chunks import Unchunker
 from pyetcd.consensus.rafthttp.cutter import Cutter, Decoder
 from pyetcd.consensus.rafthttp.headers import INCOMPATIBLE, OTHER_CLUSTER, REMOVED, supports_streams
 from pyetcd.consensus.rafthttp.http_client import PROGRESS_TIMEOUT, Answer, read_head, request_head
-from pyetcd.consensus.rafthttp.local import Local
+from pyetcd.consensus.rafthttp.local import TransportContext
 from pyetcd.consensus.rafthttp.peer_process import PeerProcess
 from pyetcd.consensus.rafthttp.peer_status import PeerStatus
 from pyetcd.consensus.rafthttp.stream_codecs import decode_appends, decode_messages
@@ -117,7 +117,9 @@ class StreamAnswer(Protocol):
 class StreamReader:
     """Keeps one stream open; ``kind`` is ``msgapp`` or ``message``."""
 
-    def __init__(self, local: Local, kind: str, status: PeerStatus, urls: Urls, process: PeerProcess) -> None:
+    def __init__(
+        self, local: TransportContext, kind: str, status: PeerStatus, urls: Urls, process: PeerProcess
+    ) -> None:
         self._local = local
         self._kind = kind
         self._status = status

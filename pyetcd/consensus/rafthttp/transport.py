@@ -22,7 +22,7 @@ from pyetcd.consensus.rafthttp.headers import (
     parse_id,
 )
 from pyetcd.consensus.rafthttp.incoming_snapshot import UNTOLD, IncomingSnapshot
-from pyetcd.consensus.rafthttp.local import Local
+from pyetcd.consensus.rafthttp.local import TransportContext
 from pyetcd.consensus.rafthttp.message import read_header
 from pyetcd.consensus.rafthttp.peer import Peer
 from pyetcd.consensus.rafthttp.peer_status import PeerStatus, Transfers
@@ -42,7 +42,7 @@ class Transport:
     their counters remain in the metrics.
     """
 
-    def __init__(self, local: Local) -> None:
+    def __init__(self, local: TransportContext) -> None:
         self.peers: dict[int, Peer] = {}
         self.departed: list[PeerStatus] = []
         self.undecodable_snapshots = Transfers()

@@ -15,7 +15,7 @@ from pyetcd.transport.net.turns import Reactor
 T = TypeVar("T")
 
 
-class UnderWay:
+class TaskGroup:
     """A group of running coroutines that can be canceled together."""
 
     def __init__(self, reactor: Reactor) -> None:

@@ -29,7 +29,7 @@ from pyetcd.operations.logs.logger import Logger
 from pyetcd.pb import metadata_pb2 as metadata
 from pyetcd.server.datadir.contents import OURS, PARTIAL, DirKind, examine
 from pyetcd.server.datadir.force_new_cluster import members_after, standalone_changes
-from pyetcd.server.datadir.official import Found, OfficialDirectory, Unusable, checked_rows, database_of
+from pyetcd.server.datadir.official import ImportedMemberInfo, OfficialDirectory, Unusable, checked_rows, database_of
 from pyetcd.server.datadir.offline_wal import OfflineWal
 from pyetcd.server.datadir.retired_wal import must_have_engine, retire_wal
 from pyetcd.state.apply.v2_requests import modern
@@ -153,7 +153,7 @@ def _make_room(partial: str, ours: str, ours_wal: str) -> None:
         shutil.rmtree(leftover, ignore_errors=True)
 
 
-def _announce(found: Found, log: Logger) -> None:
+def _announce(found: ImportedMemberInfo, log: Logger) -> None:
     log.info(
         "importing a data directory of official etcd; it is only read",
         path=found.database,
@@ -167,7 +167,7 @@ def _announce(found: Found, log: Logger) -> None:
         )
 
 
-def _tail(found: Found, force_new_cluster: bool, log: Logger) -> tuple[list[Entry], HardState]:
+def _tail(found: ImportedMemberInfo, force_new_cluster: bool, log: Logger) -> tuple[list[Entry], HardState]:
     """Return the entries after the consistent index, and the matching hard state."""
     identity = metadata.Metadata.FromString(found.contents.metadata)
     old = found.contents.hard_state
@@ -228,7 +228,9 @@ def _copy_bucket(reader: BboltReader, backend: RocksBackend, bucket: Bucket, pro
     progress.copied(size)
 
 
-def _write_wal(target: DataDirectory, found: Found, entries: list[Entry], state: HardState, files: Files) -> None:
+def _write_wal(
+    target: DataDirectory, found: ImportedMemberInfo, entries: list[Entry], state: HardState, files: Files
+) -> None:
     create_wal(target.wal, found.contents.metadata, files, index=found.applied + 1 if found.applied else 0)
     wal = OfflineWal(read_wal(target.wal, found.applied), files)
     try:
@@ -247,7 +249,7 @@ def _conf_state(members: dict[int, MemberInfo]) -> ConfState:
     return ConfState(tuple(i for i in ids if not members[i].is_learner), tuple(i for i in ids if members[i].is_learner))
 
 
-def _record(found: Found, state: HardState) -> dict[str, object]:
+def _record(found: ImportedMemberInfo, state: HardState) -> dict[str, object]:
     return {
         "database": found.database,
         "transaction": found.txid,

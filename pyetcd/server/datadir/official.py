@@ -65,7 +65,7 @@ class OfficialDirectory:
     def __exit__(self, *exc: object) -> None:
         self.close()
 
-    def read(self) -> Found:
+    def read(self) -> ImportedMemberInfo:
         """Read everything except the rows. Raises BrokenFile, CorruptWal, Unusable or OSError."""
         if not list_segments(self.wal):
             raise Unusable(
@@ -84,12 +84,12 @@ class OfficialDirectory:
                 f"{database} is at entry {applied}, but the log goes on behind a snapshot of entry {missing[-1]}: "
                 f"{self._snapshot_name(missing[-1])} is missing"
             )
-        found = Found(database, applied, contents, torn)
+        found = ImportedMemberInfo(database, applied, contents, torn)
         if found.members.keys() - found.agreed:  # a restored database has the Raft configuration of another cluster
             self._forget_removed(found)
         return found
 
-    def _forget_removed(self, found: Found) -> None:
+    def _forget_removed(self, found: ImportedMemberInfo) -> None:
         """Drop the members that are not in the Raft configuration, if the WAL goes back far enough to determine it."""
         snapshot = newest_snapshot(self.snap, found.applied)
         try:
@@ -138,7 +138,7 @@ def _locked(database: str) -> int:
     return fd
 
 
-class Found:
+class ImportedMemberInfo:
     """The state of the member in an etcd data directory.
 
     - ``database`` is the path of the current database file.

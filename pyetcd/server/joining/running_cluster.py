@@ -33,7 +33,7 @@ NO_ANSWER = (OSError, ValueError, LookupError, TypeError, http.client.HTTPExcept
 UNREACHABLE = "cannot fetch cluster info from peer urls: could not retrieve cluster information from the given URLs"
 
 
-class Place(NamedTuple):
+class JoinInfo(NamedTuple):
     """The identity of a new member in a running cluster, and the members of that cluster."""
 
     own_id: int
@@ -41,7 +41,7 @@ class Place(NamedTuple):
     members: list[MemberInfo]
 
 
-def find_place(config: Config, resolve: Resolver = resolve_host) -> Place:
+def find_place(config: Config, resolve: Resolver = resolve_host) -> JoinInfo:
     """Query the members in --initial-cluster concurrently. This blocks. Raises ConfigError with etcd's message."""
     cluster = parse_initial_cluster(config.initial_cluster)
     if config.name not in cluster:
@@ -62,7 +62,7 @@ def find_place(config: Config, resolve: Resolver = resolve_host) -> Place:
             f"membership: too many learner members in cluster: it has {learners}, and --max-learners is "
             f"{config.max_learners}. Use the same value as the other members"
         )
-    return Place(own.id, cluster_id, members)
+    return JoinInfo(own.id, cluster_id, members)
 
 
 def must_begin(config: Config, own_id: int, members: Sequence[MemberInfo]) -> None:

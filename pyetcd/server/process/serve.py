@@ -36,7 +36,7 @@ from pyetcd.transport.net.turns import Reactor
 END_SECONDS = 20.0  # the shutdown time limit, in case the disk or a thread hangs; Kubernetes waits 30 seconds
 
 
-class Running(Protocol):
+class ServerLike(Protocol):
     """A Server or a wrapper around one. server/server.py documents the methods."""
 
     def start(self) -> Deferred[None]: ...
@@ -64,7 +64,7 @@ class Process:
         """Build a Server for this configuration, without a wrapper."""
         return build(self.config, self.log, self.reactor, crash=self.crash, left=self.stop)
 
-    def begin(self, build: Callable[[Process], Running]) -> None:
+    def begin(self, build: Callable[[Process], ServerLike]) -> None:
         """Run the server on the reactor, and stop the reactor afterward."""
         Deferred.fromCoroutine(self.run(build)).addBoth(self._end)
 
@@ -72,9 +72,9 @@ class Process:
         """Stop the reactor with crash(), because stop() waits for threads that may be blocked in a DNS lookup."""
         self.reactor.crash()
 
-    async def run(self, build: Callable[[Process], Running]) -> None:
+    async def run(self, build: Callable[[Process], ServerLike]) -> None:
         """Build the server, serve until stop() is called or an error occurs, and then shut down."""
-        server: Running | None = None
+        server: ServerLike | None = None
         try:
             server = build(self)
             await self._serve(server)
@@ -87,7 +87,7 @@ class Process:
         self.log.info(messages.CLOSED, closing_fields(self.config))
         self._last_words()
 
-    async def _serve(self, server: Running) -> None:
+    async def _serve(self, server: ServerLike) -> None:
         """Serve until stop() is called."""
         if self.config.memory_mlock:
             from pyetcd.server.process.memory_lock import lock_memory
@@ -143,7 +143,7 @@ class Process:
 def serve(
     config: Config,
     log: Logger,
-    build: Callable[[Process], Running] = Process.plain_server,
+    build: Callable[[Process], ServerLike] = Process.plain_server,
     failed: Callable[[Exception], object] = lambda _: None,
 ) -> int:
     """Run the server that ``build`` creates until it stops, and return the status for end_process().

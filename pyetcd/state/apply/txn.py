@@ -63,7 +63,7 @@ class NeedsSlices(Exception):
     """The transaction is so large that it must run in slices. Raised before anything is changed."""
 
 
-class Weight:
+class TxnBudget:
     """The remaining budget of keys and operations for a transaction that runs without slicing."""
 
     __slots__ = ("left",)
@@ -85,7 +85,7 @@ class Weight:
 # -- compares ---------------------------------------------------------------------------------------------------
 
 
-def choose_path(store: Store, r: Txn, weight: Weight | None = None) -> list[bool]:
+def choose_path(store: Store, r: Txn, weight: TxnBudget | None = None) -> list[bool]:
     """Return the branch that each transaction takes, in execution order. All compares see the prior state."""
     taken = all(compare(store, c, weight) for c in r.compare)
     path = [taken]
@@ -100,7 +100,7 @@ def transactions_in(r: Txn, taken: bool) -> list[rpc.TxnRequest]:
     return [op.request_txn for op in operations if op.WhichOneof("request") == "request_txn"]
 
 
-def compare(store: Store, c: rpc.Compare, weight: Weight | None = None) -> bool:
+def compare(store: Store, c: rpc.Compare, weight: TxnBudget | None = None) -> bool:
     """Return whether one compare holds; with a range_end it must hold for every key there."""
     if c.range_end and weight is not None:
         weight.add_range(store, c)
@@ -196,7 +196,7 @@ def read(writes: KVApplier, r: Txn) -> Iterator[ApplyResult | None]:
     store = writes.store
     revision = store.revision
     try:
-        taken = choose_path(store, r, Weight())[0]
+        taken = choose_path(store, r, TxnBudget())[0]
         begun = _begin(writes, r, taken)
     except NeedsSlices:
         # Capture the compared entries and start both branches now, before another request can write.
@@ -248,7 +248,7 @@ def write(writes: KVApplier, r: Txn) -> ApplyResult:
     """Execute a transaction that may write. Errors, including NeedsSlices, are raised before any change."""
     if type(r) is CompareAndPut:
         return r.write(writes)
-    store, weight = writes.store, Weight()
+    store, weight = writes.store, TxnBudget()
     path = choose_path(store, r, weight)
     check(writes, r, iter(path), weight)
     operations = writes.operations
@@ -261,7 +261,7 @@ def write(writes: KVApplier, r: Txn) -> ApplyResult:
     return ApplyResult(store.revision, body, changes)
 
 
-def check(writes: KVApplier, r: Txn, path: Path, weight: Weight) -> None:
+def check(writes: KVApplier, r: Txn, path: Path, weight: TxnBudget) -> None:
     """Raise any error that the chosen branches would encounter during execution.
 
     This checks the revisions of ranges, the leases, and the existence of keys for ignore_value and ignore_lease. Ranges

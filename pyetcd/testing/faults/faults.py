@@ -24,7 +24,7 @@ class Run(Protocol):
     def __call__(self, work: Work) -> object: ...
 
 
-class Lasting:
+class ActiveFault:
     """An active fault. It lasts until ``end()`` is called or its ``with`` block exits."""
 
     def __init__(self, end: Callable[[], object]) -> None:
@@ -48,7 +48,7 @@ class Faults:
 
     # -- faults that last until they are ended -----------------------------------------------------------------------
 
-    def no_leader(self) -> Lasting:
+    def no_leader(self) -> ActiveFault:
         """Simulate the loss of the leader.
 
         Reads and writes block until the request timeout of 7 seconds, which ``etcd.advance(7)`` skips. Clients that
@@ -59,9 +59,9 @@ class Faults:
             The active fault. Use it in a ``with`` statement, or call its ``end`` method.
         """
         self._run(leadership.lose)
-        return Lasting(lambda: self._run(leadership.elect))
+        return ActiveFault(lambda: self._run(leadership.elect))
 
-    def slow_disk(self, seconds: float) -> Lasting:
+    def slow_disk(self, seconds: float) -> ActiveFault:
         """Delay every write to the WAL.
 
         Args:
@@ -72,9 +72,9 @@ class Faults:
             The active fault. Use it in a ``with`` statement, or call its ``end`` method.
         """
         self._run(partial(_set_delay, seconds))
-        return Lasting(lambda: self._run(partial(_set_delay, 0.0)))
+        return ActiveFault(lambda: self._run(partial(_set_delay, 0.0)))
 
-    def full_disk(self) -> Lasting:
+    def full_disk(self) -> ActiveFault:
         """Simulate an exceeded storage quota by raising the NOSPACE alarm.
 
         Puts fail with ``etcdserver: mvcc: database space exceeded``. Reads and deletes still succeed.
@@ -83,18 +83,18 @@ class Faults:
             The active fault. Use it in a ``with`` statement, or call its ``end`` method.
         """
         self._run(partial(_set_alarm, True))
-        return Lasting(lambda: self._run(partial(_set_alarm, False)))
+        return ActiveFault(lambda: self._run(partial(_set_alarm, False)))
 
-    def late_progress(self) -> Lasting:
+    def late_progress(self) -> ActiveFault:
         """Suppress periodic and requested watch progress notifications, as etcd does while a watcher lags.
 
         Returns:
             The active fault. Use it in a ``with`` statement, or call its ``end`` method.
         """
         self._run(partial(_hold_progress, True))
-        return Lasting(lambda: self._run(partial(_hold_progress, False)))
+        return ActiveFault(lambda: self._run(partial(_hold_progress, False)))
 
-    def at_random(self, seed: int, share: float = 0.1) -> Lasting:
+    def at_random(self, seed: int, share: float = 0.1) -> ActiveFault:
         """Make a random fraction of the requests fail.
 
         An affected request is either rejected, or executed with its response dropped. The client must then find out
@@ -108,7 +108,7 @@ class Faults:
             The active fault. Use it in a ``with`` statement, or call its ``end`` method.
         """
         self._run(partial(_set_chance, Random(seed), share))
-        return Lasting(lambda: self._run(partial(_set_chance, None, 0.0)))
+        return ActiveFault(lambda: self._run(partial(_set_chance, None, 0.0)))
 
     # -- one-time faults ---------------------------------------------------------------------------------------------
 

@@ -10,7 +10,7 @@ from twisted.internet.protocol import Factory
 
 from pyetcd.transport.net.address import PathSocket, printed
 from pyetcd.transport.net.fd_limit import first_reserved
-from pyetcd.transport.net.port import Greeting, Port, TLSOptions
+from pyetcd.transport.net.port import Port, ProtocolDetection, TLSOptions
 from pyetcd.transport.net.protocol_detection import ProtocolDetector
 from pyetcd.transport.net.session import ConnectionFactory
 from pyetcd.transport.net.turns import Reactor, Turns
@@ -22,7 +22,7 @@ def listen_on(
     http_factory: Any = None,
     *,
     reactor: Reactor,
-    greeting: Greeting = Greeting.DETECT,
+    greeting: ProtocolDetection = ProtocolDetection.DETECT,
     secured: TLSOptions | None = None,
 ) -> Port:
     """Serve gRPC once the reactor runs, and also HTTP/1.1 if ``http_factory`` (an IProtocolFactory) is set.

@@ -21,7 +21,7 @@ DETECTION_TIMEOUT: Final = 300.0
 """Seconds a new connection may take to show which protocol it speaks (etcd's ReadHeaderTimeout)."""
 
 
-class Greeting(Enum):
+class ProtocolDetection(Enum):
     """How a port determines the protocol of a plain connection."""
 
     DETECT = "detect"  # detected from the first bytes
@@ -60,7 +60,7 @@ class Port(Connections):
         http_factory: Any,
         name: str,
         *,
-        greeting: Greeting = Greeting.DETECT,
+        greeting: ProtocolDetection = ProtocolDetection.DETECT,
         secured: TLSOptions | None = None,
     ) -> None:
         super().__init__(loop)

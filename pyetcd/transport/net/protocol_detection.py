@@ -17,7 +17,7 @@ from twisted.internet.protocol import Protocol
 
 from pyetcd.transport.http2.frames import PREFACE
 from pyetcd.transport.net.address import printed_address, tune
-from pyetcd.transport.net.port import DETECTION_TIMEOUT, Greeting, Port, TLSOptions
+from pyetcd.transport.net.port import DETECTION_TIMEOUT, Port, ProtocolDetection, TLSOptions
 from pyetcd.transport.net.session import ConnectionFactory, Session
 
 Detected = Literal["grpc", "http", "neither"]
@@ -60,8 +60,8 @@ class ProtocolDetector(Protocol):
             self._to_tls(port.secured)
             return
         self._cancel_timeout = port.loop.later(DETECTION_TIMEOUT, self.abort)
-        if port.greeting is not Greeting.DETECT:
-            self._decide("grpc" if port.greeting is Greeting.GRPC else "http")
+        if port.greeting is not ProtocolDetection.DETECT:
+            self._decide("grpc" if port.greeting is ProtocolDetection.GRPC else "http")
 
     def dataReceived(self, data: bytes) -> None:
         self._first += data

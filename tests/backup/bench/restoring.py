@@ -9,7 +9,7 @@ import time
 from collections.abc import Iterator
 from pathlib import Path
 
-from pyetcd.backup.dating import Mark
+from pyetcd.backup.dating import RevisionTimestamp
 from pyetcd.backup.names import Base
 from pyetcd.backup.recording.draft import Draft
 from pyetcd.backup.recording.writing import Writer
@@ -71,11 +71,11 @@ def _write_archive(storage: Folder) -> None:
     """Write a snapshot of all keys, and one more revision for each of them."""
     with owned(storage, CLUSTER):
         write_snapshot(storage.path / Base(1, KEYS + 1, 0, 0, NOON).name, _rows)
-        draft, writer = Draft(1, KEYS + 1, Mark(NOON, KEYS + 1)), Writer(storage, print)
+        draft, writer = Draft(1, KEYS + 1, RevisionTimestamp(NOON, KEYS + 1)), Writer(storage, print)
         for end in range(PER_SECOND, KEYS + 1, PER_SECOND):
             events = [Event(kv=_key(number, 2)) for number in range(end - PER_SECOND, end)]
             draft.add(NOON + end, KEYS + end + 1, rpc.WatchResponse(events=events).SerializeToString())
-            draft.mark(Mark(NOON + end, draft.last))
+            draft.mark(RevisionTimestamp(NOON + end, draft.last))
             writer.write(draft)
 
 

@@ -15,7 +15,7 @@ from pyetcd.backup.errors import ArchiveInUse, BackupError, ForeignArchive
 from pyetcd.backup.storage.bucket import lock as locks
 from pyetcd.backup.storage.bucket.lock import BucketLock
 from pyetcd.backup.storage.bucket.objects import PIECE_BYTES, Objects
-from pyetcd.backup.storage.place import Place
+from pyetcd.backup.storage.place import ArchiveLocation
 
 from pyetcd.launch.etcd_process import EtcdProcess
 from tests.backup.archiver import KEY, PATIENCE, Archiver, backup
@@ -128,7 +128,7 @@ def test_store_without_conditional_writes_is_rejected(objects: Objects, monkeypa
 def test_bucket_with_unrelated_objects_is_rejected_and_unchanged(objects: Objects, name: str) -> None:
     objects.put(name, b"mine")
     with pytest.raises(ForeignArchive, match=name.partition("/")[0]):
-        Place(objects.url).refuse_other()
+        ArchiveLocation(objects.url).refuse_other()
         acquired(objects, "first")
     assert objects.get(name)[0] == b"mine" and len(objects.sizes()) == 1
 

@@ -10,7 +10,7 @@ from pyetcd.backup.errors import BackupError, ForeignArchive
 from pyetcd.backup.names import Base, Changes
 from pyetcd.backup.storage.folder import Folder
 from pyetcd.backup.storage.ownership import Record
-from pyetcd.backup.storage.place import Place
+from pyetcd.backup.storage.place import ArchiveLocation
 from pyetcd.backup.storage.spool import Spool
 from pyetcd.backup.storage.spool_folder import SpoolFolder
 
@@ -74,5 +74,5 @@ def test_spool_directory_with_unrelated_files_is_rejected_and_unchanged(tmp_path
 )
 def test_invalid_archive_url_is_rejected_without_showing_credentials(url: str, said: str) -> None:
     with pytest.raises(BackupError, match=said) as refusal:
-        Place(url)
+        ArchiveLocation(url)
     assert "hush" not in str(refusal.value)

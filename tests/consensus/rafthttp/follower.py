@@ -12,7 +12,7 @@ from pyetcd.api.http.peer_port import peer_site
 from pyetcd.consensus.rafthttp.dialer import Dialer
 from pyetcd.consensus.rafthttp.early_appends import EarlyAppends
 from pyetcd.consensus.rafthttp.headers import MemberIdentity
-from pyetcd.consensus.rafthttp.local import Local
+from pyetcd.consensus.rafthttp.local import TransportContext
 from pyetcd.consensus.rafthttp.transport import Transport
 from pyetcd.pb import raft_pb2
 from pyetcd.state.cluster.membership import Membership
@@ -23,7 +23,7 @@ from pyetcd.storage.worker import ThreadWorker
 from pyetcd.transport.net.address import bind, parse_url
 from pyetcd.transport.net.handshakes import HandshakeQueue
 from pyetcd.transport.net.listener import listen_on
-from pyetcd.transport.net.port import Greeting, TLSOptions
+from pyetcd.transport.net.port import ProtocolDetection, TLSOptions
 from pyetcd.transport.net.reactor.reactor import LoopReactor
 from pyetcd.transport.net.turns import Turns
 from pyetcd.transport.tls.client_contexts import ClientContexts
@@ -83,7 +83,7 @@ class Follower:
         self.patient = False
         self._early = EarlyAppends(lambda: self.last, self._step, self._later)
         dialer = Dialer(self.reactor, 60, None if tls is None else ClientContexts(tls))
-        self.transport = Transport(Local(own, self, dialer, self.log))
+        self.transport = Transport(TransportContext(own, self, dialer, self.log))
         self.rejected: list[Rejection] = []
         self.port = self._serve(own, None if tls is None else self._secured(tls))
         for id, url in others.items():
@@ -98,7 +98,7 @@ class Follower:
         site = peer_site(member, Status(), own.release, self.log, self.transport, reactor=self.reactor)
         site.timeout = None
         listening = bind(parse_url(own.peer_urls[0]))
-        return listen_on(listening, None, site, reactor=self.reactor, greeting=Greeting.HTTP, secured=secured)
+        return listen_on(listening, None, site, reactor=self.reactor, greeting=ProtocolDetection.HTTP, secured=secured)
 
     def close(self) -> None:
         self.transport.close()

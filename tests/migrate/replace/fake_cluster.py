@@ -5,17 +5,17 @@ from __future__ import annotations
 from collections.abc import Iterable
 from dataclasses import replace
 
-from pyetcd.migrate.replace.steps import Act, next_exchange, next_step, successor
-from pyetcd.migrate.replace.view import ClusterView, Exchange, MemberView, Place, is_quorum
+from pyetcd.migrate.replace.steps import Action, next_exchange, next_step, successor
+from pyetcd.migrate.replace.view import ClusterView, Exchange, MemberAddress, MemberView, is_quorum
 
 
-def place(name: str, host: str = "10.0.0.1") -> Place:
+def place(name: str, host: str = "10.0.0.1") -> MemberAddress:
     """Ports differ by name."""
     port = 2000 + int.from_bytes(name.encode(), "big") % 50000
-    return Place(name, (f"http://{host}:{port}",), (f"http://{host}:{port + 1}",))
+    return MemberAddress(name, (f"http://{host}:{port}",), (f"http://{host}:{port + 1}",))
 
 
-def member(id: int, at: Place, **facts: object) -> MemberView:
+def member(id: int, at: MemberAddress, **facts: object) -> MemberView:
     there = MemberView(id, at.name, at.peer_urls, at.client_urls, answers=True, applied=1000, version="3.7.1")
     return replace(there, **facts)  # type: ignore[arg-type]
 
@@ -49,26 +49,26 @@ class FakeCluster:
         self._must_be_well()
         return ""
 
-    def _do(self, act: Act, exchange: Exchange) -> None:
+    def _do(self, act: Action, exchange: Exchange) -> None:
         new = exchange.newcomer(self.view)
-        if act is Act.ADD:
+        if act is Action.ADD:
             learner = member(next(self._ids), exchange.joins, name="", is_learner=True, answers=False, applied=0)
             self.view = replace(self.view, members=(*self.view.members, learner))
-        elif act is Act.START and new:
+        elif act is Action.START and new:
             self.change(new.id, name=exchange.joins.name, answers=True)
-        elif act is Act.CATCH_UP and new:
+        elif act is Action.CATCH_UP and new:
             self.change(new.id, applied=1000)
-        elif act is Act.PROMOTE and new:
+        elif act is Action.PROMOTE and new:
             assert new.applied == 1000, "promoted too early"
             self.change(new.id, is_learner=False)
-        elif act is Act.COMPARE:
+        elif act is Action.COMPARE:
             self.exchanges[self.exchanges.index(exchange)] = replace(exchange, compared=True)
-        elif act is Act.HAND_OVER and (next_leader := successor(self.view, exchange)):
+        elif act is Action.HAND_OVER and (next_leader := successor(self.view, exchange)):
             self.view = replace(self.view, leader=next_leader.id)
-        elif act is Act.RESTART and new:
+        elif act is Action.RESTART and new:
             self.restarted.append(new.id)
             self.change(new.id, version="3.7.1")
-        elif act is Act.REMOVE:
+        elif act is Action.REMOVE:
             assert self.view.leader != exchange.leaver, "the leader was removed"
             self.view = replace(self.view, members=tuple(e for e in self.view.members if e.id != exchange.leaver))
 

@@ -28,7 +28,7 @@ from pyetcd.conformance.hunt.site.cluster import Cluster
 from pyetcd.conformance.hunt.site.disk import Disk
 from pyetcd.conformance.hunt.site.network import make_machines
 from pyetcd.conformance.hunt.site.node import SHORT_LOG, Node
-from pyetcd.conformance.hunt.site.places import NAMES, Place
+from pyetcd.conformance.hunt.site.places import NAMES, MemberSandbox
 from pyetcd.migrate.replace.record import NAME
 
 from tests.clusters.cluster import eventually
@@ -51,7 +51,7 @@ class World:
         self.folder, self.data_dir = folder, folder / "replace"
         self.log: list[str] = []
         machines = zip(NAMES, make_machines(self.random.choice(SIZES)), strict=False)
-        places = [Place(folder / name, Disk(folder / name), machine) for name, machine in machines]
+        places = [MemberSandbox(folder / name, Disk(folder / name), machine) for name, machine in machines]
         self.cluster = Cluster([OFFICIAL] * len(places), places)
         self.cluster.start()
         self.nodes = self.cluster.nodes

@@ -12,12 +12,12 @@ from pyetcd.migrate.errors import MigrateError
 from pyetcd.migrate.replace.command_line import Program, command_line, oldest_release
 from pyetcd.migrate.replace.exchanges import NOBODY
 from pyetcd.migrate.replace.launch import Launcher, filled, is_here
-from pyetcd.migrate.replace.view import Exchange, Place
+from pyetcd.migrate.replace.view import Exchange, MemberAddress
 
 from tests.migrate.replace.fake_cluster import cluster, member, place
 from tests.migrate.workload import until
 
-PLACE = Place("p", ("https://node-4:2379",), ("https://10.0.0.4:2380",))
+PLACE = MemberAddress("p", ("https://node-4:2379",), ("https://10.0.0.4:2380",))
 
 COMES = Exchange(0, NOBODY, PLACE)
 
@@ -64,7 +64,7 @@ def test_pyetcd_member_inherits_client_urls_of_old_member_on_same_host(
     client_url: str, listens: str, inherited: str
 ) -> None:
     """It inherits no other addresses, because other processes on that host may use them."""
-    old = Place("a", (client_url,), ("https://10.0.0.4:3",), tuple(filter(None, listens.split(","))))
+    old = MemberAddress("a", (client_url,), ("https://10.0.0.4:3",), tuple(filter(None, listens.split(","))))
     words = command_line(Program(["x"]), Exchange(1, old, PLACE), cluster("ab"), "/d")
     assert words[-2:] == [f"--inherited-client-urls={inherited}", "--inherited-from=https://10.0.0.4:3"]
     elsewhere = replace(old, peer_urls=("https://10.0.0.5:3",))

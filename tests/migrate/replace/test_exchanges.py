@@ -16,13 +16,13 @@ from pyetcd.migrate.replace.exchanges import (
     parse_places,
     turned_round,
 )
-from pyetcd.migrate.replace.view import Exchange, Place
+from pyetcd.migrate.replace.view import Exchange, MemberAddress
 
 from tests.migrate.replace.fake_cluster import cluster, member, place
 
 
 def test_member_address_is_parsed_into_name_and_two_urls() -> None:
-    assert parse_place("p=http://h:1,http://h:2/") == Place("p", ("http://h:1",), ("http://h:2",))
+    assert parse_place("p=http://h:1,http://h:2/") == MemberAddress("p", ("http://h:1",), ("http://h:2",))
 
 
 @pytest.mark.parametrize(

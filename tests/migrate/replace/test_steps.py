@@ -9,7 +9,7 @@ import pytest
 from pyetcd.migrate.errors import MigrateError
 from pyetcd.migrate.replace.completion import completed
 from pyetcd.migrate.replace.exchanges import exchanges_of, turned_round
-from pyetcd.migrate.replace.steps import Act, next_exchange, next_step
+from pyetcd.migrate.replace.steps import Action, next_exchange, next_step
 from pyetcd.migrate.replace.view import Exchange
 
 from tests.migrate.replace.fake_cluster import FakeCluster, cluster, member, place
@@ -104,7 +104,7 @@ def test_member_is_not_removed_if_the_rest_would_lose_quorum() -> None:
     fake.view = replace(fake.view, leader=100)
     exchange = next(each for each in fake.exchanges if each.newcomer(fake.view))
     step = next_step(fake.view, exchange)
-    assert step is not None and step.act is Act.REMOVE
+    assert step is not None and step.act is Action.REMOVE
     assert step.obstacle(fake.view, exchange) == "the others would have no quorum: a, c must come back"
 
 

@@ -14,13 +14,13 @@ from pyetcd.operations.config.load import load_config
 from pyetcd.operations.logs.logger import Logger, LogOutput
 from pyetcd.server.joining import running_cluster
 from pyetcd.server.joining.discovery import with_discovered_cluster
-from pyetcd.server.joining.running_cluster import Place, find_place
+from pyetcd.server.joining.running_cluster import JoinInfo, find_place
 
 URL_A, URL_B = "http://127.0.0.1:1", "http://127.0.0.1:2"
 A = {"id": 1, "peerURLs": [URL_A], "name": "another name", "clientURLs": ["http://127.0.0.1:3"]}
 B = {"id": 2, "peerURLs": [URL_B]}
 INCOMPATIBLE = "incompatible with current running cluster"
-Join = Callable[..., Place]
+Join = Callable[..., JoinInfo]
 
 
 def configured(*flags: str) -> Config:
@@ -32,7 +32,7 @@ def configured(*flags: str) -> Config:
 def join(monkeypatch: pytest.MonkeyPatch) -> Join:
     """Join as member b.  ``responses`` replaces responses of the other member, and None makes a request fail."""
 
-    def join(responses: dict[str, Any], *flags: str) -> Place:
+    def join(responses: dict[str, Any], *flags: str) -> JoinInfo:
         usual = {"/members": [A, B], "/version": {"etcdcluster": "3.7.0"}, "/downgrade/enabled": False}
 
         def get_json(_url: str, path: str, *_: object) -> tuple[dict[str, str], object]:

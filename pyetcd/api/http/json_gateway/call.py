@@ -11,7 +11,7 @@ from pyetcd.transport.http2.method import Code, Inbound, Kind, Metadata, Method
 from pyetcd.transport.http2.send_buffer import Traffic
 
 
-class Answerer(Protocol):
+class Responder(Protocol):
     """Sends the responses of a handler to the client."""
 
     @property
@@ -51,7 +51,7 @@ class GatewayCall(Call):
         method: Method,
         metadata: Metadata,
         peer: str,
-        answerer: Answerer,
+        answerer: Responder,
         traffic: Traffic,
         on_error: Callable[[Exception], object],
     ) -> None:

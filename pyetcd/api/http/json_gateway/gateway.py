@@ -6,7 +6,7 @@ import re
 from collections.abc import Callable
 
 from pyetcd.api.http.json_gateway import websocket
-from pyetcd.api.http.json_gateway.call import Answerer, GatewayCall
+from pyetcd.api.http.json_gateway.call import GatewayCall, Responder
 from pyetcd.api.http.json_gateway.metadata import metadata, timeout
 from pyetcd.api.http.json_gateway.request_body import (
     UNREAD,
@@ -92,7 +92,7 @@ class JSONGateway:
         seconds = timeout(request.headers)
         fields = metadata(method.path, request.headers, writer.peer.rpartition(":")[0])
         trailers = "trailers" in request.headers.get("te", "").lower()
-        answerer: Answerer
+        answerer: Responder
         if method.kind is Kind.UNARY:
             answerer = SingleAnswer(writer, route.response, self._loop.soon, trailers)
         else:

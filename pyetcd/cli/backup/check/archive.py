@@ -22,7 +22,7 @@ COMPARED = 5
 """The maximum number of hashes to compare, spread over the archive. Each comparison restores a database in memory."""
 
 
-class Given(NamedTuple):
+class RecordedHash(NamedTuple):
     """A hash that the cluster reported, and the timeline to which its revision belongs."""
 
     history: int
@@ -31,7 +31,7 @@ class Given(NamedTuple):
 
 def check_archive(archive: Archive, findings: Findings) -> None:
     """Check the snapshots, change files and hashes, and report to ``findings``. Raises FileGone or OSError."""
-    hashes: list[Given] = []
+    hashes: list[RecordedHash] = []
     timeline = archive.timeline
     findings.judge(f"{len(timeline.bases)} snapshots", _snapshots(archive))
     findings.judge(f"{len(timeline.changes)} files of changes", _changes(archive, hashes.append))
@@ -49,7 +49,7 @@ def is_comparable(archive: Archive, answer: SourceHash, history: int = 0) -> boo
         return False
 
 
-def _compare(archive: Archive, hashes: list[Given], findings: Findings) -> None:
+def _compare(archive: Archive, hashes: list[RecordedHash], findings: Findings) -> None:
     if not hashes:
         findings.say("-", "no hash of the cluster is in the archive yet, with which a restored state could be compared")
         return
@@ -67,20 +67,20 @@ def _snapshots(archive: Archive) -> Iterator[str]:
             yield str(damage)
 
 
-def _changes(archive: Archive, note: Callable[[Given], object]) -> Iterator[str]:
+def _changes(archive: Archive, note: Callable[[RecordedHash], object]) -> Iterator[str]:
     """Read all change files and yield their errors. Call ``note`` for each hash that they contain."""
     for changes in archive.timeline.changes:
         try:
             for path, block in archive.blocks(changes):
                 for answer in block.hashes:
-                    note(Given(changes.history, answer))
+                    note(RecordedHash(changes.history, answer))
                 for _ in changes_of(block, path):
                     pass
         except DamagedArchive as damage:
             yield str(damage)
 
 
-def _states(archive: Archive, hashes: list[Given]) -> Iterator[str]:
+def _states(archive: Archive, hashes: list[RecordedHash]) -> Iterator[str]:
     """Restore the revision of each hash with the source's compaction revision, and yield each error or mismatch."""
     for history, answer in hashes:
         try:
