@@ -10,7 +10,7 @@ from pyetcd.pb.backup_pb2 import ArchiveBlock
 
 from .blocks import decode
 from .errors import DamagedArchive, FileGone
-from .names import Changes
+from .file_names import Changes
 from .storage.ownership import must_exist
 from .storage.storage import Storage
 from .timeline import IdleMarker, Timeline

@@ -11,7 +11,7 @@ from pyetcd.pb.kv_pb2 import Event, KeyValue
 
 from .archive import Archive
 from .blocks import changes_of
-from .names import Base
+from .file_names import Base
 
 Rows = Callable[[Path], Iterable[tuple[bool, KeyValue]]]
 """A function that reads the changes in a snapshot file, each as a deletion flag and a key-value pair."""

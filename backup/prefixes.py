@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from .readable import shown_key
+from .value_format import shown_key
 
 PARTS = 2
 """The number of slash-separated key components that form a prefix, as in /registry/pods."""

@@ -8,7 +8,7 @@ from itertools import pairwise
 from typing import NamedTuple
 
 from .errors import NotArchived
-from .names import Base, Changes, read_names
+from .file_names import Base, Changes, read_names
 from .times import next_second, shown
 
 

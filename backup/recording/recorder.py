@@ -13,14 +13,14 @@ from pyetcd.source.troubles import ErrorTracker
 
 from .. import times
 from ..archive import Archive
-from ..dating import RevisionTimestamp, marks_of
-from ..names import Changes
+from ..file_names import Changes
 from ..storage.storage import Storage
-from .draft import FULL_BYTES, Draft
-from .one_cluster import OneCluster
+from ..time_to_revision import RevisionTimestamp, marks_of
+from .buffer import FULL_BYTES, Draft
+from .change_stream import WatchCompacted
+from .pinned_client import OneCluster
 from .session import Revisions, Session
-from .watching import WatchCompacted
-from .writing import Writer
+from .writer import Writer
 
 WRITE_SECONDS = 1.0
 ARCHIVE = "the archive"

@@ -11,7 +11,7 @@ from pathlib import Path
 
 from ..archive import Archive
 from ..errors import NotArchived
-from ..names import Base
+from ..file_names import Base
 from ..storage.storage import Storage
 from ..timeline import Timeline
 

@@ -15,12 +15,12 @@ from pyetcd.source.snapshot import download
 from pyetcd.source.supervised import Supervised
 from pyetcd.source.troubles import ErrorTracker
 
-from ..names import Base
+from ..file_names import Base
 from ..storage.storage import Storage
-from .draft import Draft
-from .one_cluster import OneCluster
-from .questions import SourcePoller, auth_state
-from .watching import OtherHistory, WatchCompacted, Watching
+from .buffer import Draft
+from .change_stream import OtherHistory, WatchCompacted, Watching
+from .pinned_client import OneCluster
+from .polling import SourcePoller, auth_state
 
 ASK_SECONDS = 1.0
 END_SECONDS = 1.0

@@ -11,10 +11,10 @@ from pathlib import Path
 from pyetcd.errors import naming
 
 from .cipher import Cipher
-from .copies import temporary_copy
-from .folder import Folder
+from .directory import Folder
 from .ownership import RECORD, cipher_of, must_exist
 from .storage import Layer, Storage
+from .temp_snapshots import temporary_copy
 
 
 class Encrypted(Layer):

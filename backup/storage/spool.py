@@ -7,8 +7,8 @@ from pathlib import Path
 from threading import Event, Lock
 
 from ..errors import FileGone
-from ..names import Base, Changes, parse_name
-from .spool_folder import SpoolFolder
+from ..file_names import Base, Changes, parse_name
+from .spool_directory import SpoolFolder
 from .storage import Layer, Storage
 
 

@@ -12,7 +12,7 @@ from pyetcd.cli.migrate_flags import access_flags, access_of, endpoints_in
 from pyetcd.command_parser import CommandParser
 
 if TYPE_CHECKING:
-    from pyetcd.backup.churn import Churn, ChurnCounter
+    from pyetcd.backup.write_stats import Churn, ChurnCounter
 
 FAILED = 1
 BEGIN_SECONDS = 15.0
@@ -23,9 +23,9 @@ UNSEEN = "Changes only: a watch sees neither reads nor who the clients are."
 def main(arguments: Sequence[str]) -> int:
     """Print a table after each interval, until Ctrl-C or ``--count`` tables. Return the exit status."""
     given = build_parser().parse_args(arguments)
-    from pyetcd.backup.churn import ChurnCounter, ChurnMetrics
     from pyetcd.backup.errors import BackupError
     from pyetcd.backup.metrics_port import metrics_at
+    from pyetcd.backup.write_stats import ChurnCounter, ChurnMetrics
     from pyetcd.source.client import ClusterClient
     from pyetcd.source.errors import SourceError
 
@@ -94,7 +94,7 @@ def build_parser() -> CommandParser:
 
 def table(seconds: float, counts: dict[str, Churn], lines: int) -> str:
     """Format the counts of an interval of ``seconds`` as a table of the ``lines`` most active prefixes."""
-    from pyetcd.backup.churn import total
+    from pyetcd.backup.write_stats import total
     from pyetcd.golang.sizes import human_bytes
 
     def row(name: str, churn: Churn) -> str:

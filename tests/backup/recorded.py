@@ -6,13 +6,13 @@ from collections.abc import Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from pyetcd.backup.dating import RevisionTimestamp
-from pyetcd.backup.names import Base
-from pyetcd.backup.recording.draft import Draft
-from pyetcd.backup.recording.writing import Writer
+from pyetcd.backup.file_names import Base
+from pyetcd.backup.recording.buffer import Draft
+from pyetcd.backup.recording.writer import Writer
+from pyetcd.backup.storage.directory import Folder
 from pyetcd.backup.storage.encrypted import unlocked
-from pyetcd.backup.storage.folder import Folder
 from pyetcd.backup.storage.ownership import owned
+from pyetcd.backup.time_to_revision import RevisionTimestamp
 
 from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.pb.kv_pb2 import Event, KeyValue

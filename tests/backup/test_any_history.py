@@ -9,9 +9,9 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 from pyetcd.backup.archive import Archive
-from pyetcd.backup.dating import SURE_MILLISECONDS, revision_at
 from pyetcd.backup.errors import NotArchived
-from pyetcd.backup.past import past
+from pyetcd.backup.restore_point import past
+from pyetcd.backup.time_to_revision import SURE_MILLISECONDS, revision_at
 
 from pyetcd.pb.kv_pb2 import KeyValue
 from pyetcd.server.datadir.past_state import PastState

@@ -8,8 +8,8 @@ from pathlib import Path
 
 import pytest
 from pyetcd.backup.archive import Archive
-from pyetcd.backup.past import past
-from pyetcd.backup.storage.folder import Folder
+from pyetcd.backup.restore_point import past
+from pyetcd.backup.storage.directory import Folder
 
 from pyetcd.cli.backup.check.archive import hash_of
 from pyetcd.cli.backup.moment import state_of

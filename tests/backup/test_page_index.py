@@ -6,15 +6,15 @@ import tempfile
 from pathlib import Path
 
 from hypothesis import given, settings
-from pyetcd.backup.dating import RevisionTimestamp
-from pyetcd.backup.names import Base
-from pyetcd.backup.page.index import Index
-from pyetcd.backup.page.listing import COUNTED, PAGE, Question, entries, only_folder
-from pyetcd.backup.page.reading import Reading
-from pyetcd.backup.page.versions import value_of, versions
-from pyetcd.backup.recording.draft import Draft
-from pyetcd.backup.recording.joining import join_small
+from pyetcd.backup.file_names import Base
+from pyetcd.backup.recording.buffer import Draft
+from pyetcd.backup.recording.merge import join_small
 from pyetcd.backup.storage.storage import Storage
+from pyetcd.backup.time_to_revision import RevisionTimestamp
+from pyetcd.backup.ui.index import Index
+from pyetcd.backup.ui.indexer import Reading
+from pyetcd.backup.ui.key_history import value_of, versions
+from pyetcd.backup.ui.listing import COUNTED, PAGE, Question, entries, only_folder
 
 from pyetcd.cli.backup.run import PlainLog
 from pyetcd.server.datadir.past_state import key_at, key_rows

@@ -5,9 +5,9 @@ from __future__ import annotations
 from unittest.mock import Mock
 
 import pytest
-from pyetcd.backup.dating import RevisionTimestamp
-from pyetcd.backup.recording.draft import Draft
-from pyetcd.backup.recording.questions import SourcePoller
+from pyetcd.backup.recording.buffer import Draft
+from pyetcd.backup.recording.polling import SourcePoller
+from pyetcd.backup.time_to_revision import RevisionTimestamp
 
 from pyetcd.pb import rpc_pb2 as rpc
 

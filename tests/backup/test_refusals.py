@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 from pyetcd.backup.errors import ArchiveInUse, ForeignArchive
-from pyetcd.backup.storage.folder import Folder
+from pyetcd.backup.storage.directory import Folder
 from pyetcd.backup.storage.ownership import cluster_of, owned
 
 from pyetcd.cli.main import main

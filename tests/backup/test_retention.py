@@ -6,11 +6,11 @@ from pathlib import Path
 
 import pytest
 from pyetcd.backup.archive import Archive
-from pyetcd.backup.dating import revision_at
-from pyetcd.backup.past import past
-from pyetcd.backup.recording import retention, upkeep
-from pyetcd.backup.recording.horizon import Horizon
+from pyetcd.backup.recording import maintenance, retention
 from pyetcd.backup.recording.retention import thin_out
+from pyetcd.backup.recording.retention_cutoff import Horizon
+from pyetcd.backup.restore_point import past
+from pyetcd.backup.time_to_revision import revision_at
 
 from pyetcd.cli.backup.base import BaseMaker
 from pyetcd.cli.backup.check.archive import hash_of
@@ -65,12 +65,12 @@ def test_retention_cleanup_is_skipped_within_the_slack_period(recording: Recordi
 
 def test_forward_clock_jump_causes_no_early_deletion(recording: Recording, monkeypatch: pytest.MonkeyPatch) -> None:
     storage, troubles = recording.storage, ErrorTracker(PlainLog())
-    work = upkeep.upkeep(storage, 60 * SECOND, BaseMaker(str(storage)), lambda: None, troubles)
-    monkeypatch.setattr(upkeep, "join_small", lambda storage: None)
+    work = maintenance.upkeep(storage, 60 * SECOND, BaseMaker(str(storage)), lambda: None, troubles)
+    monkeypatch.setattr(maintenance, "join_small", lambda storage: None)
 
     def begin_of_the_archive(present: int, steady: int) -> int:
-        monkeypatch.setattr(upkeep, "now", lambda: present * SECOND + NOON)
-        monkeypatch.setattr(upkeep, "steady", lambda: steady * SECOND)
+        monkeypatch.setattr(maintenance, "now", lambda: present * SECOND + NOON)
+        monkeypatch.setattr(maintenance, "steady", lambda: steady * SECOND)
         work.turn()
         return (Archive(storage).timeline.stretches()[0].since - NOON) // SECOND
 

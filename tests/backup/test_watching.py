@@ -9,9 +9,9 @@ from typing import Any
 
 import grpc
 import pytest
-from pyetcd.backup.dating import RevisionTimestamp
-from pyetcd.backup.recording.draft import Draft
-from pyetcd.backup.recording.watching import WatchCompacted, Watching
+from pyetcd.backup.recording.buffer import Draft
+from pyetcd.backup.recording.change_stream import WatchCompacted, Watching
+from pyetcd.backup.time_to_revision import RevisionTimestamp
 
 from pyetcd.dial.answers import CallEnded
 from pyetcd.launch.etcd_process import EtcdProcess

@@ -9,9 +9,9 @@ from random import Random
 import pytest
 from pyetcd.backup.archive import Archive
 from pyetcd.backup.history import history_of
-from pyetcd.backup.past import past
-from pyetcd.backup.recording import draft as drafts
-from pyetcd.backup.recording.joining import COUNT, join_small
+from pyetcd.backup.recording import buffer as drafts
+from pyetcd.backup.recording.merge import COUNT, join_small
+from pyetcd.backup.restore_point import past
 
 from pyetcd.pb.rpc_pb2 import WatchResponse
 from pyetcd.server.datadir.past_state import key_rows

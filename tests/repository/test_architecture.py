@@ -205,7 +205,7 @@ def test_there_are_no_circular_imports() -> None:
         ("pyetcd.member.member", "from pyetcd.migrate import plan"),
         ("pyetcd.conformance.runner", "from pyetcd.state.mvcc import store"),
         ("pyetcd.migrate.copy", "from pyetcd.conformance import runner"),
-        ("pyetcd.backup.past", "from pyetcd.storage.bbolt.reader import BboltReader"),
+        ("pyetcd.backup.restore_point", "from pyetcd.storage.bbolt.reader import BboltReader"),
         ("pyetcd.client.channels", "from pyetcd.golang import json"),
     ],
 )

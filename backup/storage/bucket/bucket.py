@@ -7,8 +7,8 @@ from contextlib import AbstractContextManager, contextmanager
 from functools import cached_property
 from pathlib import Path
 
-from ..copies import temporary_copy
-from ..spool_folder import SpoolFolder
+from ..spool_directory import SpoolFolder
+from ..temp_snapshots import temporary_copy
 from .lock import BucketLock
 from .objects import Objects
 

@@ -7,7 +7,7 @@ import os
 
 from pyetcd.backup.errors import WrongKey
 from pyetcd.backup.storage.key_file import read_key
-from pyetcd.backup.storage.place import ArchiveLocation
+from pyetcd.backup.storage.location import ArchiveLocation
 from pyetcd.backup.storage.storage import Storage
 
 

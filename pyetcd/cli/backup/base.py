@@ -16,9 +16,9 @@ from subprocess import PIPE
 
 from pyetcd.backup.archive import Archive
 from pyetcd.backup.errors import BackupError
-from pyetcd.backup.names import Base
-from pyetcd.backup.past import past
-from pyetcd.backup.storage.place import ArchiveLocation
+from pyetcd.backup.file_names import Base
+from pyetcd.backup.restore_point import past
+from pyetcd.backup.storage.location import ArchiveLocation
 from pyetcd.backup.storage.storage import Storage
 from pyetcd.cli.backup.moment import state_of
 from pyetcd.launch.python import python_module

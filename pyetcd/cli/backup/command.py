@@ -76,7 +76,7 @@ def _run(given: argparse.Namespace) -> int:
 
 def _list(given: argparse.Namespace) -> int:
     from pyetcd.backup.archive import Archive
-    from pyetcd.backup.contents import as_dict, as_text
+    from pyetcd.backup.summary import as_dict, as_text
     from pyetcd.cli.backup.archive import storage_of
     from pyetcd.golang.sizes import human_bytes
 
@@ -91,7 +91,7 @@ def _list(given: argparse.Namespace) -> int:
 
 def _restore(given: argparse.Namespace) -> int:
     from pyetcd.backup.archive import with_archive
-    from pyetcd.backup.past import past
+    from pyetcd.backup.restore_point import past
     from pyetcd.cli.backup.archive import storage_of
     from pyetcd.cli.backup.moment import ProgressLine, dated_by, state_of
     from pyetcd.server.datadir.past_state import refuse_existing, write_past

@@ -12,8 +12,8 @@ from collections.abc import Iterator
 
 from pyetcd.backup.archive import Archive, with_archive
 from pyetcd.backup.history import KeyChange, history_of
-from pyetcd.backup.readable import HIDDEN, cut, difference, is_secret, readable, shown_key
 from pyetcd.backup.times import now, parse_moment, shown, shown_in_utc
+from pyetcd.backup.value_format import HIDDEN, cut, difference, is_secret, readable, shown_key
 from pyetcd.cli.backup.archive import storage_of
 from pyetcd.server.datadir.past_state import key_rows
 

@@ -9,8 +9,8 @@ from collections.abc import Iterator
 
 from pyetcd.backup.archive import Archive
 from pyetcd.backup.blocks import Change
-from pyetcd.backup.dating import ResolvedRevision, revision_at
-from pyetcd.backup.past import RestorePoint
+from pyetcd.backup.restore_point import RestorePoint
+from pyetcd.backup.time_to_revision import ResolvedRevision, revision_at
 from pyetcd.backup.times import now, parse_moment, shown, shown_in_utc, shown_length
 from pyetcd.server.datadir.past_state import PastState
 

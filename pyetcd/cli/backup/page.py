@@ -9,11 +9,11 @@ from contextlib import closing
 from pathlib import Path
 
 from pyetcd.backup.errors import BackupError, DamagedArchive
-from pyetcd.backup.page.answers import Answers
-from pyetcd.backup.page.index import Index
-from pyetcd.backup.page.reading import Reading
-from pyetcd.backup.page.site import Site
-from pyetcd.backup.storage.copies import KeptOpen
+from pyetcd.backup.storage.temp_snapshots import KeptOpen
+from pyetcd.backup.ui.api import Answers
+from pyetcd.backup.ui.index import Index
+from pyetcd.backup.ui.indexer import Reading
+from pyetcd.backup.ui.server import Site
 from pyetcd.cli.backup.archive import storage_of
 from pyetcd.cli.backup.log import PlainLog
 from pyetcd.local_page.address import PageError

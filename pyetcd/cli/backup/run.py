@@ -12,10 +12,10 @@ from types import FrameType
 import grpc
 
 from pyetcd.backup.metrics_port import metrics_at
-from pyetcd.backup.recording.one_cluster import OneCluster
+from pyetcd.backup.recording.maintenance import upkeep
+from pyetcd.backup.recording.pinned_client import OneCluster
 from pyetcd.backup.recording.recorder import Recorder
-from pyetcd.backup.recording.upkeep import upkeep
-from pyetcd.backup.storage.place import ArchiveLocation, Writable
+from pyetcd.backup.storage.location import ArchiveLocation, Writable
 from pyetcd.backup.storage.storage import Storage
 from pyetcd.backup.times import parse_retention, shown_length
 from pyetcd.cli.backup.archive import key_of

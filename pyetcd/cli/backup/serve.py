@@ -11,10 +11,10 @@ from pathlib import Path
 from urllib.parse import urlsplit
 
 from pyetcd.backup.archive import Archive, with_archive
+from pyetcd.backup.compressed_snapshots import unpacked
 from pyetcd.backup.errors import BackupError
 from pyetcd.backup.kubernetes.api_server import PastAPIServer
-from pyetcd.backup.packed import unpacked
-from pyetcd.backup.past import past
+from pyetcd.backup.restore_point import past
 from pyetcd.cli.backup.archive import is_snapshot_file, storage_of
 from pyetcd.cli.backup.kubernetes import APIServerMonitor
 from pyetcd.cli.backup.moment import LATEST, dated_by, state_of

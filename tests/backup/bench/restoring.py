@@ -9,12 +9,12 @@ import time
 from collections.abc import Iterator
 from pathlib import Path
 
-from pyetcd.backup.dating import RevisionTimestamp
-from pyetcd.backup.names import Base
-from pyetcd.backup.recording.draft import Draft
-from pyetcd.backup.recording.writing import Writer
-from pyetcd.backup.storage.folder import Folder
+from pyetcd.backup.file_names import Base
+from pyetcd.backup.recording.buffer import Draft
+from pyetcd.backup.recording.writer import Writer
+from pyetcd.backup.storage.directory import Folder
 from pyetcd.backup.storage.ownership import owned
+from pyetcd.backup.time_to_revision import RevisionTimestamp
 
 from pyetcd.cli.backup.check.archive import hash_of
 from pyetcd.cli.backup.served import ServedPast

@@ -5,9 +5,9 @@ from __future__ import annotations
 from contextlib import suppress
 
 from pyetcd.backup.archive import Archive
-from pyetcd.backup.dating import SURE_MILLISECONDS, revision_at
 from pyetcd.backup.errors import NotArchived
-from pyetcd.backup.recording.questions import PROMPT_MILLISECONDS
+from pyetcd.backup.recording.polling import PROMPT_MILLISECONDS
+from pyetcd.backup.time_to_revision import SURE_MILLISECONDS, revision_at
 
 from pyetcd.cli.backup.check.archive import hash_of, is_comparable
 from pyetcd.pb import rpc_pb2 as rpc

@@ -15,7 +15,7 @@ from pyetcd.backup.errors import ArchiveInUse, BackupError, ForeignArchive
 from pyetcd.backup.storage.bucket import lock as locks
 from pyetcd.backup.storage.bucket.lock import BucketLock
 from pyetcd.backup.storage.bucket.objects import PIECE_BYTES, Objects
-from pyetcd.backup.storage.place import ArchiveLocation
+from pyetcd.backup.storage.location import ArchiveLocation
 
 from pyetcd.launch.etcd_process import EtcdProcess
 from tests.backup.archiver import KEY, PATIENCE, Archiver, backup

@@ -12,8 +12,8 @@ from pyetcd.backup.errors import DamagedArchive, WrongKey
 from pyetcd.backup.recording.retention import thin_out
 from pyetcd.backup.storage import cipher as ciphers
 from pyetcd.backup.storage.cipher import HEADING, PIECE_BYTES, Cipher
-from pyetcd.backup.storage.copies import KeptOpen
 from pyetcd.backup.storage.key_file import read_key
+from pyetcd.backup.storage.temp_snapshots import KeptOpen
 
 from pyetcd.cli.backup.base import BaseMaker
 from pyetcd.cli.main import main

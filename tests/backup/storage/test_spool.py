@@ -7,12 +7,12 @@ from pathlib import Path
 
 import pytest
 from pyetcd.backup.errors import BackupError, ForeignArchive
-from pyetcd.backup.names import Base, Changes
-from pyetcd.backup.storage.folder import Folder
+from pyetcd.backup.file_names import Base, Changes
+from pyetcd.backup.storage.directory import Folder
+from pyetcd.backup.storage.location import ArchiveLocation
 from pyetcd.backup.storage.ownership import Record
-from pyetcd.backup.storage.place import ArchiveLocation
 from pyetcd.backup.storage.spool import Spool
-from pyetcd.backup.storage.spool_folder import SpoolFolder
+from pyetcd.backup.storage.spool_directory import SpoolFolder
 
 NAMES = [Changes(1, number, number, number, number + 1, late=number == 2).name for number in (2, 3, 4)]
 

@@ -9,7 +9,7 @@ from typing import NamedTuple
 from pyetcd.backup.archive import Archive
 from pyetcd.backup.blocks import changes_of
 from pyetcd.backup.errors import DamagedArchive, NotArchived
-from pyetcd.backup.past import past
+from pyetcd.backup.restore_point import past
 from pyetcd.cli.backup.check.findings import Findings
 from pyetcd.cli.backup.moment import state_of
 from pyetcd.pb.backup_pb2 import SourceHash

@@ -7,11 +7,11 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 
 from pyetcd.backup.archive import Archive, with_archive
+from pyetcd.backup.compressed_snapshots import unpacked
 from pyetcd.backup.errors import BackupError, DamagedArchive, NotArchived
 from pyetcd.backup.kubernetes.api_server import PastAPIServer
-from pyetcd.backup.kubernetes.census import count_objects
-from pyetcd.backup.packed import unpacked
-from pyetcd.backup.past import past
+from pyetcd.backup.kubernetes.list_objects import count_objects
+from pyetcd.backup.restore_point import past
 from pyetcd.cli.backup.archive import is_snapshot_file, storage_of
 from pyetcd.cli.backup.check.archive import check_archive
 from pyetcd.cli.backup.check.findings import Findings

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from ..blocks import join
-from ..names import Changes
+from ..file_names import Changes
 from ..storage.storage import Storage
 from ..timeline import Timeline
 

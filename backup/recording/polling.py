@@ -11,10 +11,10 @@ from pyetcd.source.auth import auth_status
 from pyetcd.source.client import WATCH, ClusterClient, details, is_compacted
 from pyetcd.source.leases import describe_leases, lease_ids
 
-from ..dating import RevisionTimestamp
-from .draft import Draft
-from .one_cluster import OneCluster
-from .watching import OtherHistory
+from ..time_to_revision import RevisionTimestamp
+from .buffer import Draft
+from .change_stream import OtherHistory
+from .pinned_client import OneCluster
 
 HASH_KV = "/etcdserverpb.Maintenance/HashKV"
 PROMPT_MILLISECONDS = 1000

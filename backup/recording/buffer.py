@@ -9,8 +9,8 @@ from typing import Any
 from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.pb.backup_pb2 import ArchiveBlock, ArchivedLease, SourceHash
 
-from ..dating import RevisionTimestamp, is_late
-from ..names import Changes
+from ..file_names import Changes
+from ..time_to_revision import RevisionTimestamp, is_late
 
 FULL_BYTES = 2 << 20
 """A buffer of this size is written immediately.

@@ -13,7 +13,7 @@ from pyetcd.source.errors import SourceError, SourceLost, WrongCluster
 from pyetcd.source.supervised import AGAIN_SECONDS, Supervised
 from pyetcd.source.troubles import ErrorTracker
 
-from .draft import Draft
+from .buffer import Draft
 
 EVERYTHING = b"\0"
 

@@ -10,7 +10,7 @@ from contextlib import AbstractContextManager, nullcontext
 from pathlib import Path
 
 from .errors import DamagedArchive
-from .storage.copies import temporary_copy
+from .storage.temp_snapshots import temporary_copy
 
 PIECE_BYTES = 1 << 16
 

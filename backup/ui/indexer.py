@@ -11,8 +11,8 @@ from pyetcd.source.supervised import Supervised
 from pyetcd.source.troubles import ErrorTracker
 
 from ..archive import Archive
+from ..file_names import Base, Changes
 from ..history import Rows, dated_changes
-from ..names import Base, Changes
 from ..storage.storage import Storage
 from ..timeline import Timeline
 from .index import Change, Index, Step

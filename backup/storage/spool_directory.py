@@ -11,8 +11,8 @@ from contextlib import contextmanager
 from pathlib import Path
 
 from ..errors import DamagedArchive, FileGone, ForeignArchive
-from ..names import parse_name
-from .folder import Folder
+from ..file_names import parse_name
+from .directory import Folder
 from .ownership import Record, stranger_among
 
 RECORD = "spool.json"

@@ -10,13 +10,13 @@ from typing import Any
 
 from ..archive import Archive
 from ..errors import BackupError, FileGone
-from ..readable import changed_lines, cut, is_secret, readable, shown_key
 from ..timeline import Gap
 from ..times import now, parse_moment, shown_in_utc
+from ..value_format import changed_lines, cut, is_secret, readable, shown_key
 from .index import Index, Step
+from .indexer import Reading
+from .key_history import PAGE, KeyAt, Version, value_of, versions
 from .listing import COUNTED, SLASH, Entry, Question, end_of, entries, only_folder
-from .reading import Reading
-from .versions import PAGE, KeyAt, Version, value_of, versions
 
 BARS = 240
 LINES = 2000

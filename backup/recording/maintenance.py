@@ -9,9 +9,9 @@ from pyetcd.source.troubles import ErrorTracker
 
 from ..storage.storage import Storage
 from ..times import now, steady
-from .horizon import Horizon
-from .joining import join_small
+from .merge import join_small
 from .retention import MakeBase, add_base, thin_out
+from .retention_cutoff import Horizon
 
 ROUND_SECONDS = 100.0
 LEEWAY = 10

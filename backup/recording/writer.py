@@ -7,10 +7,10 @@ from collections.abc import Callable
 
 from ..archive import LATEST
 from ..blocks import encode
-from ..names import Changes
+from ..file_names import Changes
 from ..storage.storage import Storage
 from ..timeline import IdleMarker
-from .draft import Draft
+from .buffer import Draft
 
 
 class Writer:

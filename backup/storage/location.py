@@ -12,11 +12,11 @@ from typing import TYPE_CHECKING, NamedTuple
 from pyetcd.source.troubles import ErrorTracker
 
 from ..errors import BackupError
+from .directory import Folder
 from .encrypted import unlocked
-from .folder import Folder
 from .ownership import owned, refuse_other
 from .spool import Spool
-from .spool_folder import SpoolFolder, default_spool
+from .spool_directory import SpoolFolder, default_spool
 from .storage import Storage
 
 if TYPE_CHECKING:
@@ -68,7 +68,7 @@ class ArchiveLocation:
             if self._bucket is None:
                 yield Writable(archive, archive)
                 return
-            from .bucket.uploading import Uploading
+            from .bucket.uploader import Uploading
 
             spool = Spool(self._bucket, self._local, limit)
             with Uploading(spool, self._bucket.lock, troubles, give_up).running():

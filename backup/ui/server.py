@@ -19,7 +19,7 @@ from pyetcd.local_page.page import Page, read_part
 from pyetcd.local_page.server import PageHandler, PageServer
 
 from ..errors import BackupError
-from .answers import Answers
+from .api import Answers
 
 OFFERED = ("timeline", "keys", "nearest", "versions", "value")
 
