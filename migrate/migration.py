@@ -21,9 +21,16 @@ from pyetcd.source.supervised import Supervised, until_done
 from pyetcd.source.troubles import FORESEEN, ErrorTracker, Log
 
 from .compare.verify import Verification
+from .components import FENCE
 from .copy.auth import AuthReader
 from .copy.preparation import Preparation
-from .copy.renewal import Renewal
+from .copy.recopy import Renewal
+from .cutover.active_fence import StandingFence
+from .cutover.coordinator import MAX_LAG, Switches
+from .cutover.fence_recovery import PATIENCE_SECONDS, left_closed
+from .cutover.operation_lock import LAST_PATIENCE, SwitchLock
+from .cutover.options import CutoverOptions
+from .cutover.primary_lease import RENEW_SECONDS
 from .errors import MigrateError
 from .follow.compaction import follow_compaction
 from .follow.follower import Follower
@@ -34,14 +41,7 @@ from .journal import Journal
 from .member import Builder, FencedMember
 from .options import Options
 from .replication import Replication
-from .standstills import FENCE
 from .states import TAKES_WRITES, State
-from .switch.left_closed import PATIENCE_SECONDS, left_closed
-from .switch.lock import LAST_PATIENCE, SwitchLock
-from .switch.presence import RENEW_SECONDS
-from .switch.standing_fence import StandingFence
-from .switch.switches import MAX_LAG, Switches
-from .switch.terms import CutoverOptions
 
 LEASE_SECONDS = 5.0
 COMPACTION_SECONDS = 2.0

@@ -9,13 +9,13 @@ from pyetcd.source.client import ClusterClient
 from pyetcd.source.supervised import until_done
 
 from .compare.hashes import same_history
+from .components import JOURNAL
+from .cutover.active_fence import StandingFence
+from .cutover.health import Health
+from .cutover.operation_lock import SwitchLock
 from .follow.follower import Follower
 from .reverse.mirror import Reverse
-from .standstills import JOURNAL
 from .states import State
-from .switch.health import Health
-from .switch.lock import SwitchLock
-from .switch.standing_fence import StandingFence
 
 
 class Replication:

@@ -9,13 +9,13 @@ from pyetcd.source.identity import ClusterIdentity
 from pyetcd.source.progress import Progress
 from pyetcd.source.troubles import ErrorTracker, described
 
+from ..components import JOURNAL
 from ..errors import MigrateError
 from ..journal import Journal
 from ..member import Builder
 from ..options import Options
-from ..standstills import JOURNAL
 from ..states import TAKES_WRITES, State
-from .base import copy, forget_copy, move_in, wait_for
+from .initial_copy import copy, forget_copy, move_in, wait_for
 
 
 class Preparation:

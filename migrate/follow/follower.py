@@ -9,7 +9,7 @@ from pyetcd.source.errors import Diverged, SourceCompacted
 from pyetcd.source.supervised import AGAIN_SECONDS, Supervised
 from pyetcd.source.troubles import ErrorTracker
 
-from ..copy.renewal import Renewal
+from ..copy.recopy import Renewal
 from ..errors import MigrateError
 from ..journal import Journal
 from .lag import Lag

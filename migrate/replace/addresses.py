@@ -6,8 +6,8 @@ from collections.abc import Callable, Iterable, Sequence
 from dataclasses import replace
 from urllib.parse import urlsplit
 
-from .exchanges import NOBODY
-from .view import ClusterView, Exchange, MemberAddress, MemberView
+from .cluster_view import ClusterView, Exchange, MemberAddress, MemberView
+from .member_pairs import NOBODY
 
 CommandOf = Callable[[MemberView], Sequence[str]]
 

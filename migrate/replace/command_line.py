@@ -9,8 +9,8 @@ from ipaddress import ip_address
 from urllib.parse import urlsplit
 
 from ..plan import parse_version
-from .exchanges import host_of
-from .view import OLDER_RELEASES, ClusterView, Exchange, MemberAddress, MemberView
+from .cluster_view import OLDER_RELEASES, ClusterView, Exchange, MemberAddress, MemberView
+from .member_pairs import host_of
 
 
 @dataclass(frozen=True, slots=True)

@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from dataclasses import replace
 
 from ..errors import MigrateError
-from .view import ClusterView, Exchange
+from .cluster_view import ClusterView, Exchange
 
 
 def completed(view: ClusterView, exchanges: Sequence[Exchange]) -> list[Exchange]:

@@ -13,9 +13,9 @@ from typing import Any
 from pyetcd.durable_files import write_whole
 
 from ..errors import MigrateError
+from .cluster_view import MemberAddress
 from .command_line import shown
-from .exchanges import host_of
-from .view import MemberAddress
+from .member_pairs import host_of
 
 PAUSE_SECONDS = 5.0  # delay before restarting a member that failed
 LEFT_SECONDS = 60.0  # delay after a start command that succeeded, because the member may still be starting

@@ -14,8 +14,8 @@ from pyetcd.source.errors import Diverged, SourceLost, WrongCluster
 
 from ..compare.hashes import HASH_KV
 from ..errors import MigrateError
-from .over_http import command_of, raft_members
-from .view import ClusterView, MemberView
+from .cluster_view import ClusterView, MemberView
+from .member_http import command_of, raft_members
 
 T = TypeVar("T")
 CLUSTER = "/etcdserverpb.Cluster/"

@@ -9,11 +9,11 @@ from typing import Any
 
 from ..plan import Finding, Verdict
 from ..ui.formatting import duration, size
-from .exchanges import host_of
-from .findings import findings_of
+from .cluster_view import ClusterView, Exchange
+from .member_pairs import host_of
 from .membership import Membership
+from .preflight import findings_of
 from .steps import STEPS, Action, ReplaceStep, next_exchange, next_step
-from .view import ClusterView, Exchange
 
 SECONDS_EACH = 15  # to add, start, promote and remove; mostly etcd's wait for stable peer connections
 BYTES_A_SECOND = 20 << 20  # to send, write and open a snapshot on a small machine

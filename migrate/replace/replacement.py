@@ -12,15 +12,15 @@ from typing import Any
 from pyetcd.source.troubles import FORESEEN, ErrorTracker, described
 
 from ..errors import MigrateError
+from .cluster_view import ClusterView, Exchange
 from .command_line import Program, command_line
 from .completion import restarting
-from .exchanges import corrected
 from .launch import Launcher
+from .member_pairs import corrected
 from .membership import Membership
-from .record import ReplaceRecord
+from .state_file import ReplaceRecord
 from .status import summary
 from .steps import Action, next_exchange, next_step, successor
-from .view import ClusterView, Exchange
 
 POLL_SECONDS = 0.25
 QUIET_SECONDS = 10.0  # how long a step can wait before the reason is printed

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from typing import Any
 
-from .record import ReplaceRecord
+from .cluster_view import ClusterView, Exchange, MemberView
+from .state_file import ReplaceRecord
 from .steps import Action, next_step
-from .view import ClusterView, Exchange, MemberView
 
 STATES = {
     (False, False): "replacing",

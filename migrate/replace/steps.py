@@ -10,7 +10,7 @@ from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 from enum import Enum
 
-from .view import ClusterView, Exchange, MemberView
+from .cluster_view import ClusterView, Exchange, MemberView
 
 IN_STEP = 500
 """The maximum number of entries by which a learner may lag at promotion. etcd itself requires 90% of the log."""

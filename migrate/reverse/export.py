@@ -25,12 +25,12 @@ from pyetcd.source.supervised import AGAIN_SECONDS, Supervised
 from pyetcd.source.troubles import FORESEEN, ErrorTracker, Log
 
 from ..compare.hashes import HASH_KV, compare_hashes, equal_hashes
+from ..components import JOURNAL
 from ..errors import MigrateError
 from ..follow.compaction import follow_compaction
 from ..follow.lag import Lag
 from ..follow.session import FollowSession
 from ..journal import Journal
-from ..standstills import JOURNAL
 from .client_writes import UNANSWERED_SECONDS, Changes, write_joined
 from .leases import ReverseLeases
 from .lockstep import LockstepWriter

@@ -23,10 +23,10 @@ from pyetcd.source.supervised import AGAIN_SECONDS, Supervised
 from pyetcd.source.troubles import FORESEEN, ErrorTracker
 
 from ..compare.hashes import compare_hashes, same_history
+from ..components import JOURNAL
 from ..errors import MigrateError
 from ..journal import Journal
 from ..member import FencedMember
-from ..standstills import JOURNAL
 from .client_writes import UNANSWERED_SECONDS, Changes, write_joined
 from .leases import ReverseLeases, lease_of
 from .lockstep import LockstepWriter

@@ -27,9 +27,9 @@ from pyetcd.source.supervised import Supervised
 from pyetcd.source.troubles import ErrorTracker
 
 from ..errors import MigrateError
+from .access_token import lasting_key
 from .actions import Actions
 from .feed import Feed
-from .key import lasting_key
 
 STREAMS = 24
 BODY_BYTES = 4096

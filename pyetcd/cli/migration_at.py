@@ -10,10 +10,10 @@ from pathlib import Path
 from typing import Any
 
 from pyetcd.migrate.control_socket import NotRunning, RequestInterrupted, ask
+from pyetcd.migrate.cutover.fence_recovery import left_closed, open_again
 from pyetcd.migrate.errors import MigrateError
 from pyetcd.migrate.journal import Journal
 from pyetcd.migrate.states import State
-from pyetcd.migrate.switch.left_closed import left_closed, open_again
 
 START_SECONDS = 60.0  # The maximum wait for a response from the process that holds the directory.
 PAUSE_SECONDS = 0.05

@@ -19,11 +19,11 @@ from pyetcd.launch.command import words_of
 from pyetcd.launch.python import python_module
 
 if TYPE_CHECKING:
+    from pyetcd.migrate.replace.cluster_view import Exchange
     from pyetcd.migrate.replace.command_line import Program
     from pyetcd.migrate.replace.membership import Membership
-    from pyetcd.migrate.replace.record import ReplaceRecord
     from pyetcd.migrate.replace.replacement import Replacement
-    from pyetcd.migrate.replace.view import Exchange
+    from pyetcd.migrate.replace.state_file import ReplaceRecord
     from pyetcd.migrate.ui.server import Site
 
 FAILED = 1
@@ -68,9 +68,9 @@ def _program(settings: dict[str, Any], towards: str, exchanges: Sequence[Exchang
     """Return the program of the new members. Raises MigrateError if it is needed on this machine and is missing."""
     from pyetcd.migrate.errors import MigrateError
     from pyetcd.migrate.replace.command_line import Program
-    from pyetcd.migrate.replace.exchanges import host_of
     from pyetcd.migrate.replace.launch import is_here
-    from pyetcd.migrate.replace.record import TO_OURS
+    from pyetcd.migrate.replace.member_pairs import host_of
+    from pyetcd.migrate.replace.state_file import TO_OURS
 
     is_ours, words = towards == TO_OURS, words_of(settings["program"])
     starts_here = not settings["run"] and any(is_here(host_of(each.joins)) for each in exchanges if not each.stays)
@@ -97,7 +97,7 @@ def _found(name: str) -> list[str]:
 
 def _plan(given: argparse.Namespace, rest: list[str]) -> int:
     from pyetcd.migrate.replace.plan import make_replace_plan
-    from pyetcd.migrate.replace.record import TO_OURS, exchanges_for, read_replacement
+    from pyetcd.migrate.replace.state_file import TO_OURS, exchanges_for, read_replacement
 
     record = read_replacement(Path(given.data_dir))
     membership = membership_of(given, record)
@@ -109,20 +109,20 @@ def _plan(given: argparse.Namespace, rest: list[str]) -> int:
 
 
 def _start(given: argparse.Namespace, rest: list[str]) -> int:
-    from pyetcd.migrate.replace.record import TO_OURS
+    from pyetcd.migrate.replace.state_file import TO_OURS
 
     return _run(given, rest, TO_OURS)
 
 
 def _rollback(given: argparse.Namespace, rest: list[str]) -> int:
-    from pyetcd.migrate.replace.record import TO_OFFICIAL
+    from pyetcd.migrate.replace.state_file import TO_OFFICIAL
 
     _end_running(Path(given.data_dir))
     return _run(given, rest, TO_OFFICIAL)
 
 
 def _complete(given: argparse.Namespace, rest: list[str]) -> int:
-    from pyetcd.migrate.replace.record import TO_OURS
+    from pyetcd.migrate.replace.state_file import TO_OURS
 
     return _run(given, rest, TO_OURS, _to_complete)
 
@@ -132,9 +132,9 @@ def _run(given: argparse.Namespace, rest: list[str], towards: str, begun: Begun 
     from pyetcd.cli.mirror import claim_for
     from pyetcd.migrate.control_socket import Control, Verb
     from pyetcd.migrate.replace.launch import Launcher
-    from pyetcd.migrate.replace.record import TO_OURS, read_replacement
     from pyetcd.migrate.replace.replacement import Replacement
-    from pyetcd.migrate.ui.bar import bar
+    from pyetcd.migrate.replace.state_file import TO_OURS, read_replacement
+    from pyetcd.migrate.ui.progress_bar import bar
     from pyetcd.server.datadir.contents import REPLACED
     from pyetcd.source.troubles import ErrorTracker
 
@@ -163,7 +163,7 @@ def _run(given: argparse.Namespace, rest: list[str], towards: str, begun: Begun 
 
 def _page(address: str, replacement: Replacement, data_dir: Path) -> Site:
     from pyetcd.migrate.journal import FOLDER
-    from pyetcd.migrate.replace.page import subject
+    from pyetcd.migrate.replace.web_ui import subject
     from pyetcd.migrate.ui.server import Site
 
     return Site(address, subject(replacement), data_dir / FOLDER, replacement.troubles)
@@ -175,7 +175,7 @@ def _begun(
     """Resume the saved replacement or begin a new one. If the preflight checks fail, print them and return False."""
     from pyetcd.migrate.replace.addresses import with_addresses
     from pyetcd.migrate.replace.plan import make_replace_plan
-    from pyetcd.migrate.replace.record import exchanges_for
+    from pyetcd.migrate.replace.state_file import exchanges_for
 
     view = membership.poll()
     found = exchanges_for(record, towards, view, given.new)
@@ -203,7 +203,7 @@ def _to_complete(
     from pyetcd.migrate.errors import MigrateError
     from pyetcd.migrate.replace.addresses import with_addresses
     from pyetcd.migrate.replace.completion import completed
-    from pyetcd.migrate.replace.record import exchanges_for
+    from pyetcd.migrate.replace.state_file import exchanges_for
 
     if record.exchanges and record.towards != towards:
         raise MigrateError("the old members were coming back: pyetcd migrate replace start turns round, and ends first")

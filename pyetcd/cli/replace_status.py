@@ -12,7 +12,7 @@ from pyetcd.cli.migrate_flags import access_of
 
 if TYPE_CHECKING:
     from pyetcd.migrate.replace.membership import Membership
-    from pyetcd.migrate.replace.record import ReplaceRecord
+    from pyetcd.migrate.replace.state_file import ReplaceRecord
 
 
 def membership_of(given: argparse.Namespace, record: ReplaceRecord) -> Membership:
@@ -30,7 +30,7 @@ def show_status(given: argparse.Namespace, _: list[str]) -> int:
     """Print the status once, or continuously with ``--watch``."""
     status = partial(_read_status, given)
     if given.watch:
-        from pyetcd.migrate.replace.rows import ReplacementRows
+        from pyetcd.migrate.replace.terminal import ReplacementRows
         from pyetcd.migrate.ui.terminal import watch
 
         watch(status, ReplacementRows(), given.json)
@@ -56,7 +56,7 @@ def _read_status(given: argparse.Namespace) -> dict[str, Any]:
 def _looked_at(given: argparse.Namespace) -> dict[str, Any]:
     """Build the status from the state file and the cluster, for a replacement that is not running."""
     from pyetcd.migrate.errors import MigrateError
-    from pyetcd.migrate.replace.record import read_replacement
+    from pyetcd.migrate.replace.state_file import read_replacement
     from pyetcd.migrate.replace.status import summary
 
     record = read_replacement(Path(given.data_dir))

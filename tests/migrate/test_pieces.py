@@ -7,6 +7,7 @@ from pathlib import Path
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
+from pyetcd.migrate.cutover.options import CutoverOptions
 from pyetcd.migrate.errors import MigrateError
 from pyetcd.migrate.follow import lag as lag_module
 from pyetcd.migrate.follow.lag import Lag
@@ -14,7 +15,6 @@ from pyetcd.migrate.journal import Journal
 from pyetcd.migrate.plan import make_plan
 from pyetcd.migrate.reverse.client_writes import MAX_OPS, as_operations, joined, parts
 from pyetcd.migrate.states import FOLLOWS, State
-from pyetcd.migrate.switch.terms import CutoverOptions
 
 from pyetcd.cli.migrate import main
 from pyetcd.pb import kv_pb2 as kv

@@ -10,10 +10,10 @@ from typing import Any
 
 import pytest
 from pyetcd.migrate.control_socket import NotRunning, ask
+from pyetcd.migrate.cutover.health import problems_of
+from pyetcd.migrate.cutover.options import CutoverOptions
+from pyetcd.migrate.cutover.preconditions import Condition, before_cutover, may_pass
 from pyetcd.migrate.states import State
-from pyetcd.migrate.switch.health import problems_of
-from pyetcd.migrate.switch.preconditions import Condition, before_cutover, may_pass
-from pyetcd.migrate.switch.terms import CutoverOptions
 
 from pyetcd.pb import rpc_pb2 as rpc
 from tests.migrate.cluster_contents import ALARM

@@ -7,11 +7,11 @@ from types import SimpleNamespace
 from typing import Any, cast
 
 import pytest
+from pyetcd.migrate.cutover.rollback import Rollback
 from pyetcd.migrate.errors import MigrateError
 from pyetcd.migrate.replication import Replication
 from pyetcd.migrate.reverse.mirror import Reverse
 from pyetcd.migrate.states import State
-from pyetcd.migrate.switch.rollback import Rollback
 
 
 class Sides:

@@ -13,7 +13,7 @@ from pathlib import Path
 
 import pytest
 from prometheus_client.parser import text_string_to_metric_families
-from pyetcd.migrate.ui.key import lasting_key
+from pyetcd.migrate.ui.access_token import lasting_key
 
 from tests.migrate.migration_process import Mirror
 from tests.migrate.workload import until

@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Iterable
 from dataclasses import replace
 
+from pyetcd.migrate.replace.cluster_view import ClusterView, Exchange, MemberAddress, MemberView, is_quorum
 from pyetcd.migrate.replace.steps import Action, next_exchange, next_step, successor
-from pyetcd.migrate.replace.view import ClusterView, Exchange, MemberAddress, MemberView, is_quorum
 
 
 def place(name: str, host: str = "10.0.0.1") -> MemberAddress:

@@ -29,7 +29,7 @@ from pyetcd.conformance.hunt.site.disk import Disk
 from pyetcd.conformance.hunt.site.network import make_machines
 from pyetcd.conformance.hunt.site.node import SHORT_LOG, Node
 from pyetcd.conformance.hunt.site.places import NAMES, MemberSandbox
-from pyetcd.migrate.replace.record import NAME
+from pyetcd.migrate.replace.state_file import NAME
 
 from tests.clusters.cluster import eventually
 from tests.migrate.bystanders import go_its_own_way

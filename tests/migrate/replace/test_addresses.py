@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 from pyetcd.migrate.replace.addresses import urls_of, with_addresses
-from pyetcd.migrate.replace.exchanges import NOBODY
-from pyetcd.migrate.replace.view import Exchange, MemberView
+from pyetcd.migrate.replace.cluster_view import Exchange, MemberView
+from pyetcd.migrate.replace.member_pairs import NOBODY
 
 from tests.migrate.replace.fake_cluster import cluster, place
 

@@ -9,10 +9,10 @@ from pathlib import Path
 
 import pytest
 from pyetcd.migrate.errors import MigrateError
+from pyetcd.migrate.replace.cluster_view import Exchange, MemberAddress
 from pyetcd.migrate.replace.command_line import Program, command_line, oldest_release
-from pyetcd.migrate.replace.exchanges import NOBODY
 from pyetcd.migrate.replace.launch import Launcher, filled, is_here
-from pyetcd.migrate.replace.view import Exchange, MemberAddress
+from pyetcd.migrate.replace.member_pairs import NOBODY
 
 from tests.migrate.replace.fake_cluster import cluster, member, place
 from tests.migrate.workload import until

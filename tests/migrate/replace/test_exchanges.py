@@ -7,7 +7,8 @@ from dataclasses import replace
 
 import pytest
 from pyetcd.migrate.errors import MigrateError
-from pyetcd.migrate.replace.exchanges import (
+from pyetcd.migrate.replace.cluster_view import Exchange, MemberAddress
+from pyetcd.migrate.replace.member_pairs import (
     corrected,
     exchange_as_dict,
     exchange_from_dict,
@@ -16,7 +17,6 @@ from pyetcd.migrate.replace.exchanges import (
     parse_places,
     turned_round,
 )
-from pyetcd.migrate.replace.view import Exchange, MemberAddress
 
 from tests.migrate.replace.fake_cluster import cluster, member, place
 

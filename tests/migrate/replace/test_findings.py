@@ -6,8 +6,8 @@ import json
 from pathlib import Path
 
 import pytest
-from pyetcd.migrate.replace.findings import versions_of
-from pyetcd.migrate.replace.view import ClusterView
+from pyetcd.migrate.replace.cluster_view import ClusterView
+from pyetcd.migrate.replace.preflight import versions_of
 
 from pyetcd.storage.bbolt.reader import BboltReader
 from pyetcd.storage.bbolt.writer import Image

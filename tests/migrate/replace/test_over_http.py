@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import pytest
-from pyetcd.migrate.replace.over_http import clock_offset, command_of
+from pyetcd.migrate.replace.member_http import clock_offset, command_of
 
 from pyetcd.source.client import Access
 from pyetcd.testing import Etcd

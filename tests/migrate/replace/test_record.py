@@ -7,16 +7,9 @@ from pathlib import Path
 
 import pytest
 from pyetcd.migrate.errors import MigrateError
-from pyetcd.migrate.replace.exchanges import turned_round
-from pyetcd.migrate.replace.record import (
-    NAME,
-    TO_OFFICIAL,
-    TO_OURS,
-    ReplaceRecord,
-    exchanges_for,
-    read_replacement,
-)
-from pyetcd.migrate.replace.view import Exchange
+from pyetcd.migrate.replace.cluster_view import Exchange
+from pyetcd.migrate.replace.member_pairs import turned_round
+from pyetcd.migrate.replace.state_file import NAME, TO_OFFICIAL, TO_OURS, ReplaceRecord, exchanges_for, read_replacement
 
 from tests.migrate.replace.fake_cluster import cluster, place
 

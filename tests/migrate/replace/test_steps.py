@@ -7,10 +7,10 @@ from dataclasses import replace
 
 import pytest
 from pyetcd.migrate.errors import MigrateError
+from pyetcd.migrate.replace.cluster_view import Exchange
 from pyetcd.migrate.replace.completion import completed
-from pyetcd.migrate.replace.exchanges import exchanges_of, turned_round
+from pyetcd.migrate.replace.member_pairs import exchanges_of, turned_round
 from pyetcd.migrate.replace.steps import Action, next_exchange, next_step
-from pyetcd.migrate.replace.view import Exchange
 
 from tests.migrate.replace.fake_cluster import FakeCluster, cluster, member, place
 

@@ -7,11 +7,11 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from pyetcd.migrate.replace.record import ReplaceRecord
-from pyetcd.migrate.replace.rows import ReplacementRows
+from pyetcd.migrate.replace.cluster_view import Exchange
+from pyetcd.migrate.replace.state_file import ReplaceRecord
 from pyetcd.migrate.replace.status import acts, summary
 from pyetcd.migrate.replace.steps import STEPS
-from pyetcd.migrate.replace.view import Exchange
+from pyetcd.migrate.replace.terminal import ReplacementRows
 from rich.console import Console
 
 from tests.browser import Browser

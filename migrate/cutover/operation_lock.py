@@ -10,8 +10,8 @@ from pyetcd.source.client import ClusterClient
 from pyetcd.source.supervised import until_done
 from pyetcd.source.troubles import ErrorTracker
 
+from ..components import SWITCH
 from ..errors import MigrateError
-from ..standstills import SWITCH
 
 LAST_PATIENCE = 2.0
 

@@ -14,8 +14,8 @@ from ..ui.actions import OF_REPLACEMENT, Actions
 from ..ui.metrics import exposed, standstills
 from ..ui.page import live_page
 from ..ui.server import PageModel
-from .record import TO_OURS
 from .replacement import Replacement
+from .state_file import TO_OURS
 from .status import acts, name_of, role_of
 
 

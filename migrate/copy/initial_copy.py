@@ -23,7 +23,7 @@ from ..errors import MigrateError
 from ..journal import VERIFIED, Journal
 from ..member import Builder
 from ..states import TAKES_WRITES
-from .pages import Pages
+from .range_copy import Pages
 
 PAGES = "pages.sqlite"
 

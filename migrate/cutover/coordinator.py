@@ -11,19 +11,19 @@ from pyetcd.source.supervised import until_done
 from pyetcd.source.troubles import ErrorTracker
 
 from ..compare.verify import Verification
+from ..components import JOURNAL
 from ..errors import MigrateError
 from ..journal import Journal
 from ..plan import cutover_steps
 from ..replication import Replication
-from ..standstills import JOURNAL
 from ..states import State
+from .active_fence import StandingFence
 from .cutover import Cutover
 from .fences import ANSWER_SECONDS, Fence, make_fence
-from .lock import SwitchLock
+from .operation_lock import SwitchLock
+from .options import CutoverOptions
 from .preconditions import Condition, before_cutover, before_rollback, may_pass, obstacles
 from .rollback import Rollback
-from .standing_fence import StandingFence
-from .terms import CutoverOptions
 
 SETTLE_SECONDS = 3.0  # how long to wait for transient blockers to clear
 POLL_SECONDS = 0.1

@@ -16,14 +16,14 @@ from pyetcd.source.client import PATIENCE, details
 from pyetcd.source.troubles import described
 
 from ..compare.hashes import compare_hashes
+from ..components import FENCE
 from ..errors import MigrateError
 from ..follow.compaction import follow_compaction
 from ..replication import Replication
 from ..reverse.leases import renew
-from ..standstills import FENCE
 from ..states import State
 from .fences import Fence
-from .terms import CutoverOptions
+from .options import CutoverOptions
 
 POLL_SECONDS = 0.005
 HASH_SECONDS = 0.25

@@ -7,11 +7,11 @@ from collections.abc import Mapping
 from functools import partial
 from typing import TYPE_CHECKING, Any
 
+from ..cutover.options import CutoverOptions
+from ..cutover.preconditions import VERIFY
 from ..plan import FENCES as FENCE_TEXTS
 from ..states import State
 from ..status import status_of
-from ..switch.preconditions import VERIFY
-from ..switch.terms import CutoverOptions
 from .actions import FENCES, OF_MIGRATION, Actions, Verb
 from .metrics import exposition
 from .page import live_page

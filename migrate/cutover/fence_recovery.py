@@ -50,7 +50,7 @@ def open_again(journal: Journal, log: Log) -> str:
 def _open(journal: Journal, source: ClusterClient, log: Log) -> None:
     from pyetcd.source.identity import ClusterIdentity  # imported lazily, because most commands find no fence
 
-    from .standing_fence import StandingFence
+    from .active_fence import StandingFence
 
     options = Options(endpoints=(), data_dir=journal.data_dir)
     standing = StandingFence(options, source, journal, ErrorTracker(log))

@@ -8,7 +8,7 @@ from typing import Any
 from urllib.parse import urlsplit
 
 from ..errors import MigrateError
-from .view import ClusterView, Exchange, MemberAddress, MemberView
+from .cluster_view import ClusterView, Exchange, MemberAddress, MemberView
 
 NOBODY = MemberAddress("", (), ())
 

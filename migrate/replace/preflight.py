@@ -12,24 +12,14 @@ from pyetcd.source.auth import auth_status
 from pyetcd.source.client import LOGIN_ADVICE, details
 
 from ..errors import MigrateError
-from ..plan import (
-    BLOCKER,
-    DEFAULT_QUOTA,
-    OK,
-    WARNING,
-    Finding,
-    free_space,
-    is_root,
-    parse_version,
-    raised_alarms,
-)
+from ..plan import BLOCKER, DEFAULT_QUOTA, OK, WARNING, Finding, free_space, is_root, parse_version, raised_alarms
 from ..ui.formatting import size
+from .cluster_view import ClusterView, Exchange, MemberAddress, MemberView
 from .command_line import oldest_release
-from .exchanges import host_of
 from .launch import is_here
+from .member_http import clock_offset
+from .member_pairs import host_of
 from .membership import Membership
-from .over_http import clock_offset
-from .view import ClusterView, Exchange, MemberAddress, MemberView
 
 OLDEST = (3, 5, 0)
 NEWEST = (3, 8, 0)

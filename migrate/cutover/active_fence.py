@@ -12,13 +12,13 @@ from pyetcd.secret_words import shown_command
 from pyetcd.source.client import ClusterClient
 from pyetcd.source.troubles import ErrorTracker
 
+from ..components import FENCE
 from ..journal import Journal
 from ..options import Options
-from ..standstills import FENCE
 from ..states import TAKES_WRITES, State
-from .claim import Claim
 from .fences import ANSWER_SECONDS, PASSWORD, ROOT, CommandFence, Fence, make_fence
-from .presence import PrimaryLease
+from .migration_lock import Claim
+from .primary_lease import PrimaryLease
 
 
 class StandingFence:

@@ -9,7 +9,7 @@ from pyetcd.source.troubles import described
 
 from ..errors import MigrateError
 from ..member import FencedMember
-from .claim import Claim, refusal
+from .migration_lock import Claim, refusal
 
 ALARMS = {
     "NOSPACE": "is full (NOSPACE is raised): make room, compact and defragment, then etcdctl alarm disarm",

@@ -12,7 +12,7 @@ from pyetcd.source.troubles import ErrorTracker
 from ..compare.verify import Verification
 from ..states import State
 from .health import PASSING
-from .terms import CutoverOptions
+from .options import CutoverOptions
 
 if TYPE_CHECKING:
     from ..replication import Replication

@@ -20,8 +20,8 @@ from pyetcd.durable_files import write_whole
 from pyetcd.source.client import plain
 
 from ..errors import MigrateError
-from .exchanges import exchange_as_dict, exchange_from_dict, exchanges_of, parse_places, turned_round
-from .view import ClusterView, Exchange, MemberAddress, MemberView
+from .cluster_view import ClusterView, Exchange, MemberAddress, MemberView
+from .member_pairs import exchange_as_dict, exchange_from_dict, exchanges_of, parse_places, turned_round
 
 NAME = "replace.json"
 TO_OURS, TO_OFFICIAL = "pyetcd", "official"
