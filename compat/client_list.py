@@ -5,7 +5,7 @@ from __future__ import annotations
 from fnmatch import fnmatchcase
 from pathlib import Path
 
-from .folder_client import FolderClient
+from .client_directory import FolderClient
 from .model import Client
 
 ROOT = Path(__file__).parent

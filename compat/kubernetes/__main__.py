@@ -13,7 +13,7 @@ from pathlib import Path
 
 from pyetcd.launch.command import words_of
 
-from ..folder_client import FolderClient
+from ..client_directory import FolderClient
 from ..model import Row, Verdict
 from ..runner import Commands, run_client
 from ..server import version_of

@@ -8,7 +8,7 @@ import time
 from .api import Api, Json
 from .objects import NAMESPACES, config_map, config_maps, revision
 from .processes import wait_until
-from .reading import names
+from .read_checks import names
 from .run import WORKERS, Run, at_once
 
 LOAD_SECONDS, PROBE_SECONDS = 8.0, 0.2

@@ -16,9 +16,9 @@ import time
 from pathlib import Path
 
 from ..model import NotRun
-from . import build, failures, objects, reading, upkeep
+from . import build, expiry_checks, failures, objects, read_checks
 from .control_plane import ControlPlane
-from .errorlog import Section
+from .error_log import Section
 from .run import Run
 from .store import Store
 
@@ -63,8 +63,8 @@ def script(run: Run) -> None:
     _say_errors(run, log, "errors-logged-restart")
     failures.store_killed(run)
     run.measure("kinds of error lines around kill -9", len(log.kinds()))
-    reading.inventory(run)
-    reading.watch_list(run)
+    read_checks.inventory(run)
+    read_checks.watch_list(run)
     _say_errors(run, log, "errors-logged-after-kill")
     run.measure("whole script s", time.monotonic() - begun)
 
@@ -77,14 +77,14 @@ def _quiet_steps(run: Run) -> None:
     objects.custom_objects(run)
     objects.conflicts(run)
     objects.apply(run)
-    reading.lists(run)
-    reading.watch_list(run)
-    reading.watches(run)
-    upkeep.events(run)
-    upkeep.garbage(run)
-    upkeep.namespace(run)
-    upkeep.compaction(run, old)
-    upkeep.calls(run)
+    read_checks.lists(run)
+    read_checks.watch_list(run)
+    read_checks.watches(run)
+    expiry_checks.events(run)
+    expiry_checks.garbage(run)
+    expiry_checks.namespace(run)
+    expiry_checks.compaction(run, old)
+    expiry_checks.calls(run)
 
 
 def _say_errors(run: Run, log: Section, feature: str) -> None:

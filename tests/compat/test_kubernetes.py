@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 from pyetcd.compat.kubernetes import report, storage
-from pyetcd.compat.kubernetes.errorlog import Section, kinds
+from pyetcd.compat.kubernetes.error_log import Section, kinds
 from pyetcd.compat.kubernetes.store import Store
 from pyetcd.compat.model import Cell, Row
 

@@ -8,7 +8,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 
 import pytest
-from pyetcd.compat.folder_client import FolderClient
+from pyetcd.compat.client_directory import FolderClient
 from pyetcd.compat.model import NotRun, Row, Target, Transcript, Verdict, judge
 from pyetcd.compat.program import run_program
 from pyetcd.compat.report import Report, write_html, write_json
