@@ -14,21 +14,21 @@ from pyetcd.dial.credentials import BadCertificate
 from rich.console import Console
 from rich.progress import BarColumn, MofNCompleteColumn, Progress, TextColumn, TimeElapsedColumn
 
-from .case import Case
-from .case_files import CASES, load_all, matches
-from .client import connect
+from .case_format.case import Case
+from .case_format.case_files import CASES, load_all, matches
+from .case_format.parse import CaseError
 from .duel.command import duel
+from .execution.record import RELEASE
+from .execution.record import record as record_case
+from .execution.runner import CaseResult, play
 from .hunt.command import hunt
-from .parse import CaseError
-from .probe import ONLY_KUBERNETES, CannotJudge, probe, serves_only_kubernetes
-from .record import RELEASE
-from .record import record as record_case
 from .report import Report, write_html, write_json, write_junit
 from .report.files import must_be_writable, write_reports
-from .runner import CaseResult, play
 from .stress.command import stress
-from .target import ManagedTarget, Target, given_back, remote_targets, started, version_of
+from .targets.target import ManagedTarget, Target, given_back, remote_targets, started, version_of
 from .terminal import terminal
+from .wire.client import connect
+from .wire.probe import ONLY_KUBERNETES, CannotJudge, probe, serves_only_kubernetes
 
 SILENT_MAX = 3
 """A run is aborted after this many consecutive cases without any response."""

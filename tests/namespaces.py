@@ -2,7 +2,7 @@
 
 import os
 
-from pyetcd.conformance.hunt.site import namespaces
+from pyetcd.conformance.hunt.sandbox import namespaces
 
 from tests.peers import ROOT
 

@@ -13,18 +13,18 @@ from pyetcd.launch.program import NotReady
 from rich.console import Console
 from rich.progress import BarColumn, MofNCompleteColumn, Progress, TextColumn, TimeElapsedColumn
 
-from ..case import Step
-from ..parse import CaseError
-from ..probe import CannotJudge
-from ..target import ManagedTarget, Target, given_back, remote_targets
+from ..case_format.case import Step
+from ..case_format.parse import CaseError
+from ..case_format.text import TextError
+from ..case_format.write import render_outcome
+from ..targets.target import ManagedTarget, Target, given_back, remote_targets
 from ..terminal import terminal
-from ..text import TextError
-from ..write import render_outcome
-from .arena import ServerPair, UnexpectedElection, script_case, undisturbed
-from .grammar import GROUPS, Grammar
-from .lockstep import Divergence, Lockstep, parse_lines
+from ..wire.probe import CannotJudge
+from .next_step import GROUPS, Grammar
 from .recorded import recorded
+from .server_pair import ServerPair, UnexpectedElection, script_case, undisturbed
 from .shrink import Blocks, shrink, split
+from .side_by_side import Divergence, Lockstep, parse_lines
 
 _NOTHING = script_case("duel")
 MISPLAYED = (LookupError, TextError, CaseError, ValueError)

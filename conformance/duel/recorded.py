@@ -12,15 +12,15 @@ import grpc
 from pyetcd.launch.program import NotReady
 from rich.console import Console
 
-from ..case import Case, Step
-from ..case_files import load_all
-from ..kept import KeptClusters
-from ..probe import CannotJudge
-from ..target import ManagedTarget
-from ..text import TextError
-from .arena import ServerPair, UnexpectedElection, undisturbed
-from .deaths import spread
-from .lockstep import Divergence, Lockstep
+from ..case_format.case import Case, Step
+from ..case_format.case_files import load_all
+from ..case_format.text import TextError
+from ..targets.shared_cluster import KeptClusters
+from ..targets.target import ManagedTarget
+from ..wire.probe import CannotJudge
+from .member_failures import spread
+from .server_pair import ServerPair, UnexpectedElection, undisturbed
+from .side_by_side import Divergence, Lockstep
 
 UNPLAYABLE = (LookupError, ValueError, TextError, grpc.RpcError)
 """The errors of a case that cannot run. A single-node case can crash a cluster member or make no sense there."""

@@ -8,18 +8,18 @@ from pathlib import Path
 
 from pyetcd.launch.command import words_of
 
-from ..launched import has_own_flags
-from ..probe import ONLY_KUBERNETES, CannotJudge
 from ..report.files import must_be_writable, write_reports
+from ..targets.server_process import has_own_flags
 from ..terminal import terminal
-from .faults.table import FAULTS
-from .hunter import Hunter
-from .known import KnownViolations
+from ..wire.probe import ONLY_KUBERNETES, CannotJudge
+from .faults.registry import FAULTS
+from .known_violations import KnownViolations
 from .plan import Plan
 from .reports import as_html, as_json, as_json_summary, as_junit
-from .site.namespaces import enter
-from .site.places import NAMES, Site
-from .stage import RoundExecutor
+from .round_executor import RoundExecutor
+from .runner import Hunter
+from .sandbox.namespaces import enter
+from .sandbox.provisioning import NAMES, Site
 from .verdict import Verdict
 
 

@@ -8,8 +8,8 @@ from dataclasses import dataclass, replace
 from itertools import count, cycle, islice
 from random import Random
 
-from .faults.table import FAULTS
-from .site.places import Requirement
+from .faults.registry import FAULTS
+from .sandbox.provisioning import Requirement
 
 MIXED = 3  # the number of faults in a mixed round
 

@@ -14,17 +14,17 @@ from pyetcd.launch.program import NotReady
 from ..stress.command import Run, store_verdicts, watch_verdicts
 from ..stress.history import Operation
 from ..stress.traffic import Load
-from .agreement import check_hashes, check_revisions
-from .crowd import Workload
-from .faults.table import FAULTS
-from .faults.victim import FaultTarget
+from .consistency import check_hashes, check_revisions
+from .faults.registry import FAULTS
+from .faults.target import FaultTarget
 from .guarantees import STARTS, Broken, Violated
 from .leases.checker import violations
 from .outages import InjectedFault
 from .plan import Plan
-from .site.cluster import Cluster
-from .site.node import Node
+from .sandbox.cluster import Cluster
+from .sandbox.node import Node
 from .verdict import counted
+from .workload import Workload
 
 ROUND_SECONDS = 6.0  # no fault begins later, once each fault has been injected often enough
 PADDING, PAUSE, PATIENCE = 300, 0.002, 3.0

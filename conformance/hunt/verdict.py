@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections import Counter, defaultdict
 from dataclasses import dataclass, field
 
-from .faults.table import NONE
+from .faults.registry import NONE
 from .guarantees import LEASE_MEANINGS, MEANINGS
 
 

@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections import Counter
 from dataclasses import dataclass
 
-from ..player import StepResult
-from ..runner import CaseResult
+from ..execution.runner import CaseResult
+from ..execution.step_runner import StepResult
 
 
 @dataclass

@@ -7,11 +7,11 @@ from collections import Counter, defaultdict
 from difflib import SequenceMatcher
 from html import escape
 
-from ..case import Answer, Outcome
-from ..player import StepResult
-from ..runner import CaseResult
-from ..schema import rpc_for
-from ..write import describe
+from ..case_format.case import Answer, Outcome
+from ..case_format.schema import rpc_for
+from ..case_format.write import describe
+from ..execution.runner import CaseResult
+from ..execution.step_runner import StepResult
 from .data import Report
 
 SHOWN_BYTES_MAX = 2048

@@ -6,9 +6,9 @@ from collections.abc import Iterable
 from html import escape
 from pathlib import Path
 
-from ..declared import entries
-from ..kubernetes import NOT_ITS_CALLS
-from ..runner import CaseResult
+from ..case_format.allowed_differences import entries
+from ..execution.kubernetes import NOT_ITS_CALLS
+from ..execution.runner import CaseResult
 from .data import Report
 from .differences import differences
 from .matrix import Cell, matrix

@@ -5,9 +5,9 @@ from __future__ import annotations
 import json
 from typing import Any
 
-from ..player import StepResult
-from ..runner import CaseResult
-from ..write import render_outcome
+from ..case_format.write import render_outcome
+from ..execution.runner import CaseResult
+from ..execution.step_runner import StepResult
 from .data import Report
 
 

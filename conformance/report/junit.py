@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from xml.etree import ElementTree
 
-from ..runner import CaseResult
+from ..execution.runner import CaseResult
 from .data import Report
 
 

@@ -13,16 +13,16 @@ from pathlib import Path
 from pyetcd.pb import rpc_pb2
 from rich.console import Console
 
-from ..case import Case
-from ..client import Credentials
-from ..parse import parse_step
-from ..probe import CannotJudge
-from ..target import ManagedTarget, Target, given_back, remote_targets
+from ..case_format.case import Case
+from ..case_format.parse import parse_step
+from ..targets.target import ManagedTarget, Target, given_back, remote_targets
 from ..terminal import terminal
-from .by_log import violation
+from ..wire.client import Credentials
+from ..wire.probe import CannotJudge
 from .history import Operation, Watched
+from .linearizability import violation
 from .traffic import CALL_SECONDS, Client, Load, Members, Watcher, read_log
-from .watching import GUARANTEES, Log, judge, replay
+from .watch_checker import GUARANTEES, Log, judge, replay
 
 PUTS = ('fill 0..9 KV.Put key: "stress/{i}"', 'KV.Put key: "stress-over"')
 """The writes of the workload as steps, so that the cleanup of an external server knows which keys to delete."""

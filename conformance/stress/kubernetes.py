@@ -6,7 +6,7 @@ from typing import ClassVar
 
 from pyetcd.pb import rpc_pb2
 
-from ..requests import guarded
+from ..case_format.requests import guarded
 from .history import Watched
 from .traffic import Client, Load
 

@@ -13,7 +13,7 @@ from typing import Any, ClassVar
 import grpc
 from pyetcd.pb import kv_pb2, rpc_pb2
 
-from ..client import Credentials, abandon, connect
+from ..wire.client import Credentials, abandon, connect
 from .history import NEVER, ObservedEvent, Operation, Pair, Watched, WatchReport
 
 PREFIX = b"stress/"

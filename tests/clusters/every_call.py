@@ -6,7 +6,7 @@ import subprocess
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
-from pyetcd.conformance.client import connect
+from pyetcd.conformance.wire.client import connect
 
 from pyetcd.pb import rpc_pb2 as rpc
 from tests.clusters.cluster import Cluster

@@ -16,8 +16,8 @@ from typing import NamedTuple
 
 from pyetcd.conformance.hunt.plan import Plan
 from pyetcd.conformance.hunt.round import Round
-from pyetcd.conformance.hunt.site.places import Site
-from pyetcd.conformance.hunt.stage import RoundExecutor
+from pyetcd.conformance.hunt.round_executor import RoundExecutor
+from pyetcd.conformance.hunt.sandbox.provisioning import Site
 
 from tests.namespaces import enter
 from tests.peers import FOLDER

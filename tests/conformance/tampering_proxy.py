@@ -8,7 +8,7 @@ from contextlib import contextmanager
 from typing import Any
 
 import grpc
-from pyetcd.conformance.schema import RPCS
+from pyetcd.conformance.case_format.schema import RPCS
 
 Change = Callable[[bytes], bytes]
 PATHS = {rpc.path: rpc for rpc in RPCS.values()}

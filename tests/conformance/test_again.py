@@ -8,9 +8,9 @@ from types import SimpleNamespace
 from typing import Any, cast
 
 import pytest
-from pyetcd.conformance import runner
-from pyetcd.conformance.case import Case
-from pyetcd.conformance.runner import CaseResult
+from pyetcd.conformance.case_format.case import Case
+from pyetcd.conformance.execution import runner
+from pyetcd.conformance.execution.runner import CaseResult
 
 CASE = Case(Path("c"), "c", "", {}, [], [])
 

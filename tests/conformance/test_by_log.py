@@ -6,9 +6,9 @@ from dataclasses import replace
 
 from hypothesis import given
 from hypothesis import strategies as st
-from pyetcd.conformance.stress.by_log import violation
 from pyetcd.conformance.stress.history import NEVER, ObservedEvent, Operation
-from pyetcd.conformance.stress.watching import Log
+from pyetcd.conformance.stress.linearizability import violation
+from pyetcd.conformance.stress.watch_checker import Log
 
 from tests.conformance.linear import State, check, step
 from tests.conformance.test_linear import histories

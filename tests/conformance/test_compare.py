@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 import pytest
-from pyetcd.conformance.case import Answer, Outcome, Status
-from pyetcd.conformance.compare import compare, digest
-from pyetcd.conformance.declared import entries
-from pyetcd.conformance.number_mapping import KINDS, NumberMapping, Variable
-from pyetcd.conformance.schema import RPCS
-from pyetcd.conformance.text import CLUSTER_ID, MEMBER_ID
+from pyetcd.conformance.case_format.allowed_differences import entries
+from pyetcd.conformance.case_format.case import Answer, Outcome, Status
+from pyetcd.conformance.case_format.compare import compare, digest
+from pyetcd.conformance.case_format.number_mapping import KINDS, NumberMapping, Variable
+from pyetcd.conformance.case_format.schema import RPCS
+from pyetcd.conformance.case_format.text import CLUSTER_ID, MEMBER_ID
 
 from pyetcd.pb import lock_pb2, rpc_pb2
 

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from random import Random
 
-from pyetcd.conformance.case import Case, Step, Verb
-from pyetcd.conformance.case_files import load_all
-from pyetcd.conformance.duel.deaths import spread
+from pyetcd.conformance.case_format.case import Case, Step, Verb
+from pyetcd.conformance.case_format.case_files import load_all
+from pyetcd.conformance.duel.member_failures import spread
 
 
 def test_killed_member_is_restarted_and_has_no_open_streams() -> None:

@@ -7,13 +7,13 @@ from pathlib import Path
 from random import Random
 
 import pytest
-from pyetcd.conformance.case_files import load_all
+from pyetcd.conformance.case_format.case_files import load_all
+from pyetcd.conformance.case_format.schema import rpc_for
+from pyetcd.conformance.case_format.text import parse
 from pyetcd.conformance.cli import main
-from pyetcd.conformance.duel.grammar import GROUPS, Grammar
-from pyetcd.conformance.duel.lockstep import parse_lines
+from pyetcd.conformance.duel.next_step import GROUPS, Grammar
 from pyetcd.conformance.duel.shrink import split
-from pyetcd.conformance.schema import rpc_for
-from pyetcd.conformance.text import parse
+from pyetcd.conformance.duel.side_by_side import parse_lines
 
 from pyetcd.launch.etcd_process import LOCALHOST, EtcdProcess
 from pyetcd.pb import rpc_pb2

@@ -10,11 +10,11 @@ from collections.abc import Iterator
 from typing import Any
 
 import pytest
-from pyetcd.conformance import emptied
-from pyetcd.conformance.case_files import load_all
+from pyetcd.conformance.case_format.case_files import load_all
 from pyetcd.conformance.cli import main
-from pyetcd.conformance.client import connect
-from pyetcd.conformance.probe import ask
+from pyetcd.conformance.targets import cleanup
+from pyetcd.conformance.wire.client import connect
+from pyetcd.conformance.wire.probe import ask
 
 from pyetcd.launch.etcd_process import LOCALHOST, EtcdProcess
 from pyetcd.pb import rpc_pb2 as rpc
@@ -99,7 +99,7 @@ def test_ctrl_c_during_store_cleanup_leaves_no_keys(
         return answer
 
     before, puts = standing(server), itertools.count()
-    monkeypatch.setattr(emptied, "ask", interrupted)
+    monkeypatch.setattr(cleanup, "ask", interrupted)
     assert main(["run", "--endpoint", f"http://{server.endpoint}", "--only", "kv"]) == 2
     assert capsys.readouterr().err.endswith("holds nothing\npyetcd conformance: interrupted, nothing was judged\n")
     assert standing(server) == before

@@ -11,9 +11,9 @@ from pathlib import Path
 
 import pytest
 from pyetcd.conformance.cli import main
-from pyetcd.conformance.hunt.site.disk import PoweredDisk
-from pyetcd.conformance.hunt.site.namespaces import MARK, has_own
-from pyetcd.conformance.hunt.site.system import UnsupportedHost
+from pyetcd.conformance.hunt.sandbox.disk import PoweredDisk
+from pyetcd.conformance.hunt.sandbox.namespaces import MARK, has_own
+from pyetcd.conformance.hunt.sandbox.system import UnsupportedHost
 
 from tests.conformance.test_kubernetes import with_own_flags
 from tests.peers import need

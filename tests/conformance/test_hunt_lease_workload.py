@@ -11,7 +11,7 @@ import pytest
 from pyetcd.conformance.hunt.leases import workload
 from pyetcd.conformance.hunt.leases.checker import overdue
 from pyetcd.conformance.hunt.leases.workload import LeaseWorkload
-from pyetcd.conformance.hunt.site.cluster import Cluster
+from pyetcd.conformance.hunt.sandbox.cluster import Cluster
 
 from pyetcd.pb import rpc_pb2 as rpc
 

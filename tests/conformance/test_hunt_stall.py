@@ -10,9 +10,9 @@ import sys
 from pathlib import Path
 
 import pytest
-from pyetcd.conformance.hunt.site.namespaces import enter, possible
-from pyetcd.conformance.hunt.site.stall import check_stalls, stalled_syncs
-from pyetcd.conformance.hunt.site.system import UnsupportedHost
+from pyetcd.conformance.hunt.sandbox.disk_stall import check_stalls, stalled_syncs
+from pyetcd.conformance.hunt.sandbox.namespaces import enter, possible
+from pyetcd.conformance.hunt.sandbox.system import UnsupportedHost
 
 from tests.peers import ROOT
 

@@ -12,21 +12,21 @@ from types import SimpleNamespace
 from xml.etree import ElementTree
 
 import pytest
-from pyetcd.conformance.hunt.faults.table import FAULTS
+from pyetcd.conformance.hunt.faults.registry import FAULTS
 from pyetcd.conformance.hunt.guarantees import MEANINGS, Broken
-from pyetcd.conformance.hunt.hunter import Hunter
-from pyetcd.conformance.hunt.known import KnownViolations
+from pyetcd.conformance.hunt.known_violations import KnownViolations
 from pyetcd.conformance.hunt.outages import InjectedFault
 from pyetcd.conformance.hunt.plan import Plan
 from pyetcd.conformance.hunt.reports import as_html, as_json, as_json_summary, as_junit
 from pyetcd.conformance.hunt.round import Round
-from pyetcd.conformance.hunt.shortest import shortest
-from pyetcd.conformance.hunt.site import cluster
-from pyetcd.conformance.hunt.site.cluster import Cluster
-from pyetcd.conformance.hunt.site.last_words import last_words
-from pyetcd.conformance.hunt.stage import RoundExecutor
+from pyetcd.conformance.hunt.round_executor import RoundExecutor
+from pyetcd.conformance.hunt.runner import Hunter
+from pyetcd.conformance.hunt.sandbox import cluster
+from pyetcd.conformance.hunt.sandbox.cluster import Cluster
+from pyetcd.conformance.hunt.sandbox.exit_reason import last_words
+from pyetcd.conformance.hunt.shrink import shortest
 from pyetcd.conformance.hunt.verdict import Verdict
-from pyetcd.conformance.probe import CannotJudge
+from pyetcd.conformance.wire.probe import CannotJudge
 
 from pyetcd.launch.program import NotReady
 from tests.peers import ROOT

@@ -10,10 +10,10 @@ from pathlib import Path
 
 import grpc
 import pytest
+from pyetcd.conformance.case_format.number_mapping import leaves
+from pyetcd.conformance.case_format.schema import rpc_for
 from pyetcd.conformance.cli import main
-from pyetcd.conformance.client import connect
-from pyetcd.conformance.number_mapping import leaves
-from pyetcd.conformance.schema import rpc_for
+from pyetcd.conformance.wire.client import connect
 
 from pyetcd.testing import Etcd
 from tests.servers import our_command

@@ -13,14 +13,14 @@ from types import SimpleNamespace
 from xml.etree import ElementTree
 
 import pytest
-from pyetcd.conformance.case import Case
+from pyetcd.conformance.case_format.case import Case
+from pyetcd.conformance.case_format.parse import parse_step
+from pyetcd.conformance.case_format.schema import RPCS
 from pyetcd.conformance.cli import main
-from pyetcd.conformance.client import connect
-from pyetcd.conformance.parse import parse_step
-from pyetcd.conformance.permitted import TABLE, undecided
-from pyetcd.conformance.probe import CannotJudge, InUse, ask
-from pyetcd.conformance.schema import RPCS
-from pyetcd.conformance.target import RemoteTarget
+from pyetcd.conformance.targets.external.safe_requests import TABLE, undecided
+from pyetcd.conformance.targets.target import RemoteTarget
+from pyetcd.conformance.wire.client import connect
+from pyetcd.conformance.wire.probe import CannotJudge, InUse, ask
 
 from pyetcd.pb import rpc_pb2 as rpc
 from tests.clusters.conftest import programs

@@ -9,8 +9,8 @@ from pathlib import Path
 
 import pytest
 from pyetcd.conformance.cli import main
-from pyetcd.conformance.duel.lockstep import parse_lines
-from pyetcd.conformance.members import answers_alone
+from pyetcd.conformance.duel.side_by_side import parse_lines
+from pyetcd.conformance.targets.members import answers_alone
 
 from tests.conformance.test_ours import ours
 from tests.peers import need, need_engine

@@ -5,12 +5,12 @@ from __future__ import annotations
 from pathlib import Path
 
 import pytest
-from pyetcd.conformance.case import Status, Verb
-from pyetcd.conformance.case_files import CASES, load_all
-from pyetcd.conformance.parse import CaseError, parse_case
-from pyetcd.conformance.schema import rpc_for
-from pyetcd.conformance.text import parse
-from pyetcd.conformance.write import describe, render
+from pyetcd.conformance.case_format.case import Status, Verb
+from pyetcd.conformance.case_format.case_files import CASES, load_all
+from pyetcd.conformance.case_format.parse import CaseError, parse_case
+from pyetcd.conformance.case_format.schema import rpc_for
+from pyetcd.conformance.case_format.text import parse
+from pyetcd.conformance.case_format.write import describe, render
 
 STORY = """\
 # A title

@@ -5,8 +5,8 @@ from __future__ import annotations
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
-from pyetcd.conformance.schema import RPCS
-from pyetcd.conformance.text import CLUSTER_ID, MEMBER_ID, TextError, expand, parse, show
+from pyetcd.conformance.case_format.schema import RPCS
+from pyetcd.conformance.case_format.text import CLUSTER_ID, MEMBER_ID, TextError, expand, parse, show
 
 from pyetcd.pb import rpc_pb2
 

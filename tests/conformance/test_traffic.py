@@ -8,7 +8,7 @@ from collections.abc import Callable, Iterable, Iterator
 import pytest
 from pyetcd.conformance.stress.history import ObservedEvent, Watched, WatchReport
 from pyetcd.conformance.stress.traffic import Load, Members, Watcher, read_log
-from pyetcd.conformance.stress.watching import judge
+from pyetcd.conformance.stress.watch_checker import judge
 
 from pyetcd.pb import rpc_pb2
 

@@ -7,7 +7,7 @@ from dataclasses import replace
 
 import pytest
 from pyetcd.conformance.stress.history import ObservedEvent, Pair, Watched, WatchReport
-from pyetcd.conformance.stress.watching import GUARANTEES, Log, judge, replay
+from pyetcd.conformance.stress.watch_checker import GUARANTEES, Log, judge, replay
 
 A1, A2, A4 = Pair(b"1", 2, 2, 1), Pair(b"2", 2, 3, 2), Pair(b"4", 5, 5, 1)
 B3 = Pair(b"x", 3, 3, 1)

@@ -203,7 +203,7 @@ def test_there_are_no_circular_imports() -> None:
         ("pyetcd.api.rpc.kv", "if TYPE_CHECKING:\n    from pyetcd.server.assembly import Server"),
         ("pyetcd.server.server", "import signal"),
         ("pyetcd.member.member", "from pyetcd.migrate import plan"),
-        ("pyetcd.conformance.runner", "from pyetcd.state.mvcc import store"),
+        ("pyetcd.conformance.execution.runner", "from pyetcd.state.mvcc import store"),
         ("pyetcd.migrate.copy", "from pyetcd.conformance import runner"),
         ("pyetcd.backup.restore_point", "from pyetcd.storage.bbolt.reader import BboltReader"),
         ("pyetcd.client.channels", "from pyetcd.golang import json"),

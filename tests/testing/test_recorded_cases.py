@@ -5,11 +5,11 @@ from __future__ import annotations
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
-from pyetcd.conformance.case import Case, Step
-from pyetcd.conformance.case_files import CASES, load_all
-from pyetcd.conformance.client import Credentials
-from pyetcd.conformance.number_mapping import NumberMapping
-from pyetcd.conformance.runner import CaseResult, play
+from pyetcd.conformance.case_format.case import Case, Step
+from pyetcd.conformance.case_format.case_files import CASES, load_all
+from pyetcd.conformance.case_format.number_mapping import NumberMapping
+from pyetcd.conformance.execution.runner import CaseResult, play
+from pyetcd.conformance.wire.client import Credentials
 
 from pyetcd.launch.etcd_process import LOCALHOST
 from pyetcd.testing import Etcd

@@ -9,10 +9,10 @@ from google.protobuf.empty_pb2 import Empty
 from google.protobuf.message import Message
 from pyetcd.pb import rpc_pb2 as rpc
 
-from ..agreement import check_revisions
-from ..site.node import Node
+from ..consistency import check_revisions
+from ..sandbox.node import Node
 from .snapshots import outrun
-from .victim import FaultTarget
+from .target import FaultTarget
 
 PASSWORD, KEY = "hunt", b"guarded"
 

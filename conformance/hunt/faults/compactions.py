@@ -8,9 +8,9 @@ from contextlib import suppress
 import grpc
 from pyetcd.pb import rpc_pb2
 
-from ..agreement import check_revisions
-from ..full_load import flood
-from .victim import FaultTarget
+from ..background_load import flood
+from ..consistency import check_revisions
+from .target import FaultTarget
 
 BATCH = 1000  # the number of revisions that etcd compacts in one batch
 

@@ -11,10 +11,10 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
 
 from ..guarantees import LINEARIZABLE, Violated
-from ..site.network import Machine
-from ..site.node import Node
-from .links import both_ways, cut
-from .victim import FaultTarget, begin, paused
+from ..sandbox.network import Machine
+from ..sandbox.node import Node
+from .partitions import both_ways, cut
+from .target import FaultTarget, begin, paused
 
 ARRIVAL_SECONDS = 0.1
 ASKS_AGAIN_SECONDS = 0.55

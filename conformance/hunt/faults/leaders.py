@@ -14,8 +14,8 @@ from pyetcd.pb import rpc_pb2
 
 from ..leases.checker import step_down_seconds
 from ..leases.scripts import SHORT_TTL
-from ..site.node import Node
-from .victim import FaultTarget, begin, paused
+from ..sandbox.node import Node
+from .target import FaultTarget, begin, paused
 
 POLL_SECONDS, ARRIVAL_SECONDS = 0.03, 0.1
 STEP_DOWN_TIMEOUTS, EXPIRY_TIMEOUTS = 5, 8

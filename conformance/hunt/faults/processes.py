@@ -9,9 +9,9 @@ from contextlib import suppress
 
 import grpc
 
-from ..site.disk import PoweredDisk
-from ..site.node import Node
-from .victim import FaultTarget, begin, paused
+from ..sandbox.disk import PoweredDisk
+from ..sandbox.node import Node
+from .target import FaultTarget, begin, paused
 
 MEGABYTES = 10  # more data than is written between two database checkpoints
 

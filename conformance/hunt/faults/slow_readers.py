@@ -14,10 +14,10 @@ from pyetcd.dial.channel import open_channel
 from pyetcd.dial.endpoints import Endpoint
 from pyetcd.pb import rpc_pb2
 
-from ...client import abandon
+from ...wire.client import abandon
 from ..guarantees import RELIABLE, Violated
-from ..site.node import Node
-from .victim import FaultTarget
+from ..sandbox.node import Node
+from .target import FaultTarget
 
 KEY, VALUE = b"for-slow-readers", bytes(4000)
 WATCHERS, UNREAD_PUTS, READS_FOR_A_PUT = 300, 20, 30

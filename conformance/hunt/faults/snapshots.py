@@ -6,11 +6,11 @@ import time
 from collections.abc import Iterator
 from contextlib import contextmanager
 
-from ..full_load import flood
-from ..site.node import Node
-from .links import both_ways, cut
+from ..background_load import flood
+from ..sandbox.node import Node
+from .partitions import both_ways, cut
 from .slow_readers import narrow_channel
-from .victim import FaultTarget, begin
+from .target import FaultTarget, begin
 
 FAR_FUTURE = 1 << 40
 SNAPSHOT_SECONDS = 6.0  # the wait for reconnection and a snapshot, if the member cannot be queried

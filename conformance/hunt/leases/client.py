@@ -10,7 +10,7 @@ from typing import Any
 import grpc
 from pyetcd.pb import lock_pb2, rpc_pb2
 
-from ..site.node import Node
+from ..sandbox.node import Node
 from .history import Action, LeaseCall
 
 CALL_SECONDS = 1.0

@@ -10,7 +10,7 @@ import time
 from collections.abc import Callable, Iterator, Sequence
 from random import Random
 
-from ..site.node import Node
+from ..sandbox.node import Node
 from .client import LeaseClient
 
 SHORT_TTL, LONG_TTL = 2, 4

@@ -8,9 +8,9 @@ from collections.abc import Callable, Iterable, Iterator
 from contextlib import ExitStack, contextmanager
 from random import Random
 
-from ...machine_pause import MachinePause
-from ..site.cluster import Cluster
-from ..site.node import Node
+from ...execution.machine_pause import MachinePause
+from ..sandbox.cluster import Cluster
+from ..sandbox.node import Node
 from .checker import overdue
 from .client import LeaseClient
 from .history import Action, LeaseCall, LeaseHistory, Pause

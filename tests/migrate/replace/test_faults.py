@@ -7,7 +7,7 @@ import sys
 from pathlib import Path
 
 import pytest
-from pyetcd.conformance.hunt.site.namespaces import possible
+from pyetcd.conformance.hunt.sandbox.namespaces import possible
 
 from tests.clusters.conftest import programs
 from tests.migrate.replace.faults import MODULE

@@ -1,0 +1,1 @@
+"""The case file format: parsing, writing, and comparing recorded and observed outcomes."""

@@ -1,0 +1,103 @@
+"""Remove the permitted differences (declared.toml) from two decoded messages before they are compared."""
+
+from __future__ import annotations
+
+import tomllib
+from dataclasses import dataclass
+from functools import cache
+from pathlib import Path
+from typing import Any
+
+from google.protobuf.message import Message
+
+SOURCE = Path(__file__).parent.with_name("declared.toml")
+
+
+@dataclass(frozen=True, slots=True)
+class Entry:
+    """One declared difference. ``path`` is the full name of a field."""
+
+    path: str
+    how: str
+    reason: str
+    rebased: bool = False
+    captured: bool = False
+    several: bool = False
+
+    def applies(self, where: ComparisonContext) -> bool:
+        demands = ((self.rebased, where.rebased), (self.captured, where.captured), (self.several, where.several))
+        return all(given or not wanted for wanted, given in demands)
+
+    def permits(self, old: int, new: int, live: bool) -> bool:
+        """Return whether a difference is within ``up to N less``.
+
+        Two live servers may differ by N in either direction.
+        """
+        slack = int(self.how.split()[2]) if self.how.startswith("up to ") else 0
+        return (-slack if live else 0) <= old - new <= slack
+
+
+@dataclass(frozen=True, slots=True)
+class ComparisonContext:
+    """The conditions of a comparison: shifted counters, captured values, two live servers, or several members."""
+
+    rebased: bool = False
+    captured: bool = False
+    live: bool = False
+    several: bool = False
+
+
+@cache
+def entries() -> tuple[Entry, ...]:
+    with open(SOURCE, "rb") as file:
+        return tuple(Entry(**item) for item in tomllib.load(file)["may_differ"])
+
+
+def excuse(recorded: Message, actual: Message, where: ComparisonContext) -> list[Entry]:
+    """Copy the declared fields that differ from ``recorded`` to ``actual``, and return the entries that were used."""
+    known = {entry.path: entry for entry in entries() if entry.applies(where)}
+    used: list[Entry] = []
+    _excuse(recorded, actual, known, used, where.live)
+    return used
+
+
+def _excuse(recorded: Message, actual: Message, known: dict[str, Entry], used: list[Entry], live: bool) -> None:
+    for descriptor in recorded.DESCRIPTOR.fields:
+        entry = known.get(descriptor.full_name)
+        old, new = getattr(recorded, descriptor.name), getattr(actual, descriptor.name)
+        if entry is not None:
+            if old != new and _allowed(entry, descriptor, old, new, live):
+                _copy(recorded, actual, descriptor)
+                used.append(entry)
+        elif descriptor.message_type is None or descriptor.message_type.GetOptions().map_entry:
+            continue
+        elif descriptor.is_repeated:
+            for left, right in zip(old, new, strict=False):
+                _excuse(left, right, known, used, live)
+        elif recorded.HasField(descriptor.name) and actual.HasField(descriptor.name):
+            _excuse(old, new, known, used, live)
+
+
+def _allowed(entry: Entry, descriptor: Any, old: object, new: object, live: bool) -> bool:
+    if entry.how == "ignore":
+        return True
+    if isinstance(old, int) and isinstance(new, int):
+        return entry.permits(old, new, live)
+    assert entry.how == "order" and descriptor.is_repeated
+    return sorted(map(_key, old)) == sorted(map(_key, new))  # type: ignore[call-overload]
+
+
+def _key(item: object) -> bytes:
+    if isinstance(item, Message):
+        return item.SerializeToString()
+    text = item if isinstance(item, bytes) else str(item).encode()
+    return b" ".join(text.split()) if isinstance(item, str) else text
+
+
+def _copy(source: Message, target: Message, descriptor: Any) -> None:
+    target.ClearField(descriptor.name)
+    value = getattr(source, descriptor.name)
+    if descriptor.is_repeated:
+        getattr(target, descriptor.name).extend(value)
+    else:
+        setattr(target, descriptor.name, value)

@@ -1,0 +1,29 @@
+"""Find case files and select among them."""
+
+from __future__ import annotations
+
+import fnmatch
+from pathlib import Path
+
+from .case import Case
+from .parse import load
+
+CASES = Path(__file__).parent.with_name("cases")
+
+
+def load_all(root: Path = CASES, only: list[str] | None = None) -> list[Case]:
+    """Return the cases under ``root``, sorted by name. ``only`` selects by name pattern (``kv/*``) or by group.
+
+    Raises CaseError for a file that cannot be parsed, and LookupError if the selection matches nothing.
+    """
+    found = [load(path, root) for path in sorted(root.rglob("*.txt"))]
+    if not only:
+        return found
+    chosen = [case for case in found if any(matches(case, pattern) for pattern in only)]
+    if not chosen:
+        raise LookupError(f"no case is called {' or '.join(only)}")
+    return chosen
+
+
+def matches(case: Case, pattern: str) -> bool:
+    return pattern in (case.group, case.name.partition("/")[0], case.name) or fnmatch.fnmatch(case.name, pattern)

@@ -1,0 +1,138 @@
+"""Generate random requests about users, alarms and members."""
+
+from __future__ import annotations
+
+from .generator import STREAMS, Draw, Lines, member_of
+from .kv_requests import kv, txn
+from .values import ROLES, USERS
+
+ALONE = ('Cluster.MemberAdd peerURLs: "http://localhost:2380"', "Cluster.MemberRemove ID: $member")
+"""Requests that a single node rejects."""
+
+
+def maintenance(g: Draw) -> Lines:
+    choices = [
+        "Maintenance.Status",
+        f"Maintenance.HashKV revision: {g.v.revision()}",
+        "Maintenance.HashKV",
+        "Maintenance.HashKV" if g.world.salted else "Maintenance.Hash",
+        "Maintenance.Alarm",
+        f"Maintenance.MoveLeader targetID: {'$member' if g.world.members == 1 else f'$m{g.world.leader}'}",
+        "Maintenance.MoveLeader targetID: 7",
+        f'Maintenance.Downgrade version: "{g.random.choice(["3.6", "3.5", "x", "3.7", "3.6.1"])}"',
+    ]
+    method, _, request = g.random.choice(choices).partition(" ")
+    if g.v.chance(0.1):
+        return _alarm(g)
+    if g.v.chance(0.01):
+        return ["snapshot"] if not g.world.auth else []
+    return [g.call(method, request)]
+
+
+def _alarm(g: Draw) -> Lines:
+    """Raise an alarm, send a few requests, and disarm the alarm."""
+    name = g.random.choice(["NOSPACE", "CORRUPT"])
+    member = g.random.choice(["$member", "77"])
+    lines = [g.as_root("Maintenance.Alarm", f"action: ACTIVATE memberID: {member} alarm: {name}")]
+    for _ in range(g.random.randrange(4)):
+        lines += g.random.choice([kv, kv, txn])(g)
+    return [*lines, g.as_root("Maintenance.Alarm", f"action: DEACTIVATE memberID: {member} alarm: {name}")]
+
+
+def cluster(g: Draw) -> Lines:
+    choices = [
+        "Cluster.MemberList",
+        "Cluster.MemberList linearizable: true",
+        'Cluster.MemberAdd peerURLs: "junk"',
+        'Cluster.MemberAdd peerURLs: "http://localhost:2380"',
+        "Cluster.MemberRemove ID: 7",
+        "Cluster.MemberRemove ID: $member",
+        'Cluster.MemberUpdate ID: 7 peerURLs: "http://localhost:1"',
+        'Cluster.MemberUpdate ID: $member peerURLs: "http://localhost:2380"',
+        "Cluster.MemberPromote ID: $member",
+        "Cluster.MemberPromote ID: 7",
+    ]
+    if g.world.members > 1:  # separate moves handle the members of a cluster
+        choices = [choice.replace("//localhost:2380", "//m1:2380") for choice in choices if choice not in ALONE]
+    method, _, request = g.random.choice(choices).partition(" ")
+    return [g.call(method, request)]
+
+
+def auth(g: Draw) -> Lines:
+    if g.world.auth and g.v.chance(0.1):
+        g.world.auth = False
+        tokens, g.world.tokens = g.world.tokens, []
+        return [f"Auth.AuthDisable [token=${tokens[0]}]"]
+    if not g.world.auth and g.v.chance(0.03):
+        g.world.auth = True
+        return _enable(g)
+    user, role = g.random.choice(USERS), g.random.choice(ROLES)
+    perm = f"permType: {g.random.choice(['READ', 'WRITE', 'READWRITE'])} key: {g.v.key()}"
+    if g.v.chance(0.6):
+        perm += f" range_end: {g.v.end()}"
+    choices = [
+        "Auth.AuthStatus",
+        f'Auth.UserAdd name: "{user}" options {{ no_password: true }}',
+        f'Auth.UserDelete name: "{user}"',
+        f'Auth.UserGet name: "{user}"',
+        "Auth.UserList",
+        f'Auth.UserGrantRole user: "{user}" role: "{role}"',
+        f'Auth.UserRevokeRole name: "{user}" role: "{role}"',
+        f'Auth.RoleAdd name: "{role}"',
+        f'Auth.RoleDelete role: "{role}"',
+        f'Auth.RoleGet role: "{role}"',
+        "Auth.RoleList",
+        f'Auth.RoleGrantPermission name: "{role}" perm {{ {perm} }}',
+        f'Auth.RoleGrantPermission name: "{role}" perm {{ {perm} }}',
+        f'Auth.RoleRevokePermission role: "{role}" key: {g.v.key()}',
+        'Auth.Authenticate name: "nobody" password: "x"',
+        "Auth.UserAdd",
+        "Auth.RoleAdd",
+    ]
+    method, _, request = g.random.choice(choices).partition(" ")
+    return [g.call(method, request)]
+
+
+def _enable(g: Draw) -> Lines:
+    """Enable authentication with root and one ordinary user, and capture a token for each."""
+    g.world.tokens = ["ROOT", "USER"]
+    g.world.salted = True
+    return [
+        'Auth.UserAdd name: "root" password: "r"',
+        'Auth.UserGrantRole user: "root" role: "root"',
+        'Auth.UserAdd name: "u0" password: "p"',
+        'Auth.RoleAdd name: "r1"',
+        'Auth.RoleGrantPermission name: "r1" perm { permType: READWRITE key: "a" range_end: "c" }',
+        'Auth.UserGrantRole user: "u0" role: "r1"',
+        "Auth.AuthEnable",
+        'Auth.Authenticate name: "root" password: "r"',
+        "  capture ROOT = token",
+        'Auth.Authenticate name: "u0" password: "p"',
+        "  capture USER = token",
+    ]
+
+
+def members(g: Draw) -> Lines:
+    """Kill a member, restart it, or transfer leadership. Skipped with authentication, because tokens would be lost."""
+    world = g.world
+    if world.auth:
+        return []
+    if world.down:
+        back, world.down = world.down, 0
+        streams = [name for name in STREAMS if g.streams and name not in world.watchers]
+        return [f"start {back}", *(line for name in streams for line in g.open(name))]
+    number = g.random.choice(world.running())
+    if g.v.chance(0.5):
+        world.leader = number
+        return [f"lead {number}"]
+    return _kill(g, number)
+
+
+def _kill(g: Draw, number: int) -> Lines:
+    """Kill a member after all pending watch responses have been read."""
+    world, lines = g.world, g.settle()
+    world.down, world.keep_alive = number, False
+    world.leader = world.running()[0] if world.leader == number else world.leader
+    for name in [name for name in world.watchers if member_of(name) == number]:
+        del world.watchers[name]
+    return [*lines, f"kill {number}"]

@@ -1,0 +1,153 @@
+"""Generate random requests that use keys, leases and watchers."""
+
+from __future__ import annotations
+
+from ..case_format.schema import rpc_for
+from ..case_format.text import parse
+from .generator import Draw, Lines
+from .messages import delete_request, put_request, range_request, txn_request, watch_create
+from .values import LEASES
+
+
+def kv(g: Draw) -> Lines:
+    draw = g.random.random()
+    if draw < 0.4:
+        return [g.call("KV.Range", range_request(g.v))]
+    if draw < 0.8:
+        return [g.call("KV.Put", put_request(g.v))]
+    if draw < 0.93:
+        return [g.call("KV.DeleteRange", delete_request(g.v))]
+    return [g.call("KV.RangeStream", range_request(g.v, sorting=g.v.chance(0.2)))]
+
+
+def txn(g: Draw) -> Lines:
+    return [g.call("KV.Txn", txn_request(g.v))]
+
+
+def compact(g: Draw) -> Lines:
+    """Compact after all pending watch responses have been read.
+
+    Otherwise the compaction could cancel a lagging watcher on only one of the servers.
+    """
+    world = g.world
+    target = max(1, world.revision - g.random.randrange(20)) if g.v.chance(0.7) else g.v.revision()
+    if world.compacted < target <= world.revision:
+        world.compacted = target
+    before = g.settle() if world.watchers else []
+    physical = g.v.flag("physical", 0.7)
+    lines = [*before, g.call("KV.Compact", f"revision: {target}{physical}")]
+    # An unfinished background compaction would make the hash depend on timing.
+    return lines if physical else [*lines, g.call("KV.Compact", f"revision: {target} physical: true")]
+
+
+def lease(g: Draw) -> Lines:
+    draw = g.random.random()
+    number = g.v.lease()
+    if draw < 0.3:
+        ttl = g.random.choice([100000, 200000, 300000, 9000000000, 9000000001])
+        return [g.call("Lease.LeaseGrant", f"TTL: {ttl} ID: {g.random.choice(LEASES)}")]
+    if draw < 0.31 and not g.world.auth:
+        return _chosen_lease(g)
+    if draw < 0.55:
+        return [g.call("Lease.LeaseRevoke", f"ID: {number}")]
+    if draw < 0.8:
+        return [g.call("Lease.LeaseTimeToLive", f"ID: {number}{g.v.flag('keys', 0.6)}")]
+    if draw < 0.9:
+        return [g.call("Lease.LeaseLeases")]
+    if not g.world.keep_alive:
+        g.world.keep_alive = True
+        return [f"open k {g.client() if g.world.members > 1 else ''}Lease.LeaseKeepAlive ID: {number}", "k expect"]
+    return [f"k send ID: {number}", "k expect"]
+
+
+def _chosen_lease(g: Draw) -> Lines:
+    """Grant and revoke a lease with a server-chosen ID in one move. A key with that ID would make the hashes differ."""
+    g.world.chosen += 1
+    name = f"L{g.world.chosen}"
+    use = g.random.choice(["LeaseTimeToLive", "LeaseRevoke"])
+    return [
+        "Lease.LeaseGrant TTL: 400000",
+        f"  capture {name} = ID",
+        f"Lease.{use} ID: ${name}",
+        f"Lease.LeaseRevoke ID: ${name}",
+    ]
+
+
+def watch(g: Draw) -> Lines:
+    """Create or cancel a watcher, with the stream settled before and after, so that both servers are in step."""
+    name = g.random.choice(sorted(g.world.watchers))
+    ids = g.world.watchers[name]
+    draw = g.random.random()
+    if draw < 0.1:
+        return _unsynced(g, name)
+    if draw < 0.5 and len(ids) < 8:
+        start = g.random.choice([0, 0, 0, max(g.world.compacted, g.world.revision - g.random.randrange(20))])
+        chosen = g.random.choice([0, 0, 0, 1, 2, 3, 7])
+        ids.add(chosen or len(ids))
+        return _create(g, name, start, chosen)
+    if draw < 0.85:
+        number = g.random.choice(sorted(ids | {0, 1, 2, 3, 7, 55}))
+        ids.discard(number)
+        return [f"{name} settle", f"{name} send cancel_request {{ watch_id: {number} }}", f"{name} settle"]
+    return [f"{name} settle"]
+
+
+def _create(g: Draw, name: str, start: int, watch_id: int) -> Lines:
+    text = watch_create(g.v, start) + (f" watch_id: {watch_id}" if watch_id else "")
+    return [f"{name} settle", f"{name} send create_request {{ {text} }}", f"{name} expect", f"{name} settle"]
+
+
+def _unsynced(g: Draw, name: str) -> Lines:
+    """Create and cancel a watcher on a future or compacted revision in one move, because it suppresses progress."""
+    start = g.random.choice([g.world.revision + 2, g.world.revision + 50, max(1, g.world.compacted - 1), -1])
+    lines = _create(g, name, start, 500)
+    for _ in range(g.random.randrange(3)):
+        lines += g.random.choice([kv, txn])(g)
+    return [*lines, f"{name} send cancel_request {{ watch_id: 500 }}", f"{name} settle"]
+
+
+def lock(g: Draw) -> Lines:
+    """Lock or unlock. Each lease uses its own lock name, so no request has to wait."""
+    number = g.random.choice(LEASES)
+    if g.v.chance(0.6):
+        return [g.call("Lock.Lock", f'name: "lock{number}" lease: {number}')]
+    return [g.call("Lock.Unlock", f'key: "lock{number}/{number:x}"' if g.v.chance(0.9) else "")]
+
+
+def election(g: Draw) -> Lines:
+    number = g.random.choice(LEASES)
+    name = f'name: "election{number}"'
+    leader = f'leader {{ {name} key: "election{number}/{number:x}" rev: {g.v.revision()} lease: {number} }}'
+    return [
+        g.random.choice(
+            [
+                g.call("Election.Campaign", f"{name} lease: {number} value: {g.v.value()}"),
+                g.call("Election.Leader", name),
+                g.call("Election.Proclaim", f"{leader} value: {g.v.value()}"),
+                g.call("Election.Resign", leader),
+                g.call("Election.Resign"),
+            ]
+        )
+    ]
+
+
+def health(g: Draw) -> Lines:
+    return [g.random.choice(["Health.Check", 'Health.Check service: "x"', "Health.List"])]
+
+
+def raw(g: Draw) -> Lines:
+    """Send a slightly corrupted message, or call a method that does not exist."""
+    if g.v.chance(0.1):
+        return [g.random.choice(["/etcdserverpb.KV/Nope", "/nope.X/Y", "/etcdserverpb.Lease/", "/x"])]
+    method, text = g.random.choice(
+        [("KV.Range", range_request), ("KV.Put", put_request), ("KV.DeleteRange", delete_request)]
+    )
+    body = bytearray(parse(text(g.v).replace("$L", ""), rpc_for(method).request).SerializeToString()[:200])
+    for _ in range(g.random.randint(1, 3)):
+        at = g.random.randrange(len(body) + 1)
+        edit = g.random.randrange(3)
+        if edit == 0:
+            body.insert(at, g.random.randrange(256))
+        elif at < len(body):
+            body[at : at + 1] = b"" if edit == 1 else bytes([g.random.randrange(256)])
+    return [g.call(method, "raw " + body.hex())]

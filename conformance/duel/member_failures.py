@@ -1,0 +1,48 @@
+"""Distribute the requests of a recorded case over several members, and kill and restart one of the members."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from dataclasses import replace
+from itertools import groupby
+from random import Random
+
+from ..case_format.case import Step, Verb
+
+QUORUM = 3
+"""The smallest cluster that keeps its quorum when one member is down."""
+ALL_LIVE = {
+    "Auth.Authenticate": "a member that comes back has some tokens or none, depending on when it last wrote its state",
+    "Cluster.MemberAdd": "the new member never starts, and a quorum may need all others",
+    "Cluster.MemberRemove": "of two that are left none may be missing",
+}
+"""The requests that rule out killing a member during their case, with the reasons."""
+
+
+def spread(steps: list[Step], members: int, random: Random) -> list[Step]:
+    """Assign each step to a random member, and insert a kill and a restart that affect no open stream."""
+    steps = [replace(step, client=f"{step.client}{random.randint(1, members)}") for step in steps]
+    chances = [(member, stretch) for member in range(1, members + 1) for stretch in _without_stream(steps, member)]
+    if not chances or members < QUORUM or any(step.method in ALL_LIVE or step.member for step in steps):
+        return steps
+    member, stretch = random.choice(chances)
+    death, back = sorted(random.sample(stretch, 2))
+    kill = Step(Verb.KILL, steps[death].line, [], member=member)
+    start = Step(Verb.START, steps[back].line, [], member=member)
+    return [*steps[:death], kill, *steps[death:back], start, *steps[back:]]
+
+
+def _without_stream(steps: list[Step], member: int) -> Iterator[list[int]]:
+    """Yield the runs of two or more steps in which this member has no open stream, excluding the first step."""
+    streams: set[str] = set()
+    busy: list[bool] = []
+    for step in steps:
+        if step.verb is Verb.OPEN and step.client.endswith(str(member)):
+            streams.add(step.name)
+        busy.append(bool(streams) or not busy)
+        if step.verb in (Verb.CANCEL, Verb.END):
+            streams.discard(step.name)
+    for is_busy, stretch in groupby(range(len(steps)), busy.__getitem__):
+        found = list(stretch)
+        if not is_busy and len(found) > 1:
+            yield found

@@ -1,0 +1,83 @@
+"""Generate the next move of a differential test, as lines of a case. A move is one or a few related steps."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from copy import deepcopy
+from random import Random
+from typing import Any
+
+from ..case_format.case import Outcome, Step, Verb
+from ..case_format.schema import rpc_for
+from ..wire.probe import CannotJudge
+from .admin_requests import auth, cluster, maintenance, members
+from .generator import STREAMS, Draw, Lines
+from .kv_requests import compact, election, health, kv, lease, lock, raw, txn, watch
+from .side_by_side import parse_lines
+
+GROUPS: dict[str, tuple[float, Callable[[Draw], Lines]]] = {
+    "kv": (40, kv),
+    "txn": (20, txn),
+    "compact": (0.7, compact),
+    "lease": (12, lease),
+    "watch": (2.5, watch),
+    "maintenance": (3, maintenance),
+    "cluster": (2, cluster),
+    "auth": (4, auth),
+    "lock": (1.5, lock),
+    "election": (1.5, election),
+    "health": (0.3, health),
+    "raw": (3, raw),
+    "members": (0.8, members),
+}
+"""The weight and the move generator of each group, by the name that ``--only`` accepts."""
+
+DRAWS = 1000
+"""The number of attempts to generate a permitted move before giving up."""
+
+Permits = Callable[[list[Step]], bool]
+
+
+class Grammar(Draw):
+    """Generates moves from the selected groups. ``learn`` updates it with the reference server's responses.
+
+    ``permits`` returns whether the steps of a move may be sent. If it is None, all moves are permitted.
+    """
+
+    def __init__(self, random: Random, groups: list[str], members: int = 1, permits: Permits | None = None) -> None:
+        super().__init__(random, members, "watch" in groups)
+        self._permits = permits
+        self._groups = [name for name in GROUPS if name in groups and (name != "members" or members > 1)]
+        self._weights = [GROUPS[name][0] for name in self._groups]
+
+    def opening(self) -> Lines:
+        """Open the watch streams for the run. Each gets an idle watcher, so that it responds to progress requests."""
+        return [line for name in STREAMS if self.streams for line in self.open(name)]
+
+    def next(self) -> Lines:
+        """Return the lines of the next move. Raises CannotJudge if the selected groups have no permitted move."""
+        if self._permits is None:
+            return self._draw()
+        for _ in range(DRAWS):
+            before = deepcopy(vars(self.world))
+            lines = self._draw()
+            if self._permits(parse_lines(lines)):
+                return lines
+            vars(self.world).update(before)
+        raise CannotJudge("no call of these groups may be sent to a server that others own")
+
+    def _draw(self) -> Lines:
+        group = self.random.choices(self._groups, self._weights)[0]
+        lines = GROUPS[group][1](self)
+        if self.streams and self.v.chance(0.06):
+            lines += self.settle()
+        return lines
+
+    def learn(self, step: Step, method: str, outcome: Outcome) -> None:
+        """Track the reference server's revision, for use in later moves."""
+        if not outcome.answers or outcome.answers[-1].body is None or step.verb in (Verb.HTTP, Verb.SNAPSHOT):
+            return
+        answer = rpc_for(method).response.FromString(outcome.answers[-1].body)
+        header: Any = getattr(answer, "header", None)
+        if header is not None and header.revision:
+            self.world.revision = max(self.world.revision, header.revision)

@@ -1,0 +1,88 @@
+"""Start two servers or clusters for each run, and repeat runs that are inconclusive."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Callable, Iterator
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import closing, contextmanager, suppress
+from dataclasses import dataclass, field, replace
+from pathlib import Path
+from typing import TypeVar
+
+from rich.console import Console
+
+from ..case_format.case import Case, Step
+from ..execution.runner import story_for
+from ..targets.external.preflight import Survey
+from ..targets.external.safe_requests import forbidden
+from ..targets.external.step_filter import Story
+from ..targets.target import RemoteTarget, Target
+from ..wire.probe import CannotJudge
+from .side_by_side import Lockstep
+
+TRIES = 5
+Result = TypeVar("Result")
+
+
+class UnexpectedElection(Exception):
+    """The run is inconclusive, because one cluster held an election that no step requested."""
+
+
+@dataclass
+class ServerPair:
+    """Two targets that provide new or emptied servers. ``left_out`` counts the moves that were not permitted."""
+
+    reference: Target
+    endpoint: Target
+    members: int = 1
+    left_out: Counter[str] = field(default_factory=Counter)
+
+    @property
+    def lent(self) -> list[Survey]:
+        """The surveys of the sides that are external servers."""
+        sides = (self.reference, self.endpoint)
+        return [each.borrowed.survey for each in sides if isinstance(each, RemoteTarget) and each.borrowed is not None]
+
+    def permits(self, steps: list[Step]) -> bool:
+        """Return whether these steps may be sent to both sides. If not, count the reason."""
+        reasons = (forbidden(survey, step) for survey in self.lent for step in steps)
+        reason = next(filter(None, reasons), "")
+        self.left_out.update([reason] if reason else [])
+        return not reason
+
+    def story(self, case: Case) -> Story:
+        """Return the part of a case that may be sent to both sides."""
+        found = Story(case.steps)
+        for target in (self.reference, self.endpoint):
+            found = found if found.skipped else story_for(replace(case, steps=found.steps), target)
+        return found
+
+    @contextmanager
+    def fight(self, case: Case) -> Iterator[Lockstep]:
+        """Run both sides, configured for this case, for the duration of the ``with`` block."""
+        with ThreadPoolExecutor(2) as pool:
+            starting = [pool.submit(target.session, case) for target in (self.reference, self.endpoint)]
+            try:
+                lockstep = Lockstep(*(each.result() for each in starting))
+                with closing(lockstep):
+                    yield lockstep
+            finally:  # also closes a side that started while the other failed, or during Ctrl-C
+                for each in starting:
+                    if each.exception() is None:
+                        each.result().close()
+
+
+def script_case(name: str) -> Case:
+    """Return a case without steps, for scripts that are generated as they run."""
+    return Case(Path(name), name, "", {}, [], [])
+
+
+def undisturbed(play: Callable[[], Result], name: str, console: Console | None) -> Result:
+    """Call ``play``, and retry if it raises Disturbed. Raises CannotJudge if every attempt does."""
+    for _ in range(TRIES):
+        with suppress(UnexpectedElection):
+            return play()
+        if console is not None:
+            console.print(f"{name}: a side elected a leader by itself; once more")
+    raise CannotJudge("this machine is too busy: members elect new leaders by themselves")

@@ -1,0 +1,122 @@
+"""Run one script on two servers, and compare the outcomes of every step."""
+
+from __future__ import annotations
+
+from concurrent.futures import ThreadPoolExecutor
+from dataclasses import dataclass, replace
+
+from ..case_format.case import RECORDED, Answer, Outcome, Step, Verb
+from ..case_format.compare import Comparison, compare, normalise, sort_key
+from ..case_format.number_mapping import NumberMapping
+from ..case_format.parse import parse_case
+from ..case_format.schema import rpc_for
+from ..execution.step_runner import Player, StepResult
+from ..targets.target import Session
+
+REPEATS = 10
+
+
+@dataclass(slots=True)
+class Divergence:
+    """The first step at which two servers differ."""
+
+    at: int  # index of the line block in the script
+    step: Step
+    method: str
+    reference: Outcome
+    endpoint: Outcome
+    comparison: Comparison
+
+    def where(self) -> str:
+        """Return the first differences, with the values of both sides."""
+        found = self.comparison.differences[:4]
+        return "; ".join(f"{item.where}: {item.recorded[:200]} / {item.actual[:200]}" for item in found)
+
+
+class Lockstep:
+    """Runs steps on both servers. ``reference`` defines the correct behavior."""
+
+    def __init__(self, reference: Session, endpoint: Session) -> None:
+        self._reference = Player(reference, recording=True, lenient=True)
+        self._endpoint = Player(endpoint, recording=True, lenient=True)
+        self._pool = ThreadPoolExecutor(1)
+
+    def step(self, step: Step, at: int) -> tuple[Outcome | None, Divergence | None]:
+        """Run one step on both servers, and return the reference's outcome and the difference, if any.
+
+        The numbers in the outcome are mapped to those of the recordings.
+        """
+        left_step, right_step = _copy(step), _copy(step)
+        # Both servers run the step concurrently, and the next step waits for both.
+        waiting = self._pool.submit(self._endpoint.step, right_step)
+        left, right = self._reference.step(left_step), waiting.result()
+        if step.verb not in RECORDED:
+            return None, None
+        assert left is not None and right is not None
+        if step.verb is Verb.SETTLE:
+            self._wait_for_the_slower(step, left, right)
+        kind = self._reference.kind(step)
+        outcome = _normal(left.actual, kind, self._reference.numbers, step.sorts)
+        numbers = self._toward_reference()
+        found = compare(outcome, right.actual, kind, numbers, step.sorts, live=True)
+        divergence = (
+            None if found.same else Divergence(at, step, left.method, outcome, found.normal or right.actual, found)
+        )
+        return outcome, divergence
+
+    def _wait_for_the_slower(self, step: Step, left: StepResult, right: StepResult) -> None:
+        """Repeat the step on the server that returned fewer messages.
+
+        On a busy machine, a server can be silent for longer than settle() waits.
+        """
+        for _ in range(REPEATS):
+            said, answered = len(left.actual.answers), len(right.actual.answers)
+            if said == answered:
+                return
+            slower, player = (left, self._reference) if said < answered else (right, self._endpoint)
+            more = player.step(_copy(step))
+            assert more is not None
+            slower.actual = Outcome(slower.actual.answers + more.actual.answers, more.actual.status)
+
+    def _toward_reference(self) -> NumberMapping:
+        """Map the endpoint's numbers to the recordings', and its captured values to the reference's."""
+        numbers = self._endpoint.numbers
+        for name, variable in numbers.variables.items():
+            known = self._reference.numbers.variables.get(name)
+            if known is not None:
+                variable.recorded = known.actual
+        return numbers
+
+    def disturbed(self) -> bool:
+        """Return whether either side held an election that no step requested."""
+        return self._reference.session.disturbed() or self._endpoint.session.disturbed()
+
+    def method(self, step: Step) -> str:
+        return self._reference.method(step)
+
+    def close(self) -> None:
+        self._reference.close()
+        self._endpoint.close()
+        self._pool.shutdown()
+
+
+def _copy(step: Step) -> Step:
+    return replace(step, outcome=None, captured={})
+
+
+def _normal(outcome: Outcome, kind: type | None, numbers: NumberMapping, sorts: bool) -> Outcome:
+    shifted = replace(numbers, variables={})
+    answers: list[Answer] = [normalise(answer, kind, shifted) for answer in outcome.answers]
+    if sorts:
+        answers.sort(key=lambda answer: sort_key(answer, kind))
+    return Outcome(tuple(answers), outcome.status)
+
+
+def parse_lines(lines: list[str]) -> list[Step]:
+    """Parse lines of a case.  Raises CaseError."""
+    from pathlib import Path
+
+    return parse_case("\n".join(lines), Path("duel"), "duel").steps
+
+
+__all__ = ["Divergence", "Lockstep", "parse_lines", "rpc_for"]

@@ -1,0 +1,31 @@
+"""Record etcd's outcomes in case files. A case is written only if a second run gives the same outcomes."""
+
+from __future__ import annotations
+
+import copy
+
+from ..case_format.case import Case
+from ..case_format.parse import parse_case
+from ..case_format.write import render
+from ..targets.target import Target
+from .runner import CaseResult, play
+
+RELEASE = "3.7.1"
+
+
+def record(case: Case, target: Target) -> CaseResult:
+    """Record a case, replay it as a check, and write its file. Return the result of the check.
+
+    A case that is not reproducible is not written, and its differences show what varies.
+    """
+    fresh = copy.deepcopy(case)
+    for step in fresh.steps:
+        step.outcome, step.captured = None, {}
+    first = play(fresh, target, recording=True)
+    if first.broken or first.skipped:
+        return first
+    text = render(fresh)
+    again = play(parse_case(text, case.path, case.name), target)
+    if again.same:
+        case.path.write_text(text, encoding="utf-8")
+    return again

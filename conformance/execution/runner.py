@@ -1,0 +1,130 @@
+"""Run cases against a target."""
+
+from __future__ import annotations
+
+import time
+from collections import Counter
+from collections.abc import Sequence
+from dataclasses import dataclass, field
+
+import grpc
+from pyetcd.launch.program import NotReady
+
+from ..case_format.case import Case, Step
+from ..targets.external.step_filter import Story, told
+from ..targets.server_process import has_own_flags
+from ..targets.target import ManagedTarget, RemoteTarget, Session, Target
+from ..wire.client import status_of
+from ..wire.probe import InUse
+from .kubernetes import NOT_ITS_CALLS, drop_unread
+from .machine_pause import MachinePause
+from .step_runner import Player, StepResult
+
+TRIES = 5
+STOOD_STILL_SECONDS = 0.5
+
+
+@dataclass(slots=True)
+class CaseResult:
+    """The results of the steps of one case.
+
+    - ``broken`` is the error message if the case could not run to its end.
+    - ``skipped`` is the reason if the case was not run at all.
+    - ``left_out`` counts the skipped steps by reason.
+    """
+
+    case: Case
+    steps: list[StepResult] = field(default_factory=list)
+    broken: str = ""
+    skipped: str = ""
+    left_out: Counter[str] = field(default_factory=Counter)
+    seconds: float = 0.0
+
+    @property
+    def judged(self) -> list[StepResult]:
+        return [result for result in self.steps if result.comparison is not None]
+
+    @property
+    def notes(self) -> list[str]:
+        """Messages about the skipped steps."""
+        return [f"{count} steps left out, because {reason}" for reason, count in self.left_out.items()]
+
+    @property
+    def same(self) -> bool:
+        return not self.broken and all(r.comparison is not None and r.comparison.same for r in self.judged)
+
+
+def play(case: Case, target: Target, recording: bool = False, *, kubernetes: bool = False) -> CaseResult:
+    """Run one case. Server failures, including a failure to start, are reported in the result and not raised.
+
+    A case that differs is repeated if the machine stalled during the run, because a stall expires leases and causes
+    timeouts. With ``kubernetes``, only the requests and fields that the API server uses are tested.
+    """
+    if kubernetes and not case.kubernetes:
+        return CaseResult(case, skipped=NOT_ITS_CALLS)
+    for _ in range(TRIES):
+        with MachinePause() as pause:
+            result = _play(case, target, recording)
+        for step in result.steps if kubernetes else ():
+            drop_unread(step)
+        if result.same or recording or pause.late < STOOD_STILL_SECONDS:
+            break
+    return result
+
+
+def _play(case: Case, target: Target, recording: bool) -> CaseResult:
+    story = story_for(case, target)
+    result = CaseResult(case, skipped=story.skipped, left_out=story.left_out)
+    if story.skipped:
+        return result
+    start = time.monotonic()
+    try:
+        session = target.session(case)
+    except InUse:
+        raise
+    except (RuntimeError, grpc.RpcError) as error:
+        result.broken = _said(error)
+        return result
+    try:
+        if "fresh" in case.needs and session.numbers.shifted:
+            result.skipped = "it needs a freshly started server"
+        else:
+            _play_on(story.steps, session, result, recording)
+    finally:
+        session.close()
+    result.seconds = time.monotonic() - start
+    return result
+
+
+def story_for(case: Case, target: Target) -> Story:
+    """Return the part of the case that can run on ``target``."""
+    if "managed" in case.needs and not target.managed:
+        return Story([], skipped="it needs a server started by this tool")
+    if isinstance(target, ManagedTarget) and has_own_flags(target.command) and (case.flags or case.members > 1):
+        return Story([], skipped="it needs a server that takes etcd's flags")
+    if isinstance(target, RemoteTarget) and target.borrowed is not None:
+        return told(case, target.borrowed.survey)
+    return Story(case.steps)
+
+
+def _play_on(steps: Sequence[Step], session: Session, result: CaseResult, recording: bool) -> None:
+    player = Player(session, recording)
+    try:
+        for step in steps:
+            played = player.step(step)
+            if played is not None:
+                result.steps.append(played)
+    except (ValueError, LookupError, OSError, RuntimeError, grpc.RpcError) as error:
+        result.broken = f"line {step.line}: {type(error).__name__}: {_said(error)}"
+    finally:
+        player.close()
+
+
+def _said(error: Exception) -> str:
+    """Summarize an error in one line. grpcio's message has five lines, and a server's log has many more."""
+    if isinstance(error, NotReady):
+        return error.sentence
+    if isinstance(error, grpc.RpcError):
+        status = status_of(error)
+        return f"{status.code} {status.text or ''}".rstrip()
+    return str(error)

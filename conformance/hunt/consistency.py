@@ -1,0 +1,46 @@
+"""Check that all members have the same state."""
+
+from __future__ import annotations
+
+from contextlib import suppress
+from functools import partial
+from itertools import count
+
+import grpc
+from pyetcd.pb import rpc_pb2
+
+from .guarantees import CONSISTENT, Violated
+from .sandbox.cluster import Cluster
+from .sandbox.node import Node
+
+_numbers = count()
+
+
+def check_revisions(cluster: Cluster) -> int:
+    """Write a new key, and return the revision that it has on every member.  Raises Violated, NotReady."""
+    key, revision = cluster.insist(partial(_put_new_key, cluster.nodes[0]), "no write was acknowledged")
+    answers = [
+        cluster.insist(partial(node.get, key), f"member {node.name} did not serve a read") for node in cluster.nodes
+    ]
+    found = [answer.kvs[0].mod_revision if answer.kvs else "none" for answer in answers]
+    if set(found) != {revision}:
+        listed = ", ".join(f"{each} on {node.name}" for node, each in zip(cluster.nodes, found, strict=True))
+        raise Violated(CONSISTENT, f"the put acknowledged at revision {revision} has different revisions: {listed}")
+    return revision
+
+
+def _put_new_key(node: Node) -> tuple[bytes, int]:
+    """Put a new key. Each key is used once, because a put without a response may still be applied."""
+    key = b"agreed/%d" % next(_numbers)
+    return key, node.put(key)
+
+
+def check_hashes(cluster: Cluster, revision: int) -> None:
+    """Compare the hashes of members that have the same release and compact revision. Raises Violated."""
+    first: dict[tuple[str, int], tuple[str, int]] = {}
+    for node in cluster.nodes:
+        with suppress(grpc.RpcError):  # not every server implements HashKV
+            found = node.call("Maintenance/HashKV", rpc_pb2.HashKVRequest(revision=revision), rpc_pb2.HashKVResponse)
+            name, expected = first.setdefault((node.status().version, found.compact_revision), (node.name, found.hash))
+            if found.hash != expected:
+                raise Violated(CONSISTENT, f"members {name} and {node.name} differ in HashKV at revision {revision}")

@@ -1,0 +1,78 @@
+"""Faults in which a member's disk stops completing writes while its process keeps running."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Iterator
+from contextlib import ExitStack, contextmanager
+from functools import partial
+
+from ..leases.checker import step_down_seconds
+from ..leases.scripts import LONG_TTL, RENEW_SECONDS
+from ..sandbox.disk_stall import stalled_syncs
+from ..sandbox.node import Node
+from .target import FaultTarget, begin
+
+LARGE_VALUE = bytes(100_000)
+ARRIVAL_SECONDS = 0.2
+ELECTION_TIMEOUTS = 10
+"""The longest wait for a new leader.  A leader may keep sending heartbeats while its disk is stalled."""
+
+
+def stall_disk(victim: FaultTarget) -> None:
+    with _stalled(victim, victim.node, large_write=victim.random.random() < 0.5):
+        victim.wait(0.5, 7)
+
+
+def stall_leader_disk(victim: FaultTarget) -> None:
+    """Stall the leader's disk for longer than a TTL, while a client keeps its lock alive through another member.
+
+    The stalled leader must not renew a lease that its successor has revoked.  When the disk recovers, the old leader
+    must not revoke the lease of the lock.
+    """
+    victim.cluster.settle()
+    leader, leases = victim.cluster.leader(), victim.crowd.leases
+    other, client = victim.cluster.others(leader)[0], leases.client
+    revoked, holder = leases.grant_with_key(other, 60), leases.grant_with_key(other, LONG_TTL)
+    lock = f"stall-{holder:x}"
+    client.lock_by_transaction(other, holder, lock)
+
+    def hold(seconds: float, contender: int = 0) -> None:
+        end = time.monotonic() + seconds
+        while time.monotonic() < end:
+            client.renew(other, holder)
+            time.sleep(RENEW_SECONDS)
+            if contender:
+                client.lock_by_transaction(other, contender, lock)
+                client.read(other, holder)
+
+    with _stalled(victim, leader, large_write=True):
+        end = time.monotonic() + ELECTION_TIMEOUTS * victim.cluster.election_seconds
+        while client.revoke(other, revoked) is None and time.monotonic() < end:
+            hold(RENEW_SECONDS)
+        hold(step_down_seconds(victim.cluster.election_seconds) + 1.5)
+        contender = client.grant(other, 60)
+        client.renew(leader, revoked)
+        hold(RENEW_SECONDS)
+    hold(2.0, contender)
+    for lease in filter(None, (holder, contender)):
+        client.revoke(other, lease)
+
+
+@contextmanager
+def _stalled(victim: FaultTarget, node: Node, *, large_write: bool) -> Iterator[None]:
+    """Stall the disk of a member.
+
+    A server may write small entries on its main thread and large entries in the background.  With ``large_write``,
+    the first write that blocks is a large one, so that the rest of such a server keeps running.
+    """
+    victim.cluster.wait_for(node)
+    with ExitStack() as stall:
+        with ExitStack() as silence:
+            if large_write:
+                silence.enter_context(victim.crowd.silent())
+            stall.enter_context(stalled_syncs(node.pid))
+            if large_write:
+                begin(partial(node.put, b"ballast", LARGE_VALUE))
+                time.sleep(ARRIVAL_SECONDS)
+        yield

@@ -1,0 +1,79 @@
+"""All faults by name, with their requirements."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import NamedTuple
+
+from ..sandbox.provisioning import Requirement
+from . import (
+    administration,
+    compactions,
+    disk_stalls,
+    late_messages,
+    leaders,
+    partitions,
+    processes,
+    slow_readers,
+    snapshots,
+)
+from .target import FaultTarget
+
+NONE = "none"
+LINKS = (Requirement.MEMBERS, Requirement.NETWORK)
+LEASES = (Requirement.MEMBERS, Requirement.LEASES)
+
+
+class Fault(NamedTuple):
+    """A fault and its requirements.
+
+    ``times`` is the minimum number of injections in a round with only this fault. It is higher for faults that expose a
+    bug only with the right timing.
+    """
+
+    hurt: Callable[[FaultTarget], None]
+    needs: tuple[Requirement, ...] = ()
+    times: int = 1
+
+
+FAULTS = {
+    fault.hurt.__name__: fault
+    for fault in (
+        Fault(processes.kill, times=5),
+        Fault(processes.power_cut, (Requirement.POWER,), times=6),
+        Fault(processes.restart),
+        Fault(processes.pause),
+        Fault(processes.fill_disk, (Requirement.DISK,)),
+        Fault(disk_stalls.stall_disk, (Requirement.STALLS,), times=2),
+        Fault(processes.defragment, (Requirement.DEFRAGMENT,)),
+        Fault(processes.kill_in_defragmentation, (Requirement.DEFRAGMENT,), times=4),
+        Fault(compactions.compact),
+        Fault(compactions.kill_in_compaction),
+        Fault(compactions.compact_at_a_delete),
+        Fault(compactions.kill_behind_a_compacted_delete, times=3),
+        Fault(slow_readers.slow_readers),
+        Fault(processes.kill_all, (Requirement.MEMBERS,)),
+        Fault(compactions.compacted_read_in_transaction, (Requirement.MEMBERS, Requirement.ALL_CALLS)),
+        Fault(administration.move_leader, (Requirement.MEMBERS, Requirement.ALL_CALLS)),
+        Fault(administration.replace, (Requirement.MEMBERS, Requirement.ETCD_FLAGS)),
+        Fault(
+            administration.authentication_while_behind,
+            (Requirement.MEMBERS, Requirement.ETCD_FLAGS, Requirement.ALL_CALLS),
+        ),
+        Fault(partitions.cut_off, LINKS),
+        Fault(partitions.mute, LINKS),
+        Fault(partitions.deafen, LINKS),
+        Fault(partitions.cut_one_link, LINKS),
+        Fault(partitions.slow_down, (*LINKS, Requirement.THIN_LINE)),
+        Fault(late_messages.pause_with_late_messages, LINKS),
+        Fault(snapshots.cut_off_until_snapshot, LINKS),
+        Fault(snapshots.defragment_at_a_snapshot, (*LINKS, Requirement.DEFRAGMENT, Requirement.ALL_CALLS)),
+        Fault(snapshots.two_snapshots_while_busy, (*LINKS, Requirement.DEFRAGMENT, Requirement.ALL_CALLS)),
+        Fault(disk_stalls.stall_leader_disk, (*LEASES, Requirement.STALLS)),
+        Fault(leaders.refuse_leader_connections, (*LEASES, Requirement.NETWORK, Requirement.REFUSALS), times=5),
+        Fault(leaders.slow_first_commit, (*LEASES, Requirement.NETWORK, Requirement.THIN_LINE)),
+        Fault(leaders.pause_leader, LEASES),
+        Fault(leaders.busy_leader, LEASES, times=4),
+        Fault(processes.none),
+    )
+}

@@ -1,0 +1,79 @@
+"""The target of a fault, and the steps that several faults share."""
+
+from __future__ import annotations
+
+import signal
+import threading
+import time
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager, suppress
+from dataclasses import dataclass
+from random import Random
+
+import grpc
+
+from ..guarantees import DURABLE, Violated
+from ..sandbox.cluster import Cluster
+from ..sandbox.node import Node
+from ..workload import Workload
+
+
+@dataclass(frozen=True)
+class FaultTarget:
+    """The member that receives the fault, with its cluster and the workload."""
+
+    node: Node
+    cluster: Cluster
+    crowd: Workload
+    random: Random
+
+    @property
+    def others(self) -> list[Node]:
+        return self.cluster.others(self.node)
+
+    def wait(self, shortest: float, longest: float) -> None:
+        time.sleep(self.random.uniform(shortest, longest))
+
+    def start(self, *nodes: Node, told: int = 0) -> None:
+        """Restart members, and check that they have every revision that a client saw. Raises Violated, NotReady."""
+        told = max(told, self.crowd.newest_told())
+        for node in nodes:
+            node.launch()
+        for node in nodes:
+            if (found := self.cluster.wait_for(node)) < told:
+                raise Violated(DURABLE, f"member {node.name} restarted at revision {found}; a client saw {told}")
+
+    def crash(self) -> None:
+        """Kill the member and start it again."""
+        self.node.look_after()
+        self.node.kill()
+        self.start(self.node)
+
+    def compact(self, revision: int, *, physical: bool = False) -> int:
+        """Compact at a revision up to which the workload has read the history, and return that revision."""
+        self.crowd.compacted = revision
+        self.node.compact(revision, physical=physical)
+        return revision
+
+
+@contextmanager
+def paused(node: Node) -> Iterator[None]:
+    start = time.monotonic()
+    node.signal(signal.SIGSTOP)
+    try:
+        yield
+    finally:
+        node.signal(signal.SIGCONT)
+        node.pauses.append((start, time.monotonic()))
+
+
+def begin(call: Callable[[], object]) -> threading.Thread:
+    """Send a request in the background and ignore its result."""
+
+    def run() -> None:
+        with suppress(grpc.RpcError, ValueError):  # ValueError if the round has ended and closed the channel
+            call()
+
+    thread = threading.Thread(target=run, daemon=True)
+    thread.start()
+    return thread

@@ -1,0 +1,42 @@
+"""Parse the ``--known`` file of accepted violations."""
+
+from __future__ import annotations
+
+import codecs
+from pathlib import Path
+
+from ..wire.probe import CannotJudge
+from .faults.registry import FAULTS
+from .guarantees import MEANINGS
+
+
+class KnownViolations:
+    """Each line names a guarantee, and optionally the fault after which it may be violated.
+
+    Raises CannotJudge for an unknown name, and OSError.
+    """
+
+    def __init__(self, file: str) -> None:
+        lines = [tuple(line.partition("#")[0].lower().split()) for line in _text(file).splitlines()]
+        for number, words in enumerate(lines, 1):
+            if words and (problem := _problem(*words)):
+                raise CannotJudge(f"{file}:{number}: {' '.join(words)}: {problem}")
+        self._accepted = set(lines)
+
+    def has(self, guarantee: str, fault: str) -> bool:
+        return bool(self._accepted & {(guarantee,), (guarantee, fault)})
+
+
+def _text(file: str) -> str:
+    """Read the file as UTF-8 or UTF-16. All names are ASCII, so decoding errors in comments do not matter."""
+    data = Path(file).read_bytes() if file else b""
+    wide = data.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE))
+    return data.decode("utf-16" if wide else "utf-8-sig", "replace")
+
+
+def _problem(guarantee: str, *faults: str) -> str:
+    if guarantee not in MEANINGS:
+        return f"unknown guarantee; choose from {', '.join(MEANINGS)}"
+    if len(faults) > 1 or not set(faults) <= set(FAULTS):
+        return f"expected at most one fault after the guarantee; choose from {', '.join(FAULTS)}"
+    return ""

@@ -1,0 +1,98 @@
+"""Run rounds on one cluster, and replace the cluster after a round that left it unhealthy."""
+
+from __future__ import annotations
+
+import tempfile
+from dataclasses import replace
+from pathlib import Path
+
+import grpc
+from pyetcd.launch.program import NotReady
+
+from ..targets.target import uninterrupted
+from ..wire.probe import CannotJudge, is_missing, serves_only_kubernetes
+from .faults.registry import FAULTS, NONE
+from .plan import Plan
+from .round import Round
+from .sandbox.cluster import Cluster
+from .sandbox.node import Node
+from .sandbox.provisioning import Requirement, Site
+
+
+class RoundExecutor:
+    def __init__(self, site: Site) -> None:
+        self._site, self._rounds = site, 0
+        self._cluster: Cluster | None = None
+        self._sound = False
+
+    def fit(self, plan: Plan) -> tuple[Plan, dict[str, str]]:
+        """Restrict the plan to what the machine and the servers support.  Also return why each fault is skipped."""
+        lacks = {**self._site.lacks, **_lacks(plan, self._ready(plan).nodes)}
+        wanted = plan.faults or [name for name in FAULTS if name != NONE]
+        left_out = {name: lacks[need] for name in wanted for need in reversed(FAULTS[name].needs) if need in lacks}
+        if not (faults := tuple(name for name in wanted if name not in left_out)):
+            raise CannotJudge(f"cannot inject {wanted[0]} because {left_out[wanted[0]]}")
+        return replace(
+            plan, faults=faults, kubernetes=Requirement.ALL_CALLS in lacks, leases=Requirement.LEASES not in lacks
+        ), left_out
+
+    def play(self, plan: Plan) -> Round:
+        self._rounds += 1
+        played = Round(plan, self._ready(plan), self._rounds)
+        played.play()
+        self._sound = played.sound
+        return played
+
+    def _ready(self, plan: Plan) -> Cluster:
+        """Return the current cluster or a new one.  Raises CannotJudge if the servers fail their first start."""
+        if self._cluster is None or not self._sound:
+            self.close()
+            self._cluster, self._sound = Cluster(plan.commands, self._site.places), True
+            try:
+                self._cluster.start()
+            except NotReady as error:
+                raise CannotJudge(error.sentence) from None
+        return self._cluster
+
+    def save(self, folder: str, name: str) -> Path:
+        """Stop the cluster, and return a new directory in ``folder`` with its logs and data."""
+        assert self._cluster is not None
+        saved = Path(tempfile.mkdtemp(prefix=f"{name}-", dir=folder))
+        self._cluster.save(saved)
+        self.close()
+        return saved
+
+    def close(self) -> None:
+        """Stop the cluster.  The next round starts a new cluster."""
+        with uninterrupted():
+            if self._cluster is not None:
+                self._cluster.close()
+            self._cluster = None
+
+
+def _lacks(plan: Plan, nodes: list[Node]) -> dict[Requirement, str]:
+    kubernetes = plan.kubernetes or any(serves_only_kubernetes(node.channel) for node in nodes)
+    questions = {
+        Requirement.MEMBERS: (len(nodes) == 1, "the cluster has only one member (see --members)"),
+        Requirement.ETCD_FLAGS: (any(node.own_flags for node in nodes), "the server does not take etcd's flags"),
+        Requirement.DEFRAGMENT: (any(map(_cannot_defragment, nodes)), "the server does not implement Defragment"),
+        Requirement.ALL_CALLS: (kubernetes, "the workload is limited to the requests of Kubernetes"),
+        Requirement.LEASES: (kubernetes or any(map(_cannot_renew, nodes)), "the workload does not use leases"),
+    }
+    return {need: reason for need, (lacking, reason) in questions.items() if lacking}
+
+
+def _cannot_renew(node: Node) -> bool:
+    try:
+        node.keep_alive(1)
+    except grpc.RpcError as error:
+        return is_missing(error)
+    return False
+
+
+def _cannot_defragment(node: Node) -> bool:
+    try:
+        node.defragment()
+    except grpc.RpcError as error:
+        return is_missing(error)
+    return False

@@ -1,0 +1,103 @@
+"""The cluster or single node under test."""
+
+from __future__ import annotations
+
+import os
+import shutil
+import time
+from collections.abc import Callable, Sequence
+from contextlib import suppress
+from pathlib import Path
+from typing import TypeVar
+
+import grpc
+from pyetcd.launch.program import NotReady
+
+from .node import Node
+from .provisioning import MemberSandbox
+
+PATIENCE = 120.0  # seconds; a member may need to receive a snapshot
+USUAL_LOAD = 5  # the load average per CPU of a hunt with background load
+POLL_SECONDS = 0.05
+Result = TypeVar("Result")
+
+
+class Cluster:
+    """One member for each command. Methods that wait raise NotReady if a member exits or stays unresponsive."""
+
+    def __init__(self, commands: Sequence[str | Sequence[str]], places: Sequence[MemberSandbox]) -> None:
+        self.nodes = list(map(Node, commands, places))
+
+    def start(self) -> None:
+        for node in self.nodes:
+            node.configure("new", self.nodes)
+            node.launch()
+        self.settle()
+
+    def close(self) -> None:
+        """Stop all members and delete their data."""
+        for node in self.nodes:
+            node.close()
+
+    def save(self, folder: Path) -> None:
+        """Kill all members and copy their logs and data."""
+        for node in self.nodes:
+            node.kill()
+        for node in self.nodes:
+            shutil.copy(node.log, folder / f"{node.name}.log")
+            if node.data_dir.exists():
+                shutil.copytree(node.data_dir, folder / f"{node.name}-data")
+
+    @property
+    def election_seconds(self) -> float:
+        """The longest election timeout of the members."""
+        return max(node.election_seconds for node in self.nodes)
+
+    def others(self, node: Node) -> list[Node]:
+        return [other for other in self.nodes if other is not node]
+
+    def look_after(self) -> None:
+        for node in self.nodes:
+            node.look_after()
+
+    def insist(self, call: Callable[[], Result | None], problem: str) -> Result:
+        """Retry a call until it succeeds and returns something other than None."""
+        began, patience, refusal = time.monotonic(), PATIENCE, ""
+        while time.monotonic() < began + patience:
+            patience = max(patience, PATIENCE * _overload())
+            self.look_after()
+            try:
+                if (result := call()) is not None:
+                    return result
+            except grpc.RpcError as error:
+                refusal = error.details() or ""
+            time.sleep(POLL_SECONDS)
+        raise NotReady(f"{problem} for {patience:.0f} s", refusal)
+
+    def settle(self) -> None:
+        for node in self.nodes:
+            self.wait_for(node)
+
+    def wait_for(self, node: Node) -> int:
+        """Wait until the member serves a linearizable read, and return its revision."""
+        header = self.insist(node.get, f"member {node.name} did not serve a read").header
+        node.id = header.member_id
+        return header.revision
+
+    def leader(self, besides: Node | None = None) -> Node:
+        """Wait for a member that reports itself as the leader. If the servers have no IDs, return the first member."""
+        nodes = [node for node in self.nodes if node is not besides]
+        if len(nodes) == 1 or not any(node.id for node in nodes):
+            return nodes[0]
+        return self.insist(lambda: next(filter(_leads, nodes), None), "the cluster had no leader")
+
+
+def _overload() -> float:
+    """Return the machine's load relative to that of a hunt, so that a starved member is not considered dead."""
+    return os.getloadavg()[0] / (os.cpu_count() or 1) / USUAL_LOAD
+
+
+def _leads(node: Node) -> bool:
+    with suppress(grpc.RpcError):
+        return node.status().leader == node.id
+    return False

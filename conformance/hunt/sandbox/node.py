@@ -1,0 +1,171 @@
+"""One member of the cluster under test: its process, its flags and the requests to it."""
+
+from __future__ import annotations
+
+import os
+import re
+import shutil
+import signal
+import subprocess
+import time
+from collections.abc import Sequence
+from contextlib import suppress
+from functools import cache
+
+from google.protobuf.message import Message
+from pyetcd.launch.etcd_process import Advertised
+from pyetcd.launch.program import STOP_SECONDS, NotReady
+from pyetcd.pb import rpc_pb2
+
+from ...targets.server_process import Launched
+from ...wire.client import abandon, connect
+from ...wire.probe import Answer, ask
+from .exit_reason import last_words
+from .network import Machine
+from .provisioning import MemberSandbox
+
+SHORT_LOG = ("--snapshot-count=1000", "--snapshot-catchup-entries=100")
+"""Flags that make a lagging member need a snapshot sooner. A server gets only those that its help text lists."""
+SHORT_LOG_ENTRIES, USUAL_LOG_ENTRIES = 1200, 6200  # without the second flag, etcd keeps 5,000 entries
+FULL_DISK = re.compile("no space left on device|disk is full", re.IGNORECASE)
+HELP_SECONDS = 60.0
+
+
+class Node(Launched):
+    """A member in its Place. Signals go to its entire process group, because the command may be a script."""
+
+    process_group = 0
+
+    def __init__(self, command: str | Sequence[str], place: MemberSandbox) -> None:
+        super().__init__(command, place.folder)
+        self.name, self.place, self.id = place.folder.name, place, 0
+        self.host = place.machine.address if place.machine else self.host
+        self.data_dir = (place.disk.path if place.disk else place.folder) / "data"
+        self.advertised = Advertised(self.url, self.peer_url)
+        self.channel = connect(self.endpoint)
+        self.pauses: list[tuple[float, float]] = []  # start and end of each SIGSTOP
+        self._founders = ""
+
+    @property
+    def machine(self) -> Machine:
+        assert self.place.machine is not None
+        return self.place.machine
+
+    def configure(self, state: str, members: Sequence[Node]) -> None:
+        """Set the flags for a "new" or "existing" cluster with these members."""
+        self._founders = ",".join(f"{member.name}={member.peer_url}" for member in members)
+        self.flags = (f"--name={self.name}", f"--initial-cluster={self._founders}", f"--initial-cluster-state={state}")
+        if len(members) > 1 and not self.own_flags:
+            self.flags += _short_log_flags(self.command)
+
+    @property
+    def log_entries(self) -> int:
+        """The number of entries that a peer must miss before this member has to send it a snapshot."""
+        return SHORT_LOG_ENTRIES if set(SHORT_LOG) <= set(self.flags) else USUAL_LOG_ENTRIES
+
+    @property
+    def election_seconds(self) -> float:
+        """The election timeout that the command sets, or etcd's default."""
+        given = re.findall(r"-election-timeout[= ](\d+)", " ".join(self.command))
+        return int(given[-1]) / 1000 if given else 1.0
+
+    def placeholders(self) -> dict[str, object]:
+        return {**super().placeholders(), "name": self.name, "cluster": self._founders}
+
+    def arguments(self) -> list[str]:
+        return [*(self.machine.prefix if self.place.machine else ()), *super().arguments()]
+
+    # -- requests, which raise grpc.RpcError -------------------------------------------------------------------------
+
+    def call(self, path: str, request: Message, kind: type[Answer], seconds: float = 10, token: str = "") -> Answer:
+        return ask(self.channel, path, request, kind, token=token, seconds=seconds)
+
+    def get(self, key: bytes = b"x", seconds: float = 2) -> rpc_pb2.RangeResponse:
+        return self.call("KV/Range", rpc_pb2.RangeRequest(key=key), rpc_pb2.RangeResponse, seconds)
+
+    def put(self, key: bytes, value: bytes = b"", token: str = "") -> int:
+        """Return the revision of the put."""
+        request = rpc_pb2.PutRequest(key=key, value=value)
+        return self.call("KV/Put", request, rpc_pb2.PutResponse, 3, token).header.revision
+
+    def status(self, seconds: float = 2) -> rpc_pb2.StatusResponse:
+        return self.call("Maintenance/Status", rpc_pb2.StatusRequest(), rpc_pb2.StatusResponse, seconds)
+
+    def keep_alive(self, lease: int, seconds: float = 10) -> rpc_pb2.LeaseKeepAliveResponse | None:
+        """Renew a lease once.  Return None if the server ends the stream without a response."""
+        request = rpc_pb2.LeaseKeepAliveRequest(ID=lease).SerializeToString()
+        call = self.channel.stream_stream("/etcdserverpb.Lease/LeaseKeepAlive")(iter([request]), timeout=seconds)
+        try:
+            return next(map(rpc_pb2.LeaseKeepAliveResponse.FromString, call), None)
+        finally:
+            call.cancel()
+
+    def compact(self, revision: int, *, physical: bool = False) -> None:
+        request = rpc_pb2.CompactionRequest(revision=revision, physical=physical)
+        self.call("KV/Compact", request, rpc_pb2.CompactionResponse)
+
+    def hand_over(self, successor: Node) -> None:
+        """Transfer leadership from this member to ``successor``."""
+        request = rpc_pb2.MoveLeaderRequest(targetID=successor.id)
+        self.call("Maintenance/MoveLeader", request, rpc_pb2.MoveLeaderResponse)
+
+    def defragment(self) -> None:
+        self.call("Maintenance/Defragment", rpc_pb2.DefragmentRequest(), rpc_pb2.DefragmentResponse, 60)
+
+    # -- process lifecycle -------------------------------------------------------------------------------------------
+
+    def look_after(self) -> None:
+        """Restart the member if it exited because of a full disk. Raises NotReady if it exited for another reason."""
+        if self.process is None or (status := self.process.poll()) is None:
+            return
+        log = self.log_text(self.log_start)
+        if not FULL_DISK.search(log):
+            raise NotReady(f"member {self.name} exited with status {status}", last_words(log))
+        self.launch()
+
+    def signal(self, number: signal.Signals) -> None:
+        if self.process is not None and self.process.returncode is None:  # the PID cannot have been reused yet
+            with suppress(ProcessLookupError, PermissionError):
+                os.killpg(self.pid, number)
+
+    def kill(self) -> int:
+        self.signal(signal.SIGKILL)
+        return super().kill()
+
+    def _terminate(self) -> None:
+        self.signal(signal.SIGTERM)
+
+    def _ended(self) -> int:
+        group, status = self.pid, super()._ended()
+        _wait_for_group(group)
+        return status
+
+    def lose_data(self) -> None:
+        shutil.rmtree(self.data_dir, ignore_errors=True)
+
+    def close(self) -> None:
+        super().close()
+        abandon(self.channel)
+        self.lose_data()
+        self.log.unlink(missing_ok=True)
+
+
+def _wait_for_group(group: int) -> None:
+    """Wait for the children of a script that has exited, because they may still hold the ports and the disk."""
+    end = time.monotonic() + STOP_SECONDS
+    with suppress(ProcessLookupError, PermissionError):
+        while time.monotonic() < end:
+            with suppress(ChildProcessError):
+                os.waitpid(-group, os.WNOHANG)  # orphans become children of PID 1 of the namespace
+            os.killpg(group, 0)
+            time.sleep(0.01)
+        os.killpg(group, signal.SIGKILL)
+
+
+@cache
+def _short_log_flags(command: tuple[str, ...]) -> tuple[str, ...]:
+    try:
+        done = subprocess.run([*command, "--help"], capture_output=True, text=True, timeout=HELP_SECONDS)
+    except (OSError, subprocess.TimeoutExpired):
+        return ()
+    return tuple(flag for flag in SHORT_LOG if flag.partition("=")[0] in done.stdout + done.stderr)

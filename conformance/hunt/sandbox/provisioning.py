@@ -1,0 +1,92 @@
+"""Give each member a disk and a network namespace, and record which features this machine lacks."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
+from enum import Enum, auto
+from pathlib import Path
+from typing import NamedTuple
+
+from pyetcd.launch.folder import TemporaryFolder
+
+from ...targets.target import uninterrupted
+from .disk import Disk, PoweredDisk
+from .disk_stall import check_stalls
+from .namespaces import has_own
+from .network import Machine, make_machines
+from .system import UnsupportedHost
+
+NAMES = "abcdefg"
+
+
+class Requirement(Enum):
+    """What a fault requires of the machine or of the server."""
+
+    MEMBERS = auto()
+    DISK = auto()
+    POWER = auto()
+    NETWORK = auto()
+    THIN_LINE = auto()
+    REFUSALS = auto()
+    STALLS = auto()
+    ETCD_FLAGS = auto()
+    DEFRAGMENT = auto()
+    ALL_CALLS = auto()
+    LEASES = auto()
+
+
+class MemberSandbox(NamedTuple):
+    """Where one member runs.  The member is named after its directory."""
+
+    folder: Path
+    disk: Disk | None
+    machine: Machine | None
+
+
+class Site:
+    """The places of the members, in a temporary directory.  ``lacks`` has the reason for each unmet need."""
+
+    def __init__(self, members: int) -> None:
+        self.lacks: dict[Requirement, str] = {}
+        self._folder = TemporaryFolder("hunt-")
+        folders = [self._folder.path / name for name in NAMES[:members]]
+        self.places = list(map(MemberSandbox, folders, map(self._disk, folders), self._machines(members)))
+        with self._trying(Requirement.STALLS, "stalling a disk requires strace and namespaces"):
+            check_stalls()
+
+    def _disk(self, folder: Path) -> Disk | None:
+        for need, kind in ((Requirement.POWER, PoweredDisk), (Requirement.DISK, Disk)):
+            with self._trying(need, "mounting this kind of disk requires root on Linux"):
+                if not has_own("mounts"):
+                    raise UnsupportedHost("namespaces are not available")
+                return kind(folder)
+        return None
+
+    def _machines(self, count: int) -> Sequence[Machine | None]:
+        machines: list[Machine] = []
+        with self._trying(Requirement.NETWORK, "the members have no separate networks"):
+            machines = make_machines(count)
+            with self._trying(Requirement.THIN_LINE, "bandwidth cannot be limited"):
+                machines[0].slow_down("1mbit")
+                machines[0].speed_up()
+            with (
+                self._trying(Requirement.REFUSALS, "connections cannot be refused"),
+                machines[0].refused_by(machines[-1]),
+            ):
+                pass
+        return machines or [None] * count
+
+    @contextmanager
+    def _trying(self, need: Requirement, otherwise: str) -> Iterator[None]:
+        try:
+            yield
+        except UnsupportedHost as problem:
+            self.lacks[need] = f"{otherwise} ({problem})"
+
+    def close(self) -> None:
+        with uninterrupted():
+            for place in self.places:
+                if place.disk is not None:
+                    place.disk.close()
+            self._folder.remove()

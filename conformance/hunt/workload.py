@@ -1,0 +1,168 @@
+"""The clients and watchers of one round.  The store's history is read in parts, each before it is compacted."""
+
+from __future__ import annotations
+
+import threading
+import time
+from collections.abc import Callable, Iterator
+from contextlib import ExitStack, contextmanager
+from random import Random
+
+from ..stress.command import Run, wishes
+from ..stress.history import Operation, Watched
+from ..stress.kubernetes import KubernetesClient, kubernetes_wishes
+from ..stress.traffic import READ_SECONDS, Client, Load, Members, Watcher, read_changes
+from ..stress.watch_checker import Log
+from .background_load import FullLoad
+from .guarantees import RELIABLE, Violated
+from .leases.workload import LeaseWorkload
+from .sandbox.cluster import Cluster
+from .sandbox.node import Node
+
+LAST_SECONDS = 60.0  # the wait for watchers to receive all events
+FAILED_SECONDS = 0.05  # the delay after a failed request
+
+
+class Workload:
+    """The workload of one round.
+
+    Attributes:
+        hand: The key-value client through which faults send their own requests.
+        leases: The lease and lock clients.
+        compacted: The revision of the latest compaction.
+    """
+
+    def __init__(self, cluster: Cluster, load: Load) -> None:
+        self._cluster, self.load, self.compacted = cluster, load, 0
+        self._start = self._read_to = cluster.wait_for(cluster.nodes[0])
+        self._log: Log = {}
+        self._quiet, self._stop, self._end, self._last = threading.Event(), threading.Event(), threading.Event(), [0]
+        kind = KubernetesClient if load.kubernetes else Client
+        self._clients = [kind(number, self._members(number), load) for number in range(load.clients + 1)]
+        self.hand = self._clients[-1]
+        self._turns = {client: threading.Lock() for client in self._clients[:-1]}
+        self._calling: list[threading.Thread] = []
+        self._watching: dict[Watcher, threading.Thread] = {}
+        self._full_load: FullLoad | None = None
+        self.leases = LeaseWorkload(cluster, load.seed, load.prefix)
+
+    def _members(self, first: int = 0) -> Members:
+        return Members([node.endpoint for node in self._cluster.nodes], first=first)
+
+    def begin(self, fully_loaded: Node | None) -> None:
+        load, start = self.load, self._start + 1
+        for number, watched in enumerate((kubernetes_wishes if load.kubernetes else wishes)(load, start)):
+            self._add_watcher(watched, self._members(number), restless=number % 2 == 1)
+        self._add_watcher(self._everything("slow reader", start), self._members(), slow=True)
+        self._calling = [_begin(self._call, client) for client in self._turns]
+        if fully_loaded is not None:
+            self._full_load = FullLoad(fully_loaded.endpoint, transactions=not load.kubernetes)
+
+    def renew_load(self) -> None:
+        if self._full_load is not None:
+            self._full_load.renew()
+
+    def _call(self, client: Client) -> None:
+        pauses, pause = Random(self.load.seed + client.number), 0.0
+        while not self._stop.wait(pause):
+            with self._turns[client]:
+                answered = not self._quiet.is_set() and client.call_any()
+            pause = pauses.random() * 2 * self.load.pause if answered else FAILED_SECONDS
+
+    def watch(self, name: str, node: Node, start: int) -> None:
+        """Add a watcher of all keys that stays connected to this member."""
+        self._add_watcher(self._everything(name, start), Members([node.endpoint]))
+
+    def _everything(self, name: str, start: int) -> Watched:
+        return Watched(name, self.load.prefix, self.load.end, start, prev_kv=True, notified=self.load.kubernetes)
+
+    def _add_watcher(self, watched: Watched, members: Members, *, restless: bool = False, slow: bool = False) -> None:
+        watcher = Watcher(watched, members, self.load.seed + len(self._watching), restless=restless, slow=slow)
+        self._watching[watcher] = _begin(watcher.run, self._end, self._last)
+
+    # -- what the clients observed -----------------------------------------------------------------------------------
+
+    @property
+    def history(self) -> list[Operation]:
+        """All operations in the order in which they began."""
+        found = (operation for client in self._clients for operation in client.history)
+        return sorted(found, key=lambda operation: operation.start)
+
+    def newest_told(self) -> int:
+        """Return the latest revision that any client has observed."""
+        return max(self._read_to, *(client.newest_told for client in self._clients))
+
+    # -- the phases of a round ---------------------------------------------------------------------------------------
+
+    @contextmanager
+    def silent(self) -> Iterator[None]:
+        """Suspend all clients and the background load.  Watchers keep running."""
+        with ExitStack() as stack:
+            self._quiet.set()
+            stack.callback(self._quiet.clear)
+            stack.enter_context(self.leases.silent())
+            if self._full_load is not None:
+                stack.enter_context(self._full_load.paused())
+            for turn in self._turns.values():
+                stack.enter_context(turn)
+            yield
+
+    def read_on(self) -> int:
+        """Read the history up to now, and return its newest revision.  Raises NotReady, Violated."""
+        return self.read_to(self._write_mark())
+
+    def _write_mark(self) -> int:
+        return self._cluster.insist(lambda: self._cluster.nodes[0].put(self.load.mark), "no write was acknowledged")
+
+    def read_to(self, last: int) -> int:
+        """Read the history up to a revision that has one change, and return it.  Raises NotReady, Violated."""
+        log, reached = read_changes(self._members(), self.load, self._read_to + 1, last)
+        if reached < last:
+            self._cluster.settle()
+            raise Violated(RELIABLE, f"no watch delivered revision {last} within {READ_SECONDS:.0f} s")
+        self._log.update(log)
+        self._read_to = last
+        return last
+
+    def stop_calling(self) -> None:
+        self._stop.set()
+        if self._full_load is not None:
+            self._full_load.close()
+        self.leases.stop()
+        for thread in self._calling:
+            thread.join()
+
+    def calls(self) -> Run:
+        """Return the clients' history and the store's log, after the clients have stopped.
+
+        Raises NotReady, Violated.
+        """
+        self._last[0] = self.read_on()
+        return Run(self._start, self.history, [], self._log, self._last[0], self.compacted, self.load.kubernetes)
+
+    def watches(self) -> list[Watched]:
+        """Wait until the watchers have received all changes that ``calls`` returned, and return their histories."""
+        self._write_mark()  # otherwise a watcher that resumed after the last revision gets no progress response
+        for watcher in self._watching:
+            watcher.expect(self._log)
+        self._end.set()
+        end = time.monotonic() + LAST_SECONDS
+        for watcher, thread in self._watching.items():
+            if watcher.watched.start <= self._last[0]:
+                thread.join(end - time.monotonic())
+            watcher.leave()
+        return [watcher.watched for watcher in self._watching]
+
+    def close(self) -> None:
+        """Stop all clients and watchers, without waiting for outstanding events."""
+        for watcher in self._watching:
+            watcher.leave()
+        self.stop_calling()
+        for client in self._clients:
+            client.close()
+
+
+def _begin(run: Callable[..., None], *arguments: object) -> threading.Thread:
+    thread = threading.Thread(target=run, args=arguments, daemon=True)
+    thread.start()
+    return thread

@@ -1,0 +1,113 @@
+"""Read the state of an external server before the first write, and again after the run to detect changes."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+from dataclasses import dataclass, field, fields, replace
+
+import grpc
+from google.protobuf.message import Message
+from google.protobuf.text_format import MessageToString
+from pyetcd.pb import rpc_pb2 as rpc
+
+from ...wire.probe import MISSING, ask, members_of
+
+Things = Mapping[str, str]
+"""Maps the name of each item to its description, which must not change."""
+
+
+@dataclass(frozen=True)
+class ServerBaseline:
+    """The state that a test run must leave unchanged.
+
+    Keys are only counted, because cases run on an empty store.
+    """
+
+    members: Things = field(default_factory=dict)
+    authentication: Things = field(default_factory=dict)
+    users: Things = field(default_factory=dict)
+    roles: Things = field(default_factory=dict)
+    alarms: Things = field(default_factory=dict)
+    downgrade: Things = field(default_factory=dict)
+    leases: Things = field(default_factory=dict)
+    keys: int = 0
+
+    @property
+    def contents(self) -> str:
+        """A summary of the store's contents, such as ``3 keys, 1 leases``, or an empty string for an empty store."""
+        counted = ((self.keys, "keys"), (len(self.leases), "leases"))
+        return ", ".join(f"{count} {what}" for count, what in counted if count)
+
+
+ADVICE = {
+    "members": "`etcdctl member list` shows them; the judge has sent no call that changes members",
+    "authentication": "`etcdctl --user root:PASSWORD auth disable` switches it off, `etcdctl auth enable` on",
+    "users": "`etcdctl user delete NAME` removes one, `etcdctl user add` and `user grant-role` make it again",
+    "roles": "`etcdctl role delete NAME` removes one, `etcdctl role add` and `role grant-permission` make it again",
+    "alarms": "`etcdctl alarm disarm` clears them",
+    "downgrade": "`etcdctl downgrade cancel` ends it; the judge has sent no call that begins or ends one",
+    "leases": "`etcdctl lease revoke ID` ends one",
+    "keys": "`etcdctl get --prefix --keys-only ''` shows them; delete what is of no use to you",
+}
+
+
+def read_standing(channel: grpc.Channel) -> ServerBaseline:
+    """Read the entire state. This requires root permissions if authentication is enabled. Raises grpc.RpcError."""
+    alarms = ask(channel, "Maintenance/Alarm", rpc.AlarmRequest(), rpc.AlarmResponse, none_if=MISSING)
+    auth = ask(channel, "Auth/AuthStatus", rpc.AuthStatusRequest(), rpc.AuthStatusResponse, none_if=MISSING)
+    status = ask(channel, "Maintenance/Status", rpc.StatusRequest(), rpc.StatusResponse)
+    down = status.downgradeInfo
+    return replace(
+        read_store(channel),
+        members={f"{member.ID:x}": _text(member) for member in members_of(channel)},
+        authentication={"authentication": "on"} if auth.enabled else {},
+        users=_users(channel),
+        roles=_roles(channel),
+        alarms={_text(alarm): "" for alarm in alarms.alarms},
+        downgrade={f"to {down.targetVersion}": ""} if down.enabled else {},
+    )
+
+
+def read_store(channel: grpc.Channel) -> ServerBaseline:
+    """Read only the key count and the leases. Raises grpc.RpcError."""
+    everything = rpc.RangeRequest(key=b"\0", range_end=b"\0", count_only=True)
+    leases = ask(channel, "Lease/LeaseLeases", rpc.LeaseLeasesRequest(), rpc.LeaseLeasesResponse, none_if=MISSING)
+    keys = ask(channel, "KV/Range", everything, rpc.RangeResponse).count
+    return ServerBaseline(leases={f"{lease.ID:x}": "" for lease in leases.leases}, keys=keys)
+
+
+def _users(channel: grpc.Channel) -> dict[str, str]:
+    listed = ask(channel, "Auth/UserList", rpc.AuthUserListRequest(), rpc.AuthUserListResponse, none_if=MISSING)
+    return {
+        name: " ".join(ask(channel, "Auth/UserGet", rpc.AuthUserGetRequest(name=name), rpc.AuthUserGetResponse).roles)
+        for name in listed.users
+    }
+
+
+def _roles(channel: grpc.Channel) -> dict[str, str]:
+    listed = ask(channel, "Auth/RoleList", rpc.AuthRoleListRequest(), rpc.AuthRoleListResponse, none_if=MISSING)
+    found = {}
+    for name in listed.roles:
+        role = ask(channel, "Auth/RoleGet", rpc.AuthRoleGetRequest(role=name), rpc.AuthRoleGetResponse)
+        found[name] = " ".join(map(_text, role.perm))
+    return found
+
+
+def _text(message: Message) -> str:
+    return MessageToString(message, as_one_line=True)
+
+
+def changes(before: ServerBaseline, after: ServerBaseline) -> Iterator[str]:
+    """Yield a message for each kind of state that has changed, with advice on how to restore it."""
+    for each in fields(ServerBaseline):
+        old, new = getattr(before, each.name), getattr(after, each.name)
+        if old != new:
+            what = f"{old} before, {new} now" if isinstance(old, int) else ", ".join(_differences(old, new))
+            yield f"{each.name}: {what} ({ADVICE[each.name]})"
+
+
+def _differences(old: Things, new: Things) -> Iterator[str]:
+    yield from (f"{name} is new" for name in new if name not in old)
+    yield from (f"{name} is gone" for name in old if name not in new)
+    both = [(name, old[name], new[name]) for name in old if name in new]
+    yield from (f"{name} was {then!r} and is {now!r}" for name, then, now in both if then != now)

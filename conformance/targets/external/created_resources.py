@@ -1,0 +1,48 @@
+"""Track what the test run creates on a server, so that the cleanup deletes no data of other clients."""
+
+from __future__ import annotations
+
+from pyetcd.pb.election_pb2 import CampaignRequest
+from pyetcd.pb.lock_pb2 import LockRequest
+
+from ...case_format.case import Step
+from ...case_format.number_mapping import leaves
+from ...case_format.requests import asked
+from ..cleanup import SEPARATOR
+
+KEY = "etcdserverpb.PutRequest.key"
+USER, ROLE = "etcdserverpb.AuthUserAddRequest.name", "etcdserverpb.AuthRoleAddRequest.name"
+
+
+class CreatedResources:
+    """The keys, users and roles that the steps so far may have created."""
+
+    def __init__(self) -> None:
+        self.users: set[str] = set()
+        self.roles: set[str] = set()
+        self._keys = {SEPARATOR}
+        self._stems: set[bytes] = set()
+        self._any_key = False
+
+    def note(self, step: Step) -> None:
+        """Record everything that this step may create."""
+        rpc, request = asked(step)
+        if request is None:  # the server may still be able to parse these bytes
+            self._any_key = self._any_key or (rpc is not None and rpc.name == "KV.Put")
+            return
+        if isinstance(request, LockRequest | CampaignRequest):  # these put a key under the name
+            self._stems.add(request.name + b"/")
+        for _, field, value in leaves(request):
+            if isinstance(value, bytes) and field.full_name == KEY:
+                self._note_key(value)
+            elif field.full_name in (USER, ROLE):
+                (self.users if field.full_name == USER else self.roles).add(str(value))
+
+    def _note_key(self, key: bytes) -> None:
+        """Record one key, or the common prefix of the keys of a ``fill`` step."""
+        stem, row, _ = key.partition(b"{i")
+        (self._stems if row else self._keys).add(stem)
+
+    def has(self, key: bytes) -> bool:
+        """Return whether the test run may have created this key."""
+        return self._any_key or key in self._keys or any(key.startswith(stem) for stem in self._stems)

@@ -1,0 +1,127 @@
+"""Survey an external server before writing to it: its configuration, its contents and the caller's permissions."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from dataclasses import dataclass, replace
+from pathlib import Path
+
+import grpc
+from cryptography import x509
+from cryptography.x509.oid import NameOID
+from pyetcd.passwords import NoLogin, UserLogin
+from pyetcd.pb import rpc_pb2 as rpc
+
+from ...wire.auth import Login
+from ...wire.client import Credentials, connect, status_of
+from ...wire.probe import MISSING, CannotJudge, Probe, ask, cannot_answer, probe
+from .baseline import ServerBaseline, read_standing
+
+WANTS_ROOT = "give --user NAME[:PASSWORD], or the client certificate, of a user with the role root"
+
+
+@dataclass(frozen=True)
+class Survey:
+    """What is known about an endpoint.
+
+    - ``address`` is ``host:port`` or ``unix:/path``.
+    - ``credentials`` are the credentials for all further requests.
+    - ``user`` is the user that sends the requests, and is empty if authentication is disabled.
+    """
+
+    address: str
+    probe: Probe
+    standing: ServerBaseline
+    credentials: Credentials
+    user: str
+
+    @property
+    def alone(self) -> bool:
+        """Whether the endpoint is known to be the only member of its cluster."""
+        return len(self.standing.members) == 1
+
+    @property
+    def has_users(self) -> bool:
+        return bool(self.standing.authentication or self.standing.users or self.standing.roles)
+
+    @property
+    def unused(self) -> bool:
+        """Whether the endpoint is a single node without keys, leases or users, so that changes affect nobody."""
+        return self.alone and not self.has_users and not self.standing.keys and not self.standing.leases
+
+    @property
+    def unix(self) -> bool:
+        return self.address.startswith("unix:")
+
+    @property
+    def url(self) -> str:
+        """The endpoint in the form that etcdctl accepts."""
+        return self.address if self.unix else f"http{'' if self.credentials.plain else 's'}://{self.address}"
+
+    def describe(self) -> str:
+        """Describe the endpoint in one line."""
+        login = f"authentication on, as {self.user}" if self.user else "authentication off"
+        return f"{self._describe_members()}, {'no TLS' if self.credentials.plain else 'TLS'}, {login}"
+
+    def _describe_members(self) -> str:
+        if self.alone:
+            return "a member alone"
+        members = self.probe.members
+        learners, silent = sum(each.isLearner for each in members), sum(not each.name for each in members)
+        notes = [f"{learners} learning"] * (learners > 0) + [f"{silent} never started"] * (silent > 0)
+        return ", ".join([f"one of {len(members) or 'unknown'} members", *notes])
+
+
+def survey(address: str, credentials: Credentials, login: Callable[[], UserLogin] = UserLogin) -> Survey:
+    """Survey an endpoint without modifying it. ``login`` is called if authentication is enabled.
+
+    Raises CannotJudge, BadCertificate or OSError.
+    """
+    with connect(address, credentials) as channel:
+        guarded = _is_guarded(channel)
+    who = ""
+    if guarded:
+        credentials, who = _as_root(address, credentials, login)
+    with connect(address, credentials) as channel:
+        try:
+            return Survey(address, probe(channel), read_standing(channel), credentials, who)
+        except grpc.RpcError as error:
+            raise CannotJudge(cannot_answer(error)) from None
+
+
+def _is_guarded(channel: grpc.Channel) -> bool:
+    try:
+        status = ask(channel, "Auth/AuthStatus", rpc.AuthStatusRequest(), rpc.AuthStatusResponse, none_if=MISSING)
+    except grpc.RpcError as error:
+        raise CannotJudge(cannot_answer(error)) from None
+    return status.enabled
+
+
+def _as_root(address: str, credentials: Credentials, login: Callable[[], UserLogin]) -> tuple[Credentials, str]:
+    """Return credentials with root permissions, and their user name. Raises CannotJudge."""
+    name = _certified(credentials)
+    try:
+        given = login()
+    except NoLogin as problem:
+        raise CannotJudge(str(problem)) from None
+    if given.user:
+        name = given.user
+        credentials = replace(credentials, login=Login(*given))
+    elif not name:
+        raise CannotJudge(f"authentication is on at {address}: {WANTS_ROOT}")
+    with connect(address, credentials) as channel:
+        try:  # only root may list the users
+            ask(channel, "Auth/UserList", rpc.AuthUserListRequest(), rpc.AuthUserListResponse)
+        except grpc.RpcError as error:
+            said = status_of(error).text
+            raise CannotJudge(f"{name} may not do everything at {address} ({said}): {WANTS_ROOT}") from None
+    return credentials, name
+
+
+def _certified(credentials: Credentials) -> str:
+    """Return the user that the client certificate identifies, which is its common name."""
+    if not credentials.certificate:
+        return ""
+    subject = x509.load_pem_x509_certificate(Path(credentials.certificate).read_bytes()).subject
+    names = subject.get_attributes_for_oid(NameOID.COMMON_NAME)
+    return str(names[0].value) if names else ""

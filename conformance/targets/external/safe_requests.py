@@ -1,0 +1,119 @@
+"""Decide which requests may be sent to an external server, based on the RPC and on the survey of the server.
+
+A request is not sent if it cannot be undone reliably, or if it is safe only when the server rejects it. For example, a
+single node rejects its own removal, but a member of three is removed. Managed servers receive all requests.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping
+from typing import Any
+
+from google.protobuf.message import Message
+from pyetcd.pb import rpc_pb2
+
+from ...case_format.case import Step, Verb
+from ...case_format.requests import asked
+from ...case_format.schema import Rpc
+from .preflight import Survey
+
+MEMBERSHIP = "it would change who belongs to the cluster"
+LEADER = "it would have another member lead"
+DOWNGRADE = "it would begin or end a downgrade"
+ALARM = "it would raise or clear an alarm, which stops the cluster for everybody"
+DEFRAGMENT = "it would stop a member that others use for a while"
+LOCKED_OUT = "it would switch authentication on or off, which could lock others out"
+OWN_USERS = "it is about users and roles, and the cluster has its own"
+OWN_TOKEN = "it comes with a token of its own, and the cluster asks everybody for one"
+ONE_MEMBER = "its recorded answer tells of a member alone"
+NO_HTTP = "it goes over HTTP/1.1, which is not judged on a Unix socket or with authentication on"
+UNKNOWN = "nobody knows what such a call does"
+
+Condition = Callable[[Survey, Any], str]
+"""Returns why a request may not be sent, or an empty string. The request is None if it cannot be parsed."""
+
+
+def _free(survey: Survey, request: Message | None) -> str:
+    return ""
+
+
+def undecided(survey: Survey, request: Message | None) -> str:
+    """Reject an unlisted RPC of a service whose RPCs are listed individually."""
+    return UNKNOWN
+
+
+def _membership(survey: Survey, request: Message | None) -> str:
+    return MEMBERSHIP
+
+
+def _of_one_member(survey: Survey, request: Message | None) -> str:
+    return "" if survey.alone else ONE_MEMBER
+
+
+def _leader(survey: Survey, request: Message | None) -> str:
+    return "" if survey.alone else LEADER
+
+
+def _downgrade(survey: Survey, request: rpc_pb2.DowngradeRequest | None) -> str:
+    return "" if request is not None and request.action == rpc_pb2.DowngradeRequest.VALIDATE else DOWNGRADE
+
+
+def _alarm(survey: Survey, request: rpc_pb2.AlarmRequest | None) -> str:
+    if request is not None and request.action == rpc_pb2.AlarmRequest.GET:
+        return ""
+    return "" if survey.unused and request is not None and request.alarm != rpc_pb2.CORRUPT else ALARM
+
+
+def _defragment(survey: Survey, request: Message | None) -> str:
+    return "" if survey.unused else DEFRAGMENT
+
+
+def _users(survey: Survey, request: Message | None) -> str:
+    return OWN_USERS if survey.has_users else ""
+
+
+def _switch(survey: Survey, request: Message | None) -> str:
+    """Permit enabling or disabling authentication only on an unused server, and only without a client certificate.
+
+    With authentication enabled, a client certificate identifies a user. The recordings were made without one.
+    """
+    return "" if survey.unused and not survey.credentials.certificate else LOCKED_OUT
+
+
+TABLE: Mapping[str, Condition] = {
+    **dict.fromkeys(("KV", "Lease", "Watch", "Lock", "Election", "Health"), _free),
+    **dict.fromkeys(("Cluster", "Maintenance"), undecided),
+    "Cluster.MemberList": _of_one_member,
+    "Cluster.MemberAdd": _membership,
+    "Cluster.MemberRemove": _membership,
+    "Cluster.MemberUpdate": _membership,
+    "Cluster.MemberPromote": _membership,
+    "Maintenance.Alarm": _alarm,
+    "Maintenance.Status": _of_one_member,
+    "Maintenance.Defragment": _defragment,
+    "Maintenance.Hash": _of_one_member,
+    "Maintenance.HashKV": _free,
+    "Maintenance.Snapshot": _free,
+    "Maintenance.MoveLeader": _leader,
+    "Maintenance.Downgrade": _downgrade,
+    "Auth": _users,
+    "Auth.AuthEnable": _switch,
+    "Auth.AuthDisable": _switch,
+}
+"""The condition for each RPC, or for an entire service if all its RPCs have the same condition."""
+
+
+def forbidden(survey: Survey, step: Step) -> str:
+    """Return why this step may not run on the surveyed server, or an empty string if it may."""
+    if step.verb is Verb.HTTP and (survey.user or survey.unix):
+        return NO_HTTP
+    if survey.user and "token" in step.options:
+        return OWN_TOKEN
+    rpc, request = asked(step)
+    return _condition(rpc)(survey, request) if rpc is not None else ""
+
+
+def _condition(known: Rpc) -> Condition:
+    """Return the condition for an RPC, or the condition for its service if the RPC is not listed."""
+    service = known.path.split("/")[1].rpartition(".")[2]
+    return TABLE.get(known.name) or TABLE.get(service, _free)

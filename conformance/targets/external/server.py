@@ -1,0 +1,150 @@
+"""Run a series of cases on an external server, and restore its original state afterward."""
+
+from __future__ import annotations
+
+import shlex
+import time
+from collections.abc import Callable
+from dataclasses import replace
+from typing import TypeVar
+
+import grpc
+from pyetcd.pb.rpc_pb2 import AlarmRequest
+
+from ...case_format.case import Step
+from ...case_format.number_mapping import NumberMapping
+from ...case_format.requests import asked
+from ...wire.client import connect, status_of
+from ...wire.probe import CannotJudge, InUse, probe
+from ..cleanup import ROOT_PASSWORD, delete_users, disarm, empty_store, roles_of, switch_auth_off, users_of
+from .baseline import changes, read_standing, read_store
+from .created_resources import CreatedResources
+from .preflight import Survey
+
+RESTART_SECONDS, POLL_SECONDS = 30.0, 0.2
+"""How long to wait for an unresponsive server to come back, and the polling interval."""
+PASSING = (grpc.StatusCode.UNAVAILABLE, grpc.StatusCode.UNAUTHENTICATED, grpc.StatusCode.DEADLINE_EXCEEDED)
+"""The status codes of a server that is restarting, or that has lost a token in a restart."""
+SHOWN_KEYS = 3
+
+Result = TypeVar("Result")
+
+
+class ExternalServer:
+    """An external server that has been surveyed."""
+
+    def __init__(self, survey: Survey) -> None:
+        self.survey = survey
+        self._standing = replace(survey.standing, keys=0, leases={})
+        self._passwords: list[str] = []  # the passwords that cases have set for root
+        self._own = CreatedResources()
+        self._told: set[str] = set()
+        self._in_use = False  # the store may contain data from a case
+        self._begun = self._lost = False
+
+    def begin(self) -> NumberMapping:
+        """Prepare for a case. Raises InUse if other clients have written since the last case, or CannotJudge."""
+        return self._patiently(self._begin)
+
+    def _begin(self, channel: grpc.Channel) -> NumberMapping:
+        """Empty the store.
+
+        Before the first case, the store may contain keys that the survey found and that are to be deleted. Before any
+        later case, it must be empty.
+        """
+        if self._begun or not self.survey.standing.contents:
+            if self._in_use:  # the cleanup after the last case failed
+                self._tidy(channel)
+            self._see_nobody(channel)
+        self._in_use = True  # set first, because emptying the store also writes and can be interrupted
+        empty_store(channel)
+        self._begun = True
+        return probe(channel).numbers
+
+    def _see_nobody(self, channel: grpc.Channel) -> None:
+        """Raise InUse if another client has written to the store."""
+        now = read_store(channel)
+        if now.contents:
+            self._standing = replace(self._standing, keys=now.keys, leases=now.leases)
+            raise InUse(f"others write to {self.survey.address}: {now.contents} left alone")
+
+    def sent(self, step: Step) -> str:
+        """Record the step that a case is about to send. Return a warning for the user, or an empty string."""
+        self._own.note(step)
+        if "authenticate" not in step.method.lower():
+            self._passwords += ROOT_PASSWORD.findall(step.request)
+        command = self._way_back(step)
+        if not command or command in self._told:
+            return ""
+        self._told.add(command)
+        return f"this stops other callers for a moment; should the judge be killed meanwhile: {command}"
+
+    def _way_back(self, step: Step) -> str:
+        """Return the command that undoes a step that would otherwise keep blocking other clients."""
+        rpc, request = asked(step)
+        if rpc is not None and rpc.name == "Auth.AuthEnable" and self._passwords:
+            return self._etcdctl(f"--user=root:{self._passwords[-1]}", "auth", "disable")
+        if isinstance(request, AlarmRequest) and request.action == AlarmRequest.ACTIVATE:
+            return self._etcdctl("alarm", "disarm")
+        return ""
+
+    def _etcdctl(self, *words: str) -> str:
+        ca = self.survey.credentials.ca
+        return shlex.join(["etcdctl", f"--endpoints={self.survey.url}", *([f"--cacert={ca}"] if ca else []), *words])
+
+    def tidy(self) -> None:
+        """Delete everything that a case has left behind. Raises CannotJudge."""
+        self._patiently(self._tidy)
+
+    def _tidy(self, channel: grpc.Channel) -> None:
+        if not self._standing.authentication:
+            switch_auth_off(channel, self._passwords)
+        if self.survey.unused:  # cases raise alarms only on an unused server
+            disarm(channel)
+        delete_users(channel, self._own.users & users_of(channel), self._own.roles & roles_of(channel))
+        theirs = empty_store(channel, spared=lambda key: not self._own.has(key))
+        self._in_use = False
+        if theirs:
+            self._standing = replace(self._standing, keys=len(theirs), leases=read_store(channel).leases)
+            raise InUse(f"others write to {self.survey.address}: {_named(theirs)} left alone")
+
+    def give_back(self) -> str:
+        """Check that the server is in its original state, even after an interrupted case, and return a summary.
+
+        Raises CannotJudge if the state differs.
+        """
+        if not (self._begun or self._in_use):
+            return f"{self.survey.address}: nothing was written"
+        if self._in_use:
+            self.tidy()
+        if wrong := list(changes(self._standing, self._patiently(read_standing))):
+            raise CannotJudge(f"{self.survey.address} is not as it was: {'; '.join(wrong)}")
+        holds = self._standing.contents or "nothing"
+        return f"{self.survey.address}: members, users, roles and alarms are as they were, the store holds {holds}"
+
+    def _patiently(self, work: Callable[[grpc.Channel], Result]) -> Result:
+        """Run ``work``, and retry it if the server is restarting. Raises CannotJudge."""
+        end = time.monotonic() + (0 if self._lost else RESTART_SECONDS)
+        while True:
+            try:
+                with connect(self.survey.address, self.survey.credentials) as channel:
+                    result = work(channel)
+                self._lost = False
+                return result
+            except grpc.RpcError as error:
+                self._lost = time.monotonic() > end
+                if self._lost or error.code() not in PASSING:
+                    raise CannotJudge(self._unknown(error)) from None
+            if self.survey.credentials.login is not None:
+                self.survey.credentials.login.forget()
+            time.sleep(POLL_SECONDS)
+
+    def _unknown(self, error: grpc.RpcError) -> str:
+        problem = status_of(error)
+        said = f"{problem.code} {problem.text or ''}".rstrip()
+        return f"{self.survey.address} may not be as it was: {said}"
+
+
+def _named(keys: list[bytes]) -> str:
+    shown = ", ".join(key.decode("utf-8", "backslashreplace") for key in keys[:SHOWN_KEYS])
+    return shown if len(keys) <= SHOWN_KEYS else f"{shown} and {len(keys) - SHOWN_KEYS} keys more"

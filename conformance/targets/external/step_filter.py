@@ -1,0 +1,60 @@
+"""Select the steps of a case that may run on an external server."""
+
+from __future__ import annotations
+
+from collections import Counter
+from dataclasses import dataclass, field
+
+from ...case_format.case import RECORDED, Case, Step, Verb
+from .preflight import Survey
+from .safe_requests import forbidden
+
+WITHOUT_EFFECT = frozenset(
+    {
+        "Auth.AuthStatus",
+        "Cluster.MemberList",
+        "Maintenance.Defragment",
+        "Maintenance.Hash",
+        "Maintenance.MoveLeader",
+        "Maintenance.Status",
+    }
+)
+"""Requests that can be skipped without affecting the later steps of a case."""
+COUNTS_ENTRIES = "Maintenance.Status"
+ENTRIES = "it counts the log entries of steps that were left out"
+
+
+@dataclass
+class Story:
+    """The steps of a case that can run. ``left_out`` counts the other steps by reason."""
+
+    steps: list[Step]
+    left_out: Counter[str] = field(default_factory=Counter)
+    skipped: str = ""
+
+
+def told(case: Case, survey: Survey) -> Story:
+    """Skip the steps that are forbidden on this server. Skip the entire case if that would change its meaning."""
+    story = Story([])
+    for step in case.steps:
+        reason = forbidden(survey, step) or (ENTRIES if story.left_out and step.method == COUNTS_ENTRIES else "")
+        if not reason:
+            story.steps.append(step)
+        elif not _without_effect(step):
+            return Story([], skipped=reason)
+        else:
+            story.left_out[reason] += 1
+    if not any(step.verb in RECORDED for step in story.steps):
+        return Story([], skipped=next(iter(story.left_out)))
+    return story
+
+
+def _without_effect(step: Step) -> bool:
+    """Return whether etcd rejected this request, or the request changes nothing that later steps can observe."""
+    if step.verb is Verb.HTTP:
+        answers = step.outcome.answers if step.outcome is not None else ()
+        return bool(answers) and not any((answer.body or b"").startswith(b"200") for answer in answers)
+    if step.verb is not Verb.CALL or step.captures or step.outcome is None:
+        return False
+    refused = step.outcome.status is not None and step.outcome.status.code != "OK"
+    return refused or step.method in WITHOUT_EFFECT

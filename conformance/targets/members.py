@@ -1,0 +1,207 @@
+"""Run a multi-node cluster for a case, whose steps can kill and restart members and choose the leader."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
+
+import grpc
+from google.protobuf.message import Message
+from pyetcd.launch.etcd_process import EtcdProcess
+from pyetcd.launch.program import NotReady
+from pyetcd.pb import rpc_pb2 as rpc
+
+from ..case_format.case import Step, Verb
+from ..case_format.number_mapping import NumberMapping
+from ..case_format.text import MEMBER_ID
+from ..wire.client import Credentials, abandon, connect
+from ..wire.probe import Answer, ask
+from .cleanup import ROOT_PASSWORD, root_token
+
+ELECTION = ("--heartbeat-interval=200", "--election-timeout=2000")
+"""Long timeouts, so that a busy machine does not cause elections."""
+READY_SECONDS, AGREE_SECONDS, POLL_SECONDS = 120.0, 60.0, 0.05
+CONNECTED_SECONDS = 7.0
+"""The wait between a start and a membership change. etcd considers a member connected only after five seconds."""
+MEMBER_VERBS = (Verb.KILL, Verb.START, Verb.LEAD)
+ASKS_THE_LEADER = {"KV.Range", "KV.RangeStream", "KV.Put", "KV.DeleteRange", "KV.Txn"}
+"""Requests that see all earlier acknowledged writes on any member, unless they are serializable."""
+
+
+def answers_alone(step: Step) -> bool:
+    """Return whether a member can respond without the leader. An empty transaction also counts as serializable."""
+    is_empty = step.method == "KV.Txn" and "request_" not in step.request
+    may_be_serializable = "serializable" in step.request or step.request.startswith("raw")
+    return step.method not in ASKS_THE_LEADER or may_be_serializable or is_empty
+
+
+class ClusterSession:
+    """A new cluster whose members are numbered from 1 in order of ID.
+
+    Client ``b2`` connects to member 2, and client ``b`` to member 1. Member 1 is the leader until a step changes that.
+    Before a request that a member answers from its local state, the member catches up with all acknowledged writes.
+    """
+
+    credentials: Credentials | None = None
+    _token = ""  # root's token, while authentication is enabled
+
+    def __init__(self, command: str, flags: list[str], size: int) -> None:
+        self._members = [EtcdProcess(command) for _ in range(size)]
+        names = [f"member-{number}" for number in range(size)]  # distinct from all names in the cases
+        founders = ",".join(f"{name}={each.advertised.peer}" for name, each in zip(names, self._members, strict=True))
+        for name, member in zip(names, self._members, strict=True):
+            member.flags = (f"--name={name}", f"--initial-cluster={founders}", *ELECTION, *flags)
+        self._channels: dict[str, grpc.Channel] = {}
+        self._passwords: list[str] = []  # the passwords that the case has set for root
+        self._in_step = 0  # the member that is known to have all acknowledged writes
+        self._leader = self._term = 0
+        try:
+            self._start_all()
+            self.numbers = self._numbered()
+            self._lead(1)
+        except BaseException:
+            self.end()
+            raise
+        self.address = self.address_of("")
+
+    def _start_all(self) -> None:
+        with ThreadPoolExecutor() as pool:
+            list(pool.map(lambda member: member.start(READY_SECONDS), self._members))
+        self._started = time.monotonic()
+
+    def _numbered(self) -> NumberMapping:
+        """Sort the members by ID, and map their IDs and names to those of the recordings."""
+        with connect(self._members[0].endpoint) as channel:
+            found = ask(channel, "Cluster/MemberList", rpc.MemberListRequest(linearizable=True), rpc.MemberListResponse)
+        order = [member.peerURLs[0] for member in found.members]
+        self._members.sort(key=lambda member: order.index(member.advertised.peer))
+        numbers = NumberMapping(cluster_id=found.header.cluster_id, member_id=found.members[0].ID)
+        for number, member in enumerate(found.members, 1):
+            numbers.members[member.ID] = MEMBER_ID + number - 1
+            urls = (member.clientURLs[0], f"http://m{number}:2379"), (member.peerURLs[0], f"http://m{number}:2380")
+            numbers.names.update({member.name: f"m{number}", **dict(urls)})
+        return numbers
+
+    # -- the Session interface ---------------------------------------------------------------------------------------
+
+    def address_of(self, client: str) -> str:
+        """Return the address of the client's member, or of the first running member if that member is down."""
+        wanted = self._members[_number(client) - 1]
+        return wanted.endpoint if wanted.process else self._members[self._running()[0] - 1].endpoint
+
+    def before(self, step: Step, client: str) -> None:
+        self._passwords += ROOT_PASSWORD.findall(step.request)
+        number = _number(client)
+        if number != self._in_step:
+            self._in_step = 0  # a linearizable request can be rejected before it reaches the leader
+            if step.verb not in MEMBER_VERBS and answers_alone(step):
+                self._catch_up(self.address_of(client))
+                self._in_step = number
+        if step.method in ("Cluster.MemberAdd", "Cluster.MemberRemove"):
+            time.sleep(max(0, self._started + CONNECTED_SECONDS - time.monotonic()))
+
+    def _catch_up(self, address: str) -> None:
+        """Send a linearizable read, so that the member catches up. It does so even if it then rejects the read."""
+        with suppress(grpc.RpcError):
+            ask(self._channel(address), "KV/Range", rpc.RangeRequest(key=b"\0", count_only=True), rpc.RangeResponse)
+
+    def restart(self) -> None:
+        for member in self._members:
+            member.stop()
+        self._start_all()
+        self._in_step = 0
+        self._lead(1)
+
+    def change(self, step: Step) -> None:
+        """Kill a member, start it, or make it the leader.
+
+        No member is killed while another is down, because clusters without a quorum cannot be compared.
+        """
+        self._in_step, member = 0, self._members[step.member - 1]
+        if step.verb is Verb.LEAD:
+            self._lead(step.member)
+        elif step.verb is Verb.START and member.process is None:
+            member.start(READY_SECONDS)
+            self._started = time.monotonic()
+        elif step.verb is Verb.KILL and len(self._running()) == len(self._members):
+            member.kill()
+            self._lead(self._leader if self._leader != step.member else self._running()[0])
+
+    def _running(self) -> list[int]:
+        return [number for number, member in enumerate(self._members, 1) if member.process is not None]
+
+    def _lead(self, number: int) -> None:
+        """Make this member the leader, and wait until all running members agree."""
+        wanted = [*self.numbers.members][number - 1]
+
+        def leads() -> bool:
+            found = self._statuses()
+            if {status.leader for status in found} == {wanted}:
+                self._leader, self._term = number, found[0].raftTerm
+                return True
+            for status in found:
+                if status.leader == status.header.member_id:
+                    self._move(status.leader, wanted)
+            return False
+
+        _eventually(leads, f"member {number} does not lead")
+
+    def _move(self, leader: int, wanted: int) -> None:
+        channel = self._channel(self._members[[*self.numbers.members].index(leader)].endpoint)
+        move = rpc.MoveLeaderRequest(targetID=wanted)
+        with suppress(grpc.RpcError):
+            self._ask_as_root(channel, "Maintenance/MoveLeader", move, rpc.MoveLeaderResponse)
+
+    def disturbed(self) -> bool:
+        """Return whether there was an election that no step requested."""
+        return any(status.raftTerm != self._term for status in self._statuses())
+
+    def _statuses(self) -> list[rpc.StatusResponse]:
+        """Return the status of all running members, or an empty list if any of them does not respond."""
+        addresses = [self._members[number - 1].endpoint for number in self._running()]
+        try:
+            return [
+                self._ask_as_root(self._channel(address), "Maintenance/Status", rpc.StatusRequest(), rpc.StatusResponse)
+                for address in addresses
+            ]
+        except grpc.RpcError:
+            return []
+
+    def _ask_as_root(self, channel: grpc.Channel, path: str, request: Message, kind: type[Answer]) -> Answer:
+        """Send a request as root, with a new token if the previous token has expired. Raises grpc.RpcError."""
+        try:
+            return ask(channel, path, request, kind, token=self._token)
+        except grpc.RpcError:
+            if not self._passwords:
+                raise
+            self._token = root_token(channel, self._passwords)
+            return ask(channel, path, request, kind, token=self._token)
+
+    def _channel(self, address: str) -> grpc.Channel:
+        if address not in self._channels:
+            self._channels[address] = connect(address)
+        return self._channels[address]
+
+    def close(self) -> None:
+        self.end()
+
+    def end(self) -> None:
+        """Stop all members, even if the start was incomplete."""
+        for channel in self._channels.values():
+            abandon(channel)
+        for member in self._members:
+            member.close()
+
+
+def _number(client: str) -> int:
+    return int(client[-1]) if client[-1:].isdigit() else 1
+
+
+def _eventually(question: Callable[[], bool], problem: str) -> None:
+    end = time.monotonic() + AGREE_SECONDS
+    while not question():
+        if time.monotonic() > end:
+            raise NotReady(problem)
+        time.sleep(POLL_SECONDS)

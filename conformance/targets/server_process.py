@@ -1,0 +1,63 @@
+"""Start a server with etcd's flags, or with a command that has placeholders for its ports and its data directory."""
+
+from __future__ import annotations
+
+import re
+
+import grpc
+from pyetcd.launch.etcd_process import EtcdProcess
+from pyetcd.pb import rpc_pb2
+
+from ..wire.client import connect
+from ..wire.probe import CannotJudge, ask
+
+PLACEHOLDER = re.compile(r"\{(port|peer|data|host|name|cluster)\}")
+
+
+def has_own_flags(command: str) -> bool:
+    """Return whether the command has placeholders. Raises CannotJudge if a required placeholder is missing."""
+    named = set(PLACEHOLDER.findall(command))
+    if named and (missing := {"port", "data"} - named):
+        raise CannotJudge(
+            f"{{{min(missing)}}} is missing in `{command}`: a server with flags of its own has to listen on {{port}} "
+            "and keep all its data in the new folder {data}"
+        )
+    return bool(named)
+
+
+class Launched(EtcdProcess):
+    """A server that gets etcd's flags, unless its command has placeholders."""
+
+    @property
+    def own_flags(self) -> bool:
+        return has_own_flags(" ".join(self.command))
+
+    def placeholders(self) -> dict[str, object]:
+        ports = {"host": self.host, "port": self.client_port, "peer": self.peer_port}
+        return {**ports, "data": self.data_dir, "name": "default", "cluster": f"default={self.peer_url}"}
+
+    @property
+    def peer_url(self) -> str:
+        return f"http://{self.host}:{self.peer_port}"
+
+    def arguments(self) -> list[str]:
+        if not self.own_flags:
+            return super().arguments()
+        values = self.placeholders()
+        return [PLACEHOLDER.sub(lambda found: str(values[found[1]]), word) for word in self.command]
+
+    def launch(self) -> int:
+        if self.own_flags:
+            self.data_dir.mkdir(mode=0o700, parents=True, exist_ok=True)
+        return super().launch()
+
+    def is_ready(self) -> bool:
+        return self._reads() if self.own_flags else super().is_ready()
+
+    def _reads(self) -> bool:
+        try:
+            with connect(self.endpoint) as channel:
+                ask(channel, "KV/Range", rpc_pb2.RangeRequest(key=b"x"), rpc_pb2.RangeResponse)
+        except grpc.RpcError:
+            return False
+        return True

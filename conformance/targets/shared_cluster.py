@@ -1,0 +1,125 @@
+"""Reuse one cluster for many cases and empty it after each, because three members take seconds to start."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from dataclasses import dataclass, field, replace
+
+import grpc
+from pyetcd.pb import rpc_pb2 as rpc
+
+from ..case_format.case import Case, Step
+from ..wire.probe import MISSING, ask, members_of, probe
+from .cleanup import ROOT_PASSWORD, delete_users, disarm, empty_store, roles_of, switch_auth_off, users_of
+from .members import ClusterSession
+from .target import ManagedTarget, Session
+
+OF_ALL_THERE_WAS = ("Maintenance.HashKV", "POST /v3/maintenance/hashkv")
+"""Requests whose responses also depend on earlier cases."""
+
+
+@dataclass
+class InitialState:
+    """The state of a managed cluster before a case, which is restored after the case.
+
+    ``passwords`` are those that the case set for root. Only root can disable authentication.
+    """
+
+    channel: grpc.Channel
+    passwords: list[str] = field(default_factory=list)
+    peer_urls: dict[int, list[str]] = field(default_factory=dict)
+
+    def remember(self) -> None:
+        """Remember the members."""
+        self.peer_urls = {member.ID: list(member.peerURLs) for member in members_of(self.channel)}
+
+    def restore(self) -> None:
+        """Disable authentication, restore the members, cancel any downgrade and empty the store.
+
+        Raises grpc.RpcError.
+        """
+        switch_auth_off(self.channel, self.passwords)
+        for member in members_of(self.channel):
+            self._restore(member)
+        cancel = rpc.DowngradeRequest(action=rpc.DowngradeRequest.CANCEL)
+        none_under_way = (*MISSING, grpc.StatusCode.FAILED_PRECONDITION)
+        ask(self.channel, "Maintenance/Downgrade", cancel, rpc.DowngradeResponse, none_if=none_under_way)
+        disarm(self.channel)
+        empty_store(self.channel)
+        delete_users(self.channel, users_of(self.channel), roles_of(self.channel))
+
+    def _restore(self, member: rpc.Member) -> None:
+        if member.ID not in self.peer_urls:
+            remove = rpc.MemberRemoveRequest(ID=member.ID)
+            ask(self.channel, "Cluster/MemberRemove", remove, rpc.MemberRemoveResponse)
+        elif (urls := self.peer_urls[member.ID]) != list(member.peerURLs):
+            back = rpc.MemberUpdateRequest(ID=member.ID, peerURLs=urls)
+            ask(self.channel, "Cluster/MemberUpdate", back, rpc.MemberUpdateResponse)
+
+
+class SharedClusterSession(ClusterSession):
+    """A reusable cluster that appears new to each case.
+
+    ``back`` is called with the cluster when a case has ended and the cleanup has succeeded.
+    """
+
+    def __init__(self, command: str, size: int, back: Callable[[SharedClusterSession], object]) -> None:
+        super().__init__(command, [], size)
+        self._back = back
+
+    def begin(self) -> None:
+        """Prepare for a case: make the first member the leader, and use the current revision as the base."""
+        self._last = 0
+        self._lead(1)
+        channel = self._channel(self.address)
+        found = probe(channel).numbers
+        self.numbers = replace(self.numbers, revision=found.revision, auth_revision=found.auth_revision)
+        self._beginning = InitialState(channel)
+        self._beginning.remember()
+
+    def before(self, step: Step, client: str) -> None:
+        self._beginning.passwords += ROOT_PASSWORD.findall(step.request)
+        super().before(step, client)
+
+    def close(self) -> None:
+        """Return the cluster for reuse, or stop it if it cannot be emptied or has lost a member."""
+        try:
+            self._beginning.restore()
+            there = len(members_of(self._beginning.channel))
+            complete = len(self._statuses()) == len(self._members) == there
+        except grpc.RpcError:
+            complete = False
+        if complete:
+            self._back(self)
+        else:
+            self.end()
+
+
+class KeptClusters:
+    """A target whose cases share a cluster, except for cases that need flags, restarts or a new cluster."""
+
+    managed = True
+
+    def __init__(self, target: ManagedTarget) -> None:
+        self.name = target.name
+        self._target = target
+        self._idle: list[SharedClusterSession] = []
+
+    def session(self, case: Case) -> Session:
+        if case.needs or any(step.method in OF_ALL_THERE_WAS for step in case.steps):
+            return self._target.session(case)
+        cluster = (
+            self._idle.pop()
+            if self._idle
+            else SharedClusterSession(self._target.command, self._target.members, self._idle.append)
+        )
+        try:
+            cluster.begin()
+        except BaseException:
+            cluster.end()
+            raise
+        return cluster
+
+    def close(self) -> None:
+        while self._idle:
+            self._idle.pop().end()

@@ -1,0 +1,257 @@
+"""The targets of a run: managed servers, which are started for each case, or an external endpoint."""
+
+from __future__ import annotations
+
+import argparse
+import signal
+import threading
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import ExitStack, contextmanager
+from dataclasses import dataclass, replace
+from functools import cache, partial
+from typing import Protocol
+
+import grpc
+from pyetcd.dial.endpoints import endpoints_of
+from pyetcd.launch.etcd_process import LOCALHOST
+from pyetcd.launch.program import NotReady
+from pyetcd.passwords import UserLogin, login_of
+
+from ..case_format.case import Case, Step
+from ..case_format.number_mapping import NumberMapping
+from ..terminal import terminal
+from ..wire.client import PLAIN, Credentials, connect
+from ..wire.probe import CannotJudge, Probe, probe
+from .external.preflight import survey
+from .external.safe_requests import forbidden
+from .external.server import ExternalServer
+from .members import ClusterSession
+from .server_process import Launched
+
+ALONE = "this step is for several members"
+
+
+class Session(Protocol):
+    """One server for one case."""
+
+    address: str
+    credentials: Credentials | None
+    numbers: NumberMapping
+
+    def address_of(self, client: str) -> str:
+        """Return the address this client connects to."""
+
+    def before(self, step: Step, client: str) -> None:
+        """Prepare for a step before it runs."""
+
+    def restart(self) -> None: ...
+    def change(self, step: Step) -> None:
+        """Kill a member, restart it, or make it the leader."""
+
+    def disturbed(self) -> bool:
+        """Return whether there was an election that no step requested, which invalidates a differential test."""
+
+    def close(self) -> None: ...
+
+
+class Target(Protocol):
+    name: str
+    managed: bool
+
+    def session(self, case: Case) -> Session: ...
+
+
+class ManagedSession:
+    """A new single-node server that runs for one case."""
+
+    credentials: Credentials | None = None
+
+    def __init__(self, command: str, flags: list[str]) -> None:
+        self._server = Launched(command, flags=flags, advertised=LOCALHOST)
+        self.numbers = NumberMapping()
+        try:
+            self._server.start()
+            if self._server.own_flags:  # the server has its own IDs, and may have written data
+                with connect(self._server.endpoint) as channel:
+                    self.numbers = probe(channel).numbers
+        except BaseException:
+            self._server.close()
+            raise
+        self.address = self._server.endpoint
+
+    def address_of(self, client: str) -> str:
+        return self.address
+
+    def before(self, step: Step, client: str) -> None: ...
+
+    def restart(self) -> None:
+        self._server.restart()
+
+    def change(self, step: Step) -> None:
+        raise CannotJudge(ALONE)
+
+    def disturbed(self) -> bool:
+        return False
+
+    def close(self) -> None:
+        self._server.close()
+
+
+@dataclass
+class ManagedTarget:
+    """Starts ``command`` with etcd's flags for each case. Each cluster has at least ``members`` members."""
+
+    command: str
+    name: str = ""
+    members: int = 1
+    managed: bool = True
+
+    def session(self, case: Case) -> Session:
+        members = max(self.members, case.members)
+        return (
+            ClusterSession(self.command, case.flags, members)
+            if members > 1
+            else ManagedSession(self.command, case.flags)
+        )
+
+
+class RemoteSession:
+    """A session on an external endpoint, which is emptied before and after the case."""
+
+    credentials: Credentials | None
+
+    def __init__(self, borrowed: ExternalServer) -> None:
+        self._borrowed = borrowed
+        self.address, self.credentials = borrowed.survey.address, borrowed.survey.credentials
+        self.numbers = borrowed.begin()
+
+    def address_of(self, client: str) -> str:
+        return self.address
+
+    def before(self, step: Step, client: str) -> None:
+        """Raise CannotJudge for a step that is forbidden on this server, regardless of which command sends it."""
+        if reason := forbidden(self._borrowed.survey, step):
+            raise CannotJudge(f"{step.method} is left out: {reason}")
+        if advice := self._borrowed.sent(step):
+            terminal().print(advice)
+
+    def restart(self) -> None:
+        raise CannotJudge("a remote endpoint cannot be restarted")
+
+    def change(self, step: Step) -> None:
+        raise CannotJudge(ALONE)
+
+    def disturbed(self) -> bool:
+        return False
+
+    def close(self) -> None:
+        """Empty the server. Raises CannotJudge if that fails."""
+        self._borrowed.tidy()
+
+
+@dataclass
+class RemoteTarget:
+    """An external endpoint that is already running.
+
+    ``address`` is ``host:port`` or ``unix:/path``. ``login`` provides the user if the server requires authentication.
+    """
+
+    address: str
+    credentials: Credentials | None = None
+    name: str = ""
+    managed: bool = False
+    login: Callable[[], UserLogin] = UserLogin
+    borrowed: ExternalServer | None = None
+
+    def check(self, allow_dirty: bool) -> Probe:
+        """Survey the endpoint without writing to it.
+
+        Raises CannotJudge for an alarm, or for data without ``allow_dirty``.
+        """
+        found = survey(self.address, self.credentials or PLAIN, self.login)
+        if found.standing.alarms:
+            raise CannotJudge(
+                f"{self.address} has an alarm ({', '.join(found.standing.alarms)}): see to its cause first, then "
+                "`etcdctl alarm disarm` clears it"
+            )
+        if found.standing.contents and not allow_dirty:
+            raise CannotJudge(
+                f"the store at {self.address} is not empty ({found.standing.contents}); a run deletes everything in "
+                "it, so this needs --allow-dirty"
+            )
+        self.borrowed = ExternalServer(found)
+        return found.probe
+
+    def session(self, case: Case) -> Session:
+        if self.borrowed is None:
+            self.check(allow_dirty=False)
+        assert self.borrowed is not None
+        return RemoteSession(self.borrowed)
+
+
+def remote_targets(urls: Sequence[str], arguments: argparse.Namespace) -> list[RemoteTarget]:
+    """Return a target for each URL, with the credentials from the command's flags. Raises LookupError."""
+    found = _targets(urls, Credentials(arguments.cacert, arguments.cert, arguments.key))
+    login = cache(partial(login_of, arguments))  # prompts for the password only once
+    return [replace(each, login=login) for each in found]
+
+
+def _targets(urls: Sequence[str], credentials: Credentials) -> list[RemoteTarget]:
+    try:
+        endpoints = endpoints_of(urls, certificates=credentials != Credentials())
+    except ValueError as error:
+        raise LookupError(f"not an endpoint URL: {error}") from None
+    reach = [replace(credentials, server_name=each.server_name) if each.secure else PLAIN for each in endpoints]
+    return [RemoteTarget(each.target, how, url) for each, how, url in zip(endpoints, reach, urls, strict=True)]
+
+
+@contextmanager
+def given_back(*targets: Target) -> Iterator[None]:
+    """Describe the external servers, and check at the end, even after Ctrl-C, that their state is unchanged.
+
+    Raises CannotJudge.
+    """
+    lent = [each.borrowed for each in targets if isinstance(each, RemoteTarget) and each.borrowed is not None]
+    for borrowed in lent:
+        terminal().print(f"{borrowed.survey.address}: {borrowed.survey.describe()}")
+    try:
+        yield
+    finally:
+        with uninterrupted(), ExitStack() as stack:  # checks every server, even if one check raises
+            for borrowed in lent:
+                stack.callback(_give_back, borrowed)
+
+
+def _give_back(borrowed: ExternalServer) -> None:
+    terminal().print(borrowed.give_back())
+
+
+@contextmanager
+def uninterrupted() -> Iterator[None]:
+    """Ignore signals, so that a second Ctrl-C cannot interrupt the cleanup."""
+    if threading.current_thread() is not threading.main_thread():
+        yield
+        return
+    numbers = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
+    before = [signal.signal(number, signal.SIG_IGN) for number in numbers]
+    try:
+        yield
+    finally:
+        for number, handler in zip(numbers, before, strict=True):
+            signal.signal(number, handler)
+
+
+def version_of(target: ManagedTarget) -> str:
+    """Start a server and return its version. Raises CannotJudge."""
+    with started(target) as channel:
+        return probe(channel).version
+
+
+@contextmanager
+def started(target: ManagedTarget) -> Iterator[grpc.Channel]:
+    """Start a temporary server, and yield a channel to it. Raises CannotJudge."""
+    try:
+        with Launched(target.command) as server, connect(server.endpoint) as channel:
+            yield channel
+    except NotReady as error:
+        raise CannotJudge(error.sentence) from None

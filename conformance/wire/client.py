@@ -1,0 +1,189 @@
+"""A grpcio client without serializers, which exposes the exact bytes of every message."""
+
+from __future__ import annotations
+
+import queue
+import threading
+from collections.abc import Iterator
+from dataclasses import dataclass
+
+import grpc
+from pyetcd.dial.channel import open_channel
+from pyetcd.dial.credentials import channel_credentials
+from pyetcd.dial.endpoints import Endpoint
+
+from ..case_format.case import Answer, Outcome, Status
+from ..case_format.schema import Rpc
+from .auth import Login, logged_in
+
+OPTIONS = {"grpc.initial_reconnect_backoff_ms": 50, "grpc.max_reconnect_backoff_ms": 200}
+"""Short reconnect delays, so that a restarted member is reached quickly."""
+LARGE = 4096
+"""The size in bytes above which a message is kept as length and SHA-256."""
+
+LOCAL = {"Locally cancelled by application!", "Deadline Exceeded"}
+"""Status messages that grpcio generates locally, without a response from the server."""
+CUT = ("Stream removed", "Socket closed", "recvmsg:", "sendmsg:", "failed to connect")
+"""The prefixes of grpcio's messages about a broken connection."""
+
+_END = object()
+
+
+@dataclass(frozen=True, slots=True)
+class Credentials:
+    """How to connect to a server: the optional TLS files and the user.
+
+    - ``plain`` disables TLS.
+    - ``server_name`` is the name to expect in the server's certificate, if it differs from the host name.
+    - ``login`` is the user to authenticate as. Without it, requests are anonymous or use the client certificate.
+    """
+
+    ca: str | None = None
+    certificate: str | None = None
+    key: str | None = None
+    plain: bool = False
+    server_name: str = ""
+    login: Login | None = None
+
+    def channel_credentials(self) -> grpc.ChannelCredentials | None:
+        """Read the files.  Raises BadCertificate, OSError."""
+        return None if self.plain else channel_credentials(self.ca, self.certificate, self.key)
+
+
+PLAIN = Credentials(plain=True)
+
+
+def connect(address: str, credentials: Credentials | None = None) -> grpc.Channel:
+    """Open a channel with its own connection to ``host:port`` or ``unix:/path``. Raises BadCertificate or OSError."""
+    who = credentials or PLAIN
+    endpoint = Endpoint(address, not who.plain, who.server_name)
+    channel: grpc.Channel = open_channel(endpoint, who.channel_credentials(), OPTIONS)
+    return channel if who.login is None else logged_in(channel, who.login)
+
+
+def abandon(channel: grpc.Channel) -> None:
+    """Close a channel, waiting at most two seconds. grpcio can hang forever after a badly timed Ctrl-C."""
+    closing = threading.Thread(target=channel.close, daemon=True)
+    closing.start()
+    closing.join(2)
+
+
+def status_of(error: grpc.RpcError) -> Status:
+    """Return the status, with the code in etcd's spelling (``InvalidArgument``) and the server's message."""
+    code = "".join(word.capitalize() for word in error.code().name.split("_"))
+    code = {"Ok": "OK", "Cancelled": "Canceled"}.get(code, code)
+    details = error.details() or ""
+    return Status(code, None if details in LOCAL or details.startswith(CUT) else details)
+
+
+class Call:
+    """A unary or streaming call.
+
+    A thread reads the responses, so that their order and their absence can be observed.
+    """
+
+    def __init__(
+        self,
+        channel: grpc.Channel,
+        rpc: Rpc,
+        request: bytes | None,
+        metadata: list[tuple[str, str | bytes]],
+        timeout: float | None,
+        gzip: bool,
+    ) -> None:
+        self._answers: queue.SimpleQueue[object] = queue.SimpleQueue()
+        self._requests: queue.SimpleQueue[bytes | None] = queue.SimpleQueue()
+        self._stash: object | None = None
+        self.status: Status | None = None
+        self.unanswered = 0  # progress requests from settle() that may still get a response
+        compression = grpc.Compression.Gzip if gzip else None
+        first = request if request is not None else b""
+        if rpc.client_streams:
+            if request is not None:
+                self._requests.put(request)
+            self._call = channel.stream_stream(rpc.path)(
+                self._outgoing(), metadata=metadata, timeout=timeout, compression=compression
+            )
+        elif rpc.server_streams:
+            self._call = channel.unary_stream(rpc.path)(
+                first, metadata=metadata, timeout=timeout, compression=compression
+            )
+        else:
+            self._call = channel.unary_unary(rpc.path).future(
+                first, metadata=metadata, timeout=timeout, compression=compression
+            )
+        pull = self._pull_unary if rpc.unary else self._pull
+        threading.Thread(target=pull, daemon=True).start()
+
+    def _outgoing(self) -> Iterator[bytes]:
+        while (body := self._requests.get()) is not None:
+            yield body
+
+    def _pull(self) -> None:
+        try:
+            for body in self._call:
+                self._answers.put(body)
+            self.status = Status("OK", "")
+        except grpc.RpcError as error:
+            self.status = status_of(error)
+        self._requests.put(None)  # Ends the thread in which gRPC waits for the next request.
+        self._answers.put(_END)
+
+    def _pull_unary(self) -> None:
+        try:
+            self._answers.put(self._call.result())
+            self.status = Status("OK", "")
+        except grpc.RpcError as error:
+            self.status = status_of(error)
+        except grpc.FutureCancelledError:
+            self.status = Status("Canceled")
+        self._answers.put(_END)
+
+    def send(self, body: bytes) -> None:
+        self._requests.put(body)
+
+    def half_close(self) -> None:
+        self._requests.put(None)
+
+    def cancel(self) -> None:
+        self._call.cancel()
+        self._requests.put(None)
+
+    def next(self, timeout: float) -> bytes | None:
+        """Return the next message, or None if the call has ended or the timeout expires."""
+        if self._stash is None:
+            try:
+                self._stash = self._answers.get(timeout=timeout)
+            except queue.Empty:
+                return None
+        if self._stash is _END:
+            return None
+        body, self._stash = self._stash, None
+        assert isinstance(body, bytes)
+        return body
+
+    @property
+    def ended(self) -> bool:
+        return self._stash is _END
+
+
+def call_unary(
+    channel: grpc.Channel,
+    rpc: Rpc,
+    request: bytes,
+    metadata: list[tuple[str, str | bytes]],
+    timeout: float | None,
+    gzip: bool = False,
+) -> tuple[list[bytes], Status]:
+    """Make a blocking unary call, without a thread."""
+    compression = grpc.Compression.Gzip if gzip else None
+    try:
+        body = channel.unary_unary(rpc.path)(request, metadata=metadata, timeout=timeout, compression=compression)
+    except grpc.RpcError as error:
+        return [], status_of(error)
+    return [body], Status("OK", "")
+
+
+def outcome_of(bodies: list[bytes], status: Status | None) -> Outcome:
+    """Build an outcome. Status OK is recorded only for streams, because a unary response implies it."""
+    return Outcome(tuple(Answer(body, len(body)) for body in bodies), status)

@@ -1,0 +1,59 @@
+"""Read all pending responses of a watch stream, using the fact that a progress response follows all earlier events.
+
+No decision depends on a timeout alone, so a server on a busy machine gets the time that it needs.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+
+from pyetcd.pb import rpc_pb2
+
+from ..case_format.case import Outcome
+from .client import Call, outcome_of
+
+POLL_SECONDS = 0.12
+"""Longer than the 0.1 s interval at which etcd serves unsynced watchers."""
+SILENT_POLLS = 2
+PROGRESS = rpc_pb2.WatchRequest(progress_request=rpc_pb2.WatchProgressRequest()).SerializeToString()
+
+
+def settle(call: Call, roundtrip: Callable[[], object]) -> Outcome:
+    """Request progress until the stream responds, and return all messages before that response.
+
+    A stream with an unsynced watcher does not respond. In that case, stop after two silent polls. After each poll,
+    ``roundtrip`` makes another call to confirm that the server is responsive.
+    """
+    bodies: list[bytes] = []
+    silent = 0
+    while silent < SILENT_POLLS and not call.ended:
+        call.send(PROGRESS)
+        call.unanswered += 1
+        silent += 1
+        while (body := call.next(POLL_SECONDS)) is not None:
+            if is_progress(body):
+                call.unanswered -= 1
+                return outcome_of(bodies, None)
+            bodies.append(body)
+            silent = 0
+        roundtrip()
+    return outcome_of(bodies, call.status if call.ended else None)
+
+
+def next_answer(call: Call, timeout: float, or_late: bool = True) -> bytes | None:
+    """Return the next message, skipping late responses to the progress requests of settle().
+
+    With ``or_late``, such a response is returned if nothing else arrives, because the case itself may have requested
+    it.
+    """
+    late = None
+    while (body := call.next(timeout)) is not None and call.unanswered and is_progress(body):
+        call.unanswered -= 1
+        late = body
+    return late if body is None and or_late else body
+
+
+def is_progress(body: bytes) -> bool:
+    """Return whether a message is a progress response, which has only a header and watch ID -1."""
+    answer = rpc_pb2.WatchResponse.FromString(body)
+    return answer.watch_id == -1 and not (answer.created or answer.canceled or answer.events)

@@ -1,0 +1,138 @@
+"""Query the version, IDs and counters of an endpoint before a run."""
+
+from __future__ import annotations
+
+from collections.abc import Container
+from dataclasses import dataclass
+from typing import TypeVar
+
+import grpc
+from google.protobuf.message import Message
+from pyetcd.launch.etcd_process import LOCALHOST, NAME
+from pyetcd.pb import rpc_pb2
+
+from ..case_format.number_mapping import NumberMapping
+from .client import status_of
+
+FRESH_TERM, FRESH_INDEX = 2, 4
+"""The values of raft_term and raftIndex on a new single node."""
+MISSING = (grpc.StatusCode.UNIMPLEMENTED,)
+"""The status code for a service that the server does not implement."""
+ONLY_KUBERNETES = "the server has no DeleteRange, so it is judged by what Kubernetes asks and reads (--kubernetes)"
+
+Answer = TypeVar("Answer", bound=Message)
+
+
+class CannotJudge(RuntimeError):
+    """The endpoint cannot be tested. The message is one sentence for the user, and the exit status is 2."""
+
+
+class InUse(CannotJudge):
+    """Other clients write to the endpoint. The run stops without touching their keys."""
+
+
+@dataclass
+class Probe:
+    """The version, numbers and members that an endpoint reported."""
+
+    version: str
+    numbers: NumberMapping
+    members: list[rpc_pb2.Member]
+
+
+def probe(channel: grpc.Channel) -> Probe:
+    """Query the endpoint without modifying it. Raises CannotJudge if it does not respond like an etcd member."""
+    everything = rpc_pb2.RangeRequest(key=b"\0", count_only=True)
+    try:
+        auth = ask(channel, "Auth/AuthStatus", rpc_pb2.AuthStatusRequest(), rpc_pb2.AuthStatusResponse, none_if=MISSING)
+        keys = ask(channel, "KV/Range", everything, rpc_pb2.RangeResponse)
+        members = members_of(channel)
+        status = ask(channel, "Maintenance/Status", rpc_pb2.StatusRequest(), rpc_pb2.StatusResponse)
+    except grpc.RpcError as error:
+        raise CannotJudge(cannot_answer(error)) from None
+    (member,) = members if len(members) == 1 else (rpc_pb2.Member(),)
+    numbers = NumberMapping(
+        cluster_id=status.header.cluster_id,
+        member_id=status.header.member_id,
+        revision=keys.header.revision - 1,
+        raft_term=status.raftTerm - FRESH_TERM,
+        raft_index=status.raftIndex - FRESH_INDEX,
+        names=_names(member),
+        one_of_several=len(members) > 1,
+        auth_revision=max(0, auth.authRevision - 1),
+    )
+    return Probe(status.version, numbers, members)
+
+
+def _names(member: rpc_pb2.Member) -> dict[str, str]:
+    """Map this server's name and URLs to those of the recordings. Values that already match are omitted."""
+    pairs = {member.name: NAME}
+    pairs.update(dict.fromkeys(member.clientURLs[:1], LOCALHOST.client))
+    pairs.update(dict.fromkeys(member.peerURLs[:1], LOCALHOST.peer))
+    return {actual: recorded for actual, recorded in pairs.items() if actual and actual != recorded}
+
+
+def members_of(channel: grpc.Channel) -> list[rpc_pb2.Member]:
+    """Return all members in order of ID, or an empty list if the server has no Cluster service.
+
+    Raises grpc.RpcError.
+    """
+    request = rpc_pb2.MemberListRequest()
+    return list(ask(channel, "Cluster/MemberList", request, rpc_pb2.MemberListResponse, none_if=MISSING).members)
+
+
+def ask(
+    channel: grpc.Channel,
+    path: str,
+    request: Message,
+    kind: type[Answer],
+    *,
+    token: str = "",
+    seconds: float = 10,
+    none_if: Container[grpc.StatusCode] = (),
+) -> Answer:
+    """Make a unary call. A status code in ``none_if`` yields an empty response. Raises grpc.RpcError."""
+    metadata = [("token", token)] if token else []
+    call = channel.unary_unary("/etcdserverpb." + path)
+    try:
+        return kind.FromString(call(request.SerializeToString(), metadata=metadata, timeout=seconds))
+    except grpc.RpcError as error:
+        if (grpc.StatusCode.UNIMPLEMENTED if is_missing(error) else error.code()) in none_if:
+            return kind()
+        raise
+
+
+def serves_only_kubernetes(channel: grpc.Channel) -> bool:
+    """Return whether the server deletes keys only in transactions, as kine does. The test request deletes nothing."""
+    try:
+        ask(channel, "KV/DeleteRange", rpc_pb2.DeleteRangeRequest(), rpc_pb2.DeleteRangeResponse)
+    except grpc.RpcError as error:
+        return is_missing(error)
+    return False
+
+
+def is_missing(error: grpc.RpcError) -> bool:
+    """Return whether the server does not implement the RPC. kine reports this as Unknown, with a message."""
+    in_words = error.code() is grpc.StatusCode.UNKNOWN and "is not supported" in (error.details() or "")
+    return in_words or error.code() in MISSING
+
+
+def cannot_answer(error: grpc.RpcError) -> str:
+    status = status_of(error)
+    text = error.details() or "no answer"
+    if status.code in ("Unavailable", "DeadlineExceeded"):
+        return f"the endpoint cannot be reached: {text}{_hint(text)}"
+    return f"the endpoint does not answer as an etcd member: {status.code} {text}"
+
+
+def _hint(text: str) -> str:
+    """Return a hint for fixing a TLS mismatch."""
+    if "CERTIFICATE_VERIFY_FAILED" in text:
+        return "; its certificate is not one of --cacert, or not for this host"
+    if "WRONG_VERSION_NUMBER" in text or "Handshake read failed" in text:
+        return "; it speaks no TLS: use http://"
+    if "andshake" in text or "SSL" in text:
+        return "; the TLS handshake failed: are --cacert, --cert and --key the right ones?"
+    if "ocket closed" in text:
+        return "; if it speaks TLS, use https:// and --cacert"
+    return ""
