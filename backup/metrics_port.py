@@ -8,7 +8,7 @@ from socketserver import BaseServer
 
 from prometheus_client import CollectorRegistry, start_http_server
 from pyetcd.errors import reason
-from pyetcd.local_page.address import PageError, parse
+from pyetcd.webui.address import PageError, parse
 
 from .errors import BackupError
 

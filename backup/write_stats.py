@@ -14,9 +14,9 @@ from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, Metri
 from prometheus_client.registry import Collector
 from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.pb.kv_pb2 import Event
-from pyetcd.source.client import WATCH, ClusterClient
-from pyetcd.source.errors import SourceError, SourceLost
-from pyetcd.source.troubles import described
+from pyetcd.remote_cluster.client import WATCH, ClusterClient
+from pyetcd.remote_cluster.error_tracker import described
+from pyetcd.remote_cluster.errors import SourceError, SourceLost
 
 from .prefixes import place_of
 

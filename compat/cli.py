@@ -13,7 +13,7 @@ import sys
 from collections.abc import Sequence
 from pathlib import Path
 
-from pyetcd.command_parser import CommandParser
+from pyetcd.command_line.parser import CommandParser
 from pyetcd.errors import sentence
 from pyetcd.launch.command import words_of
 from pyetcd.launch.proxies import exceptions

@@ -11,9 +11,9 @@ import sys
 from collections.abc import Callable, Sequence
 from contextlib import suppress
 
-from pyetcd.command_parser import CommandParser
+from pyetcd.command_line.parser import CommandParser
+from pyetcd.command_line.passwords import add_login_flags
 from pyetcd.errors import sentence
-from pyetcd.passwords import add_login_flags
 
 SAME, DIFFERENT, CANNOT_JUDGE = 0, 1, 2
 EXIT_STATUS = "The exit status is 0 if the server passed, 1 if it failed, and 2 if it could not be tested."

@@ -15,8 +15,8 @@ from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import Any
 
-from pyetcd.source.supervised import Supervised
-from pyetcd.source.troubles import ErrorTracker, described
+from pyetcd.remote_cluster.error_tracker import ErrorTracker, described
+from pyetcd.remote_cluster.supervised_thread import Supervised
 
 from .errors import MigrateError
 from .journal import FOLDER

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from pyetcd.source.errors import SourceError
+from pyetcd.remote_cluster.errors import SourceError
 
 MigrateError = SourceError
 """An error from a migration or from one of its clusters. Commands handle both in the same way."""

@@ -15,10 +15,10 @@ from functools import partial
 from typing import Any
 
 import grpc
-from pyetcd.source.client import PATIENCE, ClusterClient, details
-from pyetcd.source.identity import ClusterIdentity
-from pyetcd.source.supervised import Supervised, until_done
-from pyetcd.source.troubles import FORESEEN, ErrorTracker, Log
+from pyetcd.remote_cluster.client import PATIENCE, ClusterClient, details
+from pyetcd.remote_cluster.error_tracker import FORESEEN, ErrorTracker, Log
+from pyetcd.remote_cluster.identity import ClusterIdentity
+from pyetcd.remote_cluster.supervised_thread import Supervised, until_done
 
 from .compare.verify import Verification
 from .components import FENCE

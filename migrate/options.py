@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from pyetcd.source.client import Access
+from pyetcd.remote_cluster.client import Access
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

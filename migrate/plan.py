@@ -13,11 +13,11 @@ from typing import Any
 
 import grpc
 from pyetcd.pb import rpc_pb2 as rpc
-from pyetcd.source.auth import AUTH, auth_status
-from pyetcd.source.client import ALARM, LOGIN_ADVICE, ClusterClient, details, is_missing
-from pyetcd.source.errors import SourceLost
-from pyetcd.source.leases import LEASES, describe_leases
-from pyetcd.source.snapshot import SNAPSHOT
+from pyetcd.remote_cluster.auth import AUTH, auth_status
+from pyetcd.remote_cluster.client import ALARM, LOGIN_ADVICE, ClusterClient, details, is_missing
+from pyetcd.remote_cluster.errors import SourceLost
+from pyetcd.remote_cluster.leases import LEASES, describe_leases
+from pyetcd.remote_cluster.snapshot import SNAPSHOT
 
 from .errors import MigrateError
 

@@ -5,8 +5,8 @@ from __future__ import annotations
 from functools import partial
 from typing import Any
 
-from pyetcd.source.client import ClusterClient
-from pyetcd.source.supervised import until_done
+from pyetcd.remote_cluster.client import ClusterClient
+from pyetcd.remote_cluster.supervised_thread import until_done
 
 from .compare.hashes import same_history
 from .components import JOURNAL

@@ -8,7 +8,7 @@ from contextlib import suppress
 from typing import Final, NamedTuple
 
 from pyetcd.errors import WrongDowngradeVersionFormat
-from pyetcd.golang.json import go_json
+from pyetcd.go_compat.json import go_json
 
 _SEMANTIC: Final = re.compile(r"([0-9]+)\.([0-9]+)\.([0-9]+)(?:-([0-9A-Za-z.-]*))?(?:\+([0-9A-Za-z.-]*))?")
 _INT64: Final = 1 << 63

@@ -2,9 +2,9 @@
 
 There are three implementations, all on top of ``transport/net/reactor``:
 
-- ``transport/net/turns.py`` adapts any reactor, for connections.
+- ``transport/net/reactor_loop.py`` adapts any reactor, for connections.
 - ``server/server_loop.py`` belongs to one server, and its timers are cancelled when that server stops.
-- ``testing/movable_time.py`` adds a clock that a test can advance.
+- ``testing/fake_clock.py`` adds a clock that a test can advance.
 
 Tests of the core use their own loops, which they step manually.
 """

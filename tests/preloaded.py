@@ -18,7 +18,7 @@ from typing import Any
 MODULES = (
     "uvloop", "pyetcd.cli.serve", "pyetcd.operations.config.load", "pyetcd.server.process.serve",
     "pyetcd.consensus.raft.cluster_engine", "pyetcd.server.peers.peers",
-    "pyetcd.cli.migrate", "pyetcd.cli.mirror", "pyetcd.migrate.migration",
+    "pyetcd.cli.migrate.command", "pyetcd.cli.migrate.config", "pyetcd.migrate.migration",
 )  # fmt: skip
 LARGEST_REQUEST = 100_000
 """Bytes; Linux takes twice as much in one datagram."""

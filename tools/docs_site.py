@@ -14,7 +14,7 @@ from typing import Any
 from unittest.mock import patch
 
 from pyetcd.cli.command_tree import command_tree, walk_commands
-from pyetcd.cli.texts import flag_description, flag_groups, shown_default
+from pyetcd.cli.server_help import flag_description, flag_groups, shown_default
 from pyetcd.operations.config.flags import Flag
 
 ROOT = Path(__file__).resolve().parent.parent

@@ -6,12 +6,12 @@ from collections.abc import Callable, Sequence
 from typing import Any
 
 import grpc
-from pyetcd.dial.bulk_call import BulkCall
+from pyetcd.grpc_client.bulk_call import BulkCall
 from pyetcd.pb import rpc_pb2 as rpc
-from pyetcd.source.client import RANGE, WATCH, ClusterClient, details, is_compacted
-from pyetcd.source.errors import SourceError, SourceLost, WrongCluster
-from pyetcd.source.supervised import AGAIN_SECONDS, Supervised
-from pyetcd.source.troubles import ErrorTracker
+from pyetcd.remote_cluster.client import RANGE, WATCH, ClusterClient, details, is_compacted
+from pyetcd.remote_cluster.error_tracker import ErrorTracker
+from pyetcd.remote_cluster.errors import SourceError, SourceLost, WrongCluster
+from pyetcd.remote_cluster.supervised_thread import AGAIN_SECONDS, Supervised
 
 from .buffer import Draft
 

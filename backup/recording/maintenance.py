@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-from pyetcd.source.supervised import Supervised
-from pyetcd.source.troubles import ErrorTracker
+from pyetcd.remote_cluster.error_tracker import ErrorTracker
+from pyetcd.remote_cluster.supervised_thread import Supervised
 
 from ..storage.storage import Storage
 from ..times import now, steady

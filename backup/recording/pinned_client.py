@@ -6,8 +6,8 @@ from collections.abc import Callable, Iterator
 from typing import Any, TypeVar
 
 from pyetcd.pb import rpc_pb2 as rpc
-from pyetcd.source.client import TIMEOUT, ClusterClient
-from pyetcd.source.errors import WrongCluster
+from pyetcd.remote_cluster.client import TIMEOUT, ClusterClient
+from pyetcd.remote_cluster.errors import WrongCluster
 
 T = TypeVar("T")
 

@@ -7,9 +7,9 @@ from collections.abc import Callable
 import grpc
 from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.pb.backup_pb2 import SourceHash
-from pyetcd.source.auth import auth_status
-from pyetcd.source.client import WATCH, ClusterClient, details, is_compacted
-from pyetcd.source.leases import describe_leases, lease_ids
+from pyetcd.remote_cluster.auth import auth_status
+from pyetcd.remote_cluster.client import WATCH, ClusterClient, details, is_compacted
+from pyetcd.remote_cluster.leases import describe_leases, lease_ids
 
 from ..time_to_revision import RevisionTimestamp
 from .buffer import Draft

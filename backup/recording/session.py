@@ -9,11 +9,11 @@ from pathlib import Path
 from typing import Protocol
 
 import grpc
-from pyetcd.source.errors import SourceError
-from pyetcd.source.progress import Progress
-from pyetcd.source.snapshot import download
-from pyetcd.source.supervised import Supervised
-from pyetcd.source.troubles import ErrorTracker
+from pyetcd.remote_cluster.error_tracker import ErrorTracker
+from pyetcd.remote_cluster.errors import SourceError
+from pyetcd.remote_cluster.progress import Progress
+from pyetcd.remote_cluster.snapshot import download
+from pyetcd.remote_cluster.supervised_thread import Supervised
 
 from ..file_names import Base
 from ..storage.storage import Storage

@@ -7,8 +7,8 @@ from itertools import chain, islice
 
 from pyetcd.pb.backup_pb2 import ArchiveBlock
 from pyetcd.pb.kv_pb2 import Event, KeyValue
-from pyetcd.source.supervised import Supervised
-from pyetcd.source.troubles import ErrorTracker
+from pyetcd.remote_cluster.error_tracker import ErrorTracker
+from pyetcd.remote_cluster.supervised_thread import Supervised
 
 from ..archive import Archive
 from ..file_names import Base, Changes

@@ -14,9 +14,9 @@ from http import HTTPStatus
 from typing import Any, ClassVar
 from urllib.parse import parse_qsl, urlsplit
 
-from pyetcd.local_page.address import access, page_url
-from pyetcd.local_page.page import Page, read_part
-from pyetcd.local_page.server import PageHandler, PageServer
+from pyetcd.webui.address import access, page_url
+from pyetcd.webui.page import Page, read_part
+from pyetcd.webui.server import PageHandler, PageServer
 
 from ..errors import BackupError
 from .api import Answers

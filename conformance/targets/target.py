@@ -12,10 +12,10 @@ from functools import cache, partial
 from typing import Protocol
 
 import grpc
-from pyetcd.dial.endpoints import endpoints_of
+from pyetcd.command_line.passwords import UserLogin, login_of
+from pyetcd.grpc_client.endpoints import endpoints_of
 from pyetcd.launch.etcd_process import LOCALHOST
 from pyetcd.launch.program import NotReady
-from pyetcd.passwords import UserLogin, login_of
 
 from ..case_format.case import Case, Step
 from ..case_format.number_mapping import NumberMapping

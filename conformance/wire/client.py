@@ -8,9 +8,9 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 
 import grpc
-from pyetcd.dial.channel import open_channel
-from pyetcd.dial.credentials import channel_credentials
-from pyetcd.dial.endpoints import Endpoint
+from pyetcd.grpc_client.channel import open_channel
+from pyetcd.grpc_client.credentials import channel_credentials
+from pyetcd.grpc_client.endpoints import Endpoint
 
 from ..case_format.case import Answer, Outcome, Status
 from ..case_format.schema import Rpc

@@ -5,7 +5,7 @@ from __future__ import annotations
 import http.client
 from collections.abc import Mapping
 
-from pyetcd.dial.https import https_context
+from pyetcd.grpc_client.https import https_context
 
 from .client import Credentials
 

@@ -10,7 +10,7 @@ import grpc
 from pyetcd.errors import Compacted
 from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.pb.varint import without_header
-from pyetcd.source.client import RANGE, ClusterClient, is_compacted
+from pyetcd.remote_cluster.client import RANGE, ClusterClient, is_compacted
 
 from ..member import FencedMember
 

@@ -11,7 +11,7 @@ import grpc
 from pyetcd.errors import Compacted
 from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.pb.varint import without_header
-from pyetcd.source.client import RANGE, ClusterClient, details, is_compacted, is_missing
+from pyetcd.remote_cluster.client import RANGE, ClusterClient, details, is_compacted, is_missing
 
 from ..follow.compaction import follow_compaction
 from ..member import FencedMember, Replica

@@ -11,11 +11,11 @@ from functools import partial
 from typing import Any
 
 from pyetcd.durable_files import write_whole
-from pyetcd.source.auth import auth_status
-from pyetcd.source.errors import SourceLost
-from pyetcd.source.leases import lease_ids
-from pyetcd.source.supervised import AGAIN_SECONDS, Supervised, until_done
-from pyetcd.source.troubles import ErrorTracker
+from pyetcd.remote_cluster.auth import auth_status
+from pyetcd.remote_cluster.error_tracker import ErrorTracker
+from pyetcd.remote_cluster.errors import SourceLost
+from pyetcd.remote_cluster.leases import lease_ids
+from pyetcd.remote_cluster.supervised_thread import AGAIN_SECONDS, Supervised, until_done
 
 from ..errors import MigrateError
 from ..follow.leases import Leases

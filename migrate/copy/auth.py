@@ -5,9 +5,9 @@ from __future__ import annotations
 from threading import Lock
 
 from pyetcd.pb.mirror_pb2 import MirroredAuth
-from pyetcd.source.client import ClusterClient
-from pyetcd.source.progress import Progress
-from pyetcd.source.snapshot import download
+from pyetcd.remote_cluster.client import ClusterClient
+from pyetcd.remote_cluster.progress import Progress
+from pyetcd.remote_cluster.snapshot import download
 
 from ..follow.users import auth_by_api
 from ..journal import Journal

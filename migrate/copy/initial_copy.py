@@ -13,11 +13,11 @@ from collections.abc import Callable
 
 import grpc
 from pyetcd.durable_files import sync_folder
-from pyetcd.source.client import ELSEWHERE, ClusterClient, details
-from pyetcd.source.errors import SourceLost
-from pyetcd.source.leases import granted_seconds
-from pyetcd.source.progress import Progress
-from pyetcd.source.snapshot import NoSnapshot, download
+from pyetcd.remote_cluster.client import ELSEWHERE, ClusterClient, details
+from pyetcd.remote_cluster.errors import SourceLost
+from pyetcd.remote_cluster.leases import granted_seconds
+from pyetcd.remote_cluster.progress import Progress
+from pyetcd.remote_cluster.snapshot import NoSnapshot, download
 
 from ..errors import MigrateError
 from ..journal import VERIFIED, Journal

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from functools import partial
 
-from pyetcd.source.errors import UnverifiedCluster, WrongCluster
-from pyetcd.source.identity import ClusterIdentity
-from pyetcd.source.progress import Progress
-from pyetcd.source.troubles import ErrorTracker, described
+from pyetcd.remote_cluster.error_tracker import ErrorTracker, described
+from pyetcd.remote_cluster.errors import UnverifiedCluster, WrongCluster
+from pyetcd.remote_cluster.identity import ClusterIdentity
+from pyetcd.remote_cluster.progress import Progress
 
 from ..components import JOURNAL
 from ..errors import MigrateError

@@ -16,8 +16,8 @@ from typing import Any
 import grpc
 from pyetcd.pb import kv_pb2 as kv
 from pyetcd.pb import rpc_pb2 as rpc
-from pyetcd.source.client import RANGE, ClusterClient, is_compacted
-from pyetcd.source.progress import Progress
+from pyetcd.remote_cluster.client import RANGE, ClusterClient, is_compacted
+from pyetcd.remote_cluster.progress import Progress
 
 from ..compare.diff import PAGE, next_size
 

@@ -8,9 +8,9 @@ from dataclasses import asdict
 from threading import Event
 from typing import Any
 
-from pyetcd.secret_words import shown_command
-from pyetcd.source.client import ClusterClient
-from pyetcd.source.troubles import ErrorTracker
+from pyetcd.command_line.redact_args import shown_command
+from pyetcd.remote_cluster.client import ClusterClient
+from pyetcd.remote_cluster.error_tracker import ErrorTracker
 
 from ..components import FENCE
 from ..journal import Journal

@@ -7,8 +7,8 @@ from collections.abc import Callable
 from functools import partial
 from typing import Any
 
-from pyetcd.source.supervised import until_done
-from pyetcd.source.troubles import ErrorTracker
+from pyetcd.remote_cluster.error_tracker import ErrorTracker
+from pyetcd.remote_cluster.supervised_thread import until_done
 
 from ..compare.verify import Verification
 from ..components import JOURNAL

@@ -12,8 +12,8 @@ from typing import Any
 
 import grpc
 from pyetcd.errors import EtcdError
-from pyetcd.source.client import PATIENCE, details
-from pyetcd.source.troubles import described
+from pyetcd.remote_cluster.client import PATIENCE, details
+from pyetcd.remote_cluster.error_tracker import described
 
 from ..compare.hashes import compare_hashes
 from ..components import FENCE

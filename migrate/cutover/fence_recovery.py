@@ -8,8 +8,8 @@ from __future__ import annotations
 
 import time
 
-from pyetcd.source.client import Access, ClusterClient
-from pyetcd.source.troubles import ErrorTracker, Log, described
+from pyetcd.remote_cluster.client import Access, ClusterClient
+from pyetcd.remote_cluster.error_tracker import ErrorTracker, Log, described
 
 from ..journal import Journal
 from ..options import Options
@@ -48,7 +48,7 @@ def open_again(journal: Journal, log: Log) -> str:
 
 
 def _open(journal: Journal, source: ClusterClient, log: Log) -> None:
-    from pyetcd.source.identity import ClusterIdentity  # imported lazily, because most commands find no fence
+    from pyetcd.remote_cluster.identity import ClusterIdentity  # imported lazily, because most commands find no fence
 
     from .active_fence import StandingFence
 

@@ -16,9 +16,9 @@ from typing import Any, Protocol
 from pyetcd.durable_files import write_whole
 from pyetcd.pb import auth_pb2 as authpb
 from pyetcd.pb import rpc_pb2 as rpc
-from pyetcd.source.auth import AUTH, auth_status
-from pyetcd.source.client import ALARM, ClusterClient
-from pyetcd.source.errors import SourceLost
+from pyetcd.remote_cluster.auth import AUTH, auth_status
+from pyetcd.remote_cluster.client import ALARM, ClusterClient
+from pyetcd.remote_cluster.errors import SourceLost
 
 from ..errors import MigrateError
 from ..journal import Journal

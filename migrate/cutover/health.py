@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import grpc
 from pyetcd.pb import rpc_pb2 as rpc
-from pyetcd.source.client import ClusterClient, is_missing
-from pyetcd.source.troubles import described
+from pyetcd.remote_cluster.client import ClusterClient, is_missing
+from pyetcd.remote_cluster.error_tracker import described
 
 from ..errors import MigrateError
 from ..member import FencedMember

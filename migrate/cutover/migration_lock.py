@@ -17,8 +17,8 @@ from typing import Any
 import grpc
 from pyetcd.pb import kv_pb2 as kvpb
 from pyetcd.pb import rpc_pb2 as rpc
-from pyetcd.source.client import ELSEWHERE, TXN, ClusterClient, details
-from pyetcd.source.errors import SourceLost, Unanswered
+from pyetcd.remote_cluster.client import ELSEWHERE, TXN, ClusterClient, details
+from pyetcd.remote_cluster.errors import SourceLost, Unanswered
 
 from ..errors import MigrateError
 from ..journal import Journal

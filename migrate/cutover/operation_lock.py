@@ -6,9 +6,9 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from threading import Event, Lock, RLock
 
-from pyetcd.source.client import ClusterClient
-from pyetcd.source.supervised import until_done
-from pyetcd.source.troubles import ErrorTracker
+from pyetcd.remote_cluster.client import ClusterClient
+from pyetcd.remote_cluster.error_tracker import ErrorTracker
+from pyetcd.remote_cluster.supervised_thread import until_done
 
 from ..components import SWITCH
 from ..errors import MigrateError

@@ -10,7 +10,7 @@ from collections.abc import Mapping
 from contextlib import suppress
 from threading import Event
 
-from pyetcd.secret_words import shown_command
+from pyetcd.command_line.redact_args import shown_command
 
 from ..errors import MigrateError
 

@@ -15,8 +15,8 @@ from pathlib import Path
 
 import grpc
 from pyetcd.pb import rpc_pb2 as rpc
-from pyetcd.source.client import ClusterClient
-from pyetcd.source.leases import GRANT, REVOKE, TIME_TO_LIVE
+from pyetcd.remote_cluster.client import ClusterClient
+from pyetcd.remote_cluster.leases import GRANT, REVOKE, TIME_TO_LIVE
 
 from ..errors import MigrateError
 from ..journal import Journal

@@ -5,7 +5,7 @@ from __future__ import annotations
 import time
 from typing import Any
 
-from pyetcd.source.troubles import described
+from pyetcd.remote_cluster.error_tracker import described
 
 from ..compare.hashes import compare_hashes
 from ..errors import MigrateError

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from pyetcd.source.client import ClusterClient
-from pyetcd.source.compaction import is_gone
+from pyetcd.remote_cluster.client import ClusterClient
+from pyetcd.remote_cluster.compaction import is_gone
 
 from ..member import Replica
 

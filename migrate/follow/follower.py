@@ -5,9 +5,9 @@ from __future__ import annotations
 import shutil
 
 from pyetcd.errors import DamagedState, DiskFailure
-from pyetcd.source.errors import Diverged, SourceCompacted
-from pyetcd.source.supervised import AGAIN_SECONDS, Supervised
-from pyetcd.source.troubles import ErrorTracker
+from pyetcd.remote_cluster.error_tracker import ErrorTracker
+from pyetcd.remote_cluster.errors import Diverged, SourceCompacted
+from pyetcd.remote_cluster.supervised_thread import AGAIN_SECONDS, Supervised
 
 from ..copy.recopy import Renewal
 from ..errors import MigrateError

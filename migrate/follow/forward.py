@@ -7,9 +7,9 @@ from collections.abc import Callable
 from typing import Any
 
 import grpc
-from pyetcd.source.client import ELSEWHERE, ClusterClient, details
-from pyetcd.source.leases import KEEP_ALIVE
-from pyetcd.source.troubles import described
+from pyetcd.remote_cluster.client import ELSEWHERE, ClusterClient, details
+from pyetcd.remote_cluster.error_tracker import described
+from pyetcd.remote_cluster.leases import KEEP_ALIVE
 
 UNAVAILABLE = 14
 OnAnswer = Callable[[bytes, int, str], object]

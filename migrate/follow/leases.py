@@ -6,8 +6,8 @@ from collections.abc import Iterable
 from threading import Lock
 
 from pyetcd.pb import mirror_pb2 as mirror
-from pyetcd.source.client import ClusterClient
-from pyetcd.source.leases import describe_leases, lease_ids
+from pyetcd.remote_cluster.client import ClusterClient
+from pyetcd.remote_cluster.leases import describe_leases, lease_ids
 
 from ..member import FencedMember
 

@@ -16,9 +16,9 @@ from typing import Any
 import grpc
 from pyetcd.pb import mirror_pb2 as mirror
 from pyetcd.pb import rpc_pb2 as rpc
-from pyetcd.source.client import WATCH, ClusterClient, details
-from pyetcd.source.errors import Diverged, SourceCompacted, SourceLost
-from pyetcd.source.transactions import Transaction, Transactions
+from pyetcd.remote_cluster.client import WATCH, ClusterClient, details
+from pyetcd.remote_cluster.errors import Diverged, SourceCompacted, SourceLost
+from pyetcd.remote_cluster.transactions import Transaction, Transactions
 
 from ..member import Replica
 from .lag import Lag

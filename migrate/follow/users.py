@@ -8,8 +8,8 @@ from typing import Any
 from pyetcd.pb import auth_pb2 as authpb
 from pyetcd.pb import mirror_pb2 as mirror
 from pyetcd.pb import rpc_pb2 as rpc
-from pyetcd.source.auth import AUTH, auth_status
-from pyetcd.source.client import ClusterClient
+from pyetcd.remote_cluster.auth import AUTH, auth_status
+from pyetcd.remote_cluster.client import ClusterClient
 
 from ..member import FencedMember
 

@@ -9,7 +9,7 @@ from http.client import HTTPConnection, HTTPException, HTTPSConnection
 from typing import Any
 from urllib.parse import urlsplit
 
-from pyetcd.source.client import Access
+from pyetcd.remote_cluster.client import Access
 
 SECONDS = 2.0
 

@@ -9,8 +9,8 @@ from typing import TypeVar
 
 import grpc
 from pyetcd.pb import rpc_pb2 as rpc
-from pyetcd.source.client import LOGIN_ADVICE, Access, ClusterClient, details, plain
-from pyetcd.source.errors import Diverged, SourceLost, WrongCluster
+from pyetcd.remote_cluster.client import LOGIN_ADVICE, Access, ClusterClient, details, plain
+from pyetcd.remote_cluster.errors import Diverged, SourceLost, WrongCluster
 
 from ..compare.hashes import HASH_KV
 from ..errors import MigrateError

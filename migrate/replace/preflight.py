@@ -8,8 +8,8 @@ from pathlib import Path
 from urllib.parse import urlsplit
 
 import grpc
-from pyetcd.source.auth import auth_status
-from pyetcd.source.client import LOGIN_ADVICE, details
+from pyetcd.remote_cluster.auth import auth_status
+from pyetcd.remote_cluster.client import LOGIN_ADVICE, details
 
 from ..errors import MigrateError
 from ..plan import BLOCKER, DEFAULT_QUOTA, OK, WARNING, Finding, free_space, is_root, parse_version, raised_alarms

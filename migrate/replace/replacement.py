@@ -9,7 +9,7 @@ from collections.abc import Callable
 from dataclasses import replace
 from typing import Any
 
-from pyetcd.source.troubles import FORESEEN, ErrorTracker, described
+from pyetcd.remote_cluster.error_tracker import FORESEEN, ErrorTracker, described
 
 from ..errors import MigrateError
 from .cluster_view import ClusterView, Exchange

@@ -17,7 +17,7 @@ from pathlib import Path
 from typing import Any
 
 from pyetcd.durable_files import write_whole
-from pyetcd.source.client import plain
+from pyetcd.remote_cluster.client import plain
 
 from ..errors import MigrateError
 from .cluster_view import ClusterView, Exchange, MemberAddress, MemberView

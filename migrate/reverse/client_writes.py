@@ -7,8 +7,8 @@ from collections.abc import Iterator, Sequence
 import grpc
 from pyetcd.pb import kv_pb2 as kvpb
 from pyetcd.pb import rpc_pb2 as rpc
-from pyetcd.source.client import ELSEWHERE, TXN, ClusterClient, details
-from pyetcd.source.errors import Unanswered, UnexpectedWrite
+from pyetcd.remote_cluster.client import ELSEWHERE, TXN, ClusterClient, details
+from pyetcd.remote_cluster.errors import Unanswered, UnexpectedWrite
 
 from .leases import ReverseLeases
 

@@ -15,14 +15,14 @@ import grpc
 from pyetcd.pb import mirror_pb2 as mirror
 from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.pb.varint import without_header
-from pyetcd.source.check import AnyCluster
-from pyetcd.source.client import RANGE, ClusterClient, details
-from pyetcd.source.compaction import compact
-from pyetcd.source.errors import Diverged, SourceCompacted, Unanswered, WrongCluster
-from pyetcd.source.identity import ClusterIdentity
-from pyetcd.source.leases import granted_seconds
-from pyetcd.source.supervised import AGAIN_SECONDS, Supervised
-from pyetcd.source.troubles import FORESEEN, ErrorTracker, Log
+from pyetcd.remote_cluster.client import RANGE, ClusterClient, details
+from pyetcd.remote_cluster.compaction import compact
+from pyetcd.remote_cluster.endpoint_check import AnyCluster
+from pyetcd.remote_cluster.error_tracker import FORESEEN, ErrorTracker, Log
+from pyetcd.remote_cluster.errors import Diverged, SourceCompacted, Unanswered, WrongCluster
+from pyetcd.remote_cluster.identity import ClusterIdentity
+from pyetcd.remote_cluster.leases import granted_seconds
+from pyetcd.remote_cluster.supervised_thread import AGAIN_SECONDS, Supervised
 
 from ..compare.hashes import HASH_KV, compare_hashes, equal_hashes
 from ..components import JOURNAL

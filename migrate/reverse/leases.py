@@ -10,10 +10,10 @@ from typing import Any
 
 import grpc
 from pyetcd.pb import rpc_pb2 as rpc
-from pyetcd.source.client import ClusterClient, details
-from pyetcd.source.leases import GRANT, KEEP_ALIVE, REVOKE, describe_leases, lease_ids
-from pyetcd.source.supervised import AGAIN_SECONDS, Supervised
-from pyetcd.source.troubles import ErrorTracker
+from pyetcd.remote_cluster.client import ClusterClient, details
+from pyetcd.remote_cluster.error_tracker import ErrorTracker
+from pyetcd.remote_cluster.leases import GRANT, KEEP_ALIVE, REVOKE, describe_leases, lease_ids
+from pyetcd.remote_cluster.supervised_thread import AGAIN_SECONDS, Supervised
 
 from ..member import ReplicationSource
 

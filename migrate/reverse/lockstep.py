@@ -18,8 +18,8 @@ from typing import NamedTuple
 
 import grpc
 from pyetcd.pb import rpc_pb2 as rpc
-from pyetcd.source.client import ELSEWHERE, TXN, ClusterClient, details
-from pyetcd.source.errors import Unanswered
+from pyetcd.remote_cluster.client import ELSEWHERE, TXN, ClusterClient, details
+from pyetcd.remote_cluster.errors import Unanswered
 
 from .client_writes import ANSWER_SECONDS, MAX_BYTES, MAX_OPS, Changes, as_left, as_operations, write
 from .leases import ReverseLeases

@@ -16,11 +16,11 @@ from typing import Any
 
 from pyetcd.durable_files import append_line
 from pyetcd.errors import Compacted
-from pyetcd.source.client import ClusterClient
-from pyetcd.source.compaction import compact
-from pyetcd.source.errors import Unanswered
-from pyetcd.source.supervised import AGAIN_SECONDS, Supervised
-from pyetcd.source.troubles import FORESEEN, ErrorTracker
+from pyetcd.remote_cluster.client import ClusterClient
+from pyetcd.remote_cluster.compaction import compact
+from pyetcd.remote_cluster.error_tracker import FORESEEN, ErrorTracker
+from pyetcd.remote_cluster.errors import Unanswered
+from pyetcd.remote_cluster.supervised_thread import AGAIN_SECONDS, Supervised
 
 from ..compare.hashes import compare_hashes, same_history
 from ..components import JOURNAL

@@ -6,7 +6,7 @@ from collections.abc import Callable
 from typing import Any
 
 from pyetcd.pb import rpc_pb2 as rpc
-from pyetcd.source.client import ClusterClient
+from pyetcd.remote_cluster.client import ClusterClient
 
 from ..compare.diff import PAGE
 from ..member import ReplicationSource

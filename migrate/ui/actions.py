@@ -11,7 +11,7 @@ import time
 from collections.abc import Callable, Mapping
 from typing import Any, NamedTuple
 
-from pyetcd.source.troubles import described
+from pyetcd.remote_cluster.error_tracker import described
 
 from ..errors import MigrateError
 

@@ -8,8 +8,8 @@ from collections import deque
 from collections.abc import Callable
 from typing import Any
 
-from pyetcd.source.supervised import Supervised
-from pyetcd.source.troubles import ErrorTracker, described
+from pyetcd.remote_cluster.error_tracker import ErrorTracker, described
+from pyetcd.remote_cluster.supervised_thread import Supervised
 
 SECONDS = 0.5  # interval between updates
 STOP_SECONDS = 2.0  # how long ``stop`` waits for an update in progress

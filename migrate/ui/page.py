@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from functools import partial
 
-from pyetcd.local_page.page import Page, read_part
+from pyetcd.webui.page import Page, read_part
 
 TITLE = "pyetcd migrate"
 KEY_PLACE = "what is in migrate/ui-key of the data directory"

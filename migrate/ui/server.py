@@ -20,11 +20,11 @@ from http import HTTPStatus
 from pathlib import Path
 from typing import Any, ClassVar
 
-from pyetcd.local_page.address import PageError, access, page_url
-from pyetcd.local_page.page import Page
-from pyetcd.local_page.server import JSON, PageHandler, PageServer
-from pyetcd.source.supervised import Supervised
-from pyetcd.source.troubles import ErrorTracker
+from pyetcd.remote_cluster.error_tracker import ErrorTracker
+from pyetcd.remote_cluster.supervised_thread import Supervised
+from pyetcd.webui.address import PageError, access, page_url
+from pyetcd.webui.page import Page
+from pyetcd.webui.server import JSON, PageHandler, PageServer
 
 from ..errors import MigrateError
 from .access_token import lasting_key

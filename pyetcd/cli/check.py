@@ -7,7 +7,7 @@ import sys
 import time
 from collections.abc import Sequence
 
-from pyetcd.command_parser import CommandParser
+from pyetcd.command_line.parser import CommandParser
 from pyetcd.errors import sentence
 from pyetcd.server.datadir.check.directory import CannotCheck, check_directory
 from pyetcd.server.datadir.check.report import Part, Report

@@ -9,9 +9,9 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator
 from importlib import import_module
 
-from pyetcd.cli.sub_commands import SUB_COMMANDS, SUMMARIES
-from pyetcd.cli.texts import DESCRIPTION, EXAMPLES
-from pyetcd.command_parser import CommandParser
+from pyetcd.cli.command_table import SUB_COMMANDS, SUMMARIES
+from pyetcd.cli.server_help import DESCRIPTION, EXAMPLES
+from pyetcd.command_line.parser import CommandParser
 
 
 def command_tree(names: Iterable[str] = SUB_COMMANDS) -> CommandParser:

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
+from pyetcd.cli.command_table import SUB_COMMANDS
 from pyetcd.cli.command_tree import command_tree, walk_commands
-from pyetcd.cli.sub_commands import SUB_COMMANDS
-from pyetcd.cli.texts import flag_groups
-from pyetcd.command_parser import CommandParser
+from pyetcd.cli.server_help import flag_groups
+from pyetcd.command_line.parser import CommandParser
 
 SHELLS = ("bash", "zsh", "fish")
 FILE_FLAG_SUFFIXES = ("-file", "-cert", "-key", "-cacert")

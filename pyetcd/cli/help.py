@@ -5,11 +5,11 @@ from __future__ import annotations
 import sys
 from collections.abc import Sequence
 
+from pyetcd.cli.command_table import SUB_COMMANDS
 from pyetcd.cli.command_tree import command_tree
-from pyetcd.cli.last_line import of_word
-from pyetcd.cli.sub_commands import SUB_COMMANDS
-from pyetcd.cli.texts import USAGE, help_text, overview_text
-from pyetcd.command_parser import CommandParser
+from pyetcd.cli.server_help import USAGE, help_text, overview_text
+from pyetcd.cli.startup_error import of_word
+from pyetcd.command_line.parser import CommandParser
 
 
 def main(arguments: Sequence[str]) -> int:

@@ -11,8 +11,8 @@ import sys
 from collections.abc import Callable, Sequence
 from importlib import import_module
 
-from pyetcd.cli.own_words import own_words
-from pyetcd.cli.sub_commands import SUB_COMMANDS
+from pyetcd.cli.argv_secrets import own_words
+from pyetcd.cli.command_table import SUB_COMMANDS
 
 FAILED = 1
 INTERRUPTED, BROKEN_PIPE = 130, 141  # The statuses that a shell reports after SIGINT and SIGPIPE.

@@ -7,11 +7,11 @@ import os
 import sys
 from collections.abc import Sequence
 
-from pyetcd.cli.last_line import end_as, end_with, end_with_failure, is_mistyped_command, of_usage, of_word
-from pyetcd.cli.texts import USAGE, help_text, overview_text, version_text
+from pyetcd.cli.server_help import USAGE, help_text, overview_text, version_text
+from pyetcd.cli.startup_error import end_as, end_with, end_with_failure, is_mistyped_command, of_usage, of_word
+from pyetcd.emulated_versions import RELEASES
 from pyetcd.operations.config.command_line import HelpWanted, UsageError, parse_command_line
 from pyetcd.operations.config.settings import FatalExit, Settings
-from pyetcd.release import RELEASES
 
 
 def run_server(program: str, arguments: Sequence[str]) -> int:

@@ -10,10 +10,10 @@ import json
 import sys
 from collections.abc import Callable, Sequence
 
-from pyetcd.command_parser import CommandParser
+from pyetcd.command_line.parser import CommandParser
 from pyetcd.errors import ConfigError, DiskFailure, sentence
-from pyetcd.golang.flag_values import ValueSyntax, parse_bool, parse_uint
-from pyetcd.golang.sizes import human_bytes
+from pyetcd.go_compat.flag_values import ValueSyntax, parse_bool, parse_uint
+from pyetcd.go_compat.sizes import human_bytes
 from pyetcd.operations.config.initial_cluster import initial_cluster_of
 from pyetcd.operations.config.urls import parse_url, parse_urls
 from pyetcd.server.datadir.restore import Restore, RestoreError, restore

@@ -8,8 +8,8 @@ import time
 from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
-from pyetcd.cli.migrate_flags import access_flags, access_of, endpoints_in
-from pyetcd.command_parser import CommandParser
+from pyetcd.cli.migrate.flags import access_flags, access_of, endpoints_in
+from pyetcd.command_line.parser import CommandParser
 
 if TYPE_CHECKING:
     from pyetcd.backup.write_stats import Churn, ChurnCounter
@@ -26,8 +26,8 @@ def main(arguments: Sequence[str]) -> int:
     from pyetcd.backup.errors import BackupError
     from pyetcd.backup.metrics_port import metrics_at
     from pyetcd.backup.write_stats import ChurnCounter, ChurnMetrics
-    from pyetcd.source.client import ClusterClient
-    from pyetcd.source.errors import SourceError
+    from pyetcd.remote_cluster.client import ClusterClient
+    from pyetcd.remote_cluster.errors import SourceError
 
     try:
         with metrics_at(given.metrics) as metrics:
@@ -95,7 +95,7 @@ def build_parser() -> CommandParser:
 def table(seconds: float, counts: dict[str, Churn], lines: int) -> str:
     """Format the counts of an interval of ``seconds`` as a table of the ``lines`` most active prefixes."""
     from pyetcd.backup.write_stats import total
-    from pyetcd.golang.sizes import human_bytes
+    from pyetcd.go_compat.sizes import human_bytes
 
     def row(name: str, churn: Churn) -> str:
         written = f"{human_bytes(round(churn.bytes / seconds))}/s"

@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from pyetcd.cli.commit import find_commit
-from pyetcd.command_parser import CommandParser
+from pyetcd.command_line.parser import CommandParser
+from pyetcd.emulated_versions import RELEASES
 from pyetcd.operations.config.flags import FLAGS
-from pyetcd.release import RELEASES
 from pyetcd.version import PYETCD_VERSION, go_arch, go_os, runtime
 
 

@@ -12,9 +12,9 @@ from typing import Any, NamedTuple, Protocol
 import grpc
 
 from pyetcd.client.core.failures import ClientClosed
-from pyetcd.dial.channel import KEEPALIVE, open_channel
-from pyetcd.dial.credentials import channel_credentials
-from pyetcd.dial.endpoints import endpoints_of
+from pyetcd.grpc_client.channel import KEEPALIVE, open_channel
+from pyetcd.grpc_client.credentials import channel_credentials
+from pyetcd.grpc_client.endpoints import endpoints_of
 
 from .core.transport import DEADLINE_EXCEEDED, CallFailed, NotSent, Target
 

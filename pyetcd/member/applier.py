@@ -15,7 +15,7 @@ from typing import Any, Final, Protocol
 from pyetcd.consensus.raft.conf_change import decode_conf_change
 from pyetcd.consensus.raft.records import Entry, EntryType
 from pyetcd.errors import DiskFailure, EtcdError, NoSpace
-from pyetcd.line_log import LineLog
+from pyetcd.log_interface import LineLog
 from pyetcd.member.consensus import Consensus
 from pyetcd.member.header import ResponseHeaders
 from pyetcd.member.membership_log import log_applied, log_requested

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from pyetcd.consensus.raft.engine import Engine, Role
-from pyetcd.line_log import LineLog
+from pyetcd.log_interface import LineLog
 
 
 class ElectionLog:

@@ -23,7 +23,7 @@ from typing import Any, Final, Protocol
 
 from pyetcd.errors import ApplyWaitTimeout, EtcdError, NotPrimaryLessor, Timeout
 from pyetcd.event_loop import WaitingCall
-from pyetcd.line_log import LineLog
+from pyetcd.log_interface import LineLog
 from pyetcd.member.consensus import Consensus
 from pyetcd.member.election_log import ElectionLog
 from pyetcd.member.lease_revoker import LeaseRevoker

@@ -20,9 +20,8 @@ from pyetcd.consensus.raft.ready import Ready
 from pyetcd.errors import DiskFailure, EtcdError, NotPrimaryLessor, RequestTooLarge, Stopped
 from pyetcd.event_loop import WaitingCall, for_call
 from pyetcd.member.applier import Applier
-from pyetcd.member.commit_news import CommitBroadcaster
+from pyetcd.member.commit_broadcast import CommitBroadcaster
 from pyetcd.member.consensus import Consensus, Successor
-from pyetcd.member.lateness import Lateness
 from pyetcd.member.leadership import Leadership
 from pyetcd.member.loop import Loop
 from pyetcd.member.parts import Events, Limits, State, Wal
@@ -31,7 +30,8 @@ from pyetcd.member.pending import Pending
 from pyetcd.member.phase import Availability, Event
 from pyetcd.member.proposal import Done, LeaderProposal, Proposal
 from pyetcd.member.reads import Reads
-from pyetcd.member.refused import Refused
+from pyetcd.member.rejection_counters import Refused
+from pyetcd.member.timeout_errors import Lateness
 from pyetcd.member.timings import RequestTimings
 from pyetcd.pb import raft_pb2
 from pyetcd.state.apply import payload

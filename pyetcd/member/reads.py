@@ -12,8 +12,8 @@ from typing import Final
 from pyetcd.consensus.raft.ready import ReadState
 from pyetcd.errors import EtcdError, LeaderChanged, NoLeader, Timeout
 from pyetcd.event_loop import WaitingCall
-from pyetcd.golang.flag_values import format_duration
-from pyetcd.line_log import NO_LOG, LineLog
+from pyetcd.go_compat.flag_values import format_duration
+from pyetcd.log_interface import NO_LOG, LineLog
 from pyetcd.member.consensus import Consensus
 from pyetcd.member.loop import Loop
 

@@ -8,7 +8,7 @@ from typing import NamedTuple
 
 from pyetcd.api.rpc.authorization import Guard
 from pyetcd.errors import EtcdError
-from pyetcd.golang.sizes import human_bytes
+from pyetcd.go_compat.sizes import human_bytes
 from pyetcd.member.compaction_timings import CompactionTimings
 from pyetcd.member.compactor import Compactor
 from pyetcd.member.member import Member

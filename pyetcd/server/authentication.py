@@ -6,7 +6,7 @@ import os
 import time
 from collections.abc import Callable
 
-from pyetcd.golang.flag_values import ValueSyntax, duration_nanoseconds
+from pyetcd.go_compat.flag_values import ValueSyntax, duration_nanoseconds
 from pyetcd.state.auth.jwt_keys import BadTokenOptions, signer
 from pyetcd.state.auth.jwt_tokens import SignedTokens
 from pyetcd.state.auth.store import AuthStore

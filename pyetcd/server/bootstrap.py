@@ -34,8 +34,8 @@ from pyetcd.state.mvcc.index import Index
 from pyetcd.state.mvcc.record import lease_of
 from pyetcd.state.mvcc.store import Store
 from pyetcd.storage.directory import DataDirectory, DirectoryInUse
+from pyetcd.storage.directory_handle import readable
 from pyetcd.storage.file_ops import Files
-from pyetcd.storage.held import readable
 from pyetcd.storage.recovery import recover
 from pyetcd.storage.rocks import RocksBackend
 from pyetcd.storage.segment_writer import WalLocked, check_unlocked
@@ -85,8 +85,8 @@ def open_member(config: Config, log: Logger, loop: ServerLoop) -> LoadedState:
 def _open_directory(config: Config, log: Logger) -> DataDirectory:
     if examine(config.data_dir, config.wal_dir).is_plain:
         return DataDirectory(config.data_dir, config.wal_dir)
-    from pyetcd.server.datadir.import_official import open_directory  # a lazy import saves 4 ms of CPU and 0.4 MB
-    from pyetcd.server.datadir.official import InUse, Unusable
+    from pyetcd.server.datadir.etcd_directory import InUse, Unusable
+    from pyetcd.server.datadir.import_etcd import open_directory  # a lazy import saves 4 ms of CPU and 0.4 MB
     from pyetcd.storage.bbolt.reader import BrokenFile
 
     try:

@@ -13,7 +13,7 @@ class Layer(IntEnum):
     """
 
     LEARNER = auto()  # a learner rejects nearly all requests (server.py)
-    FAULTS = auto()  # a test injects a fault into the request (testing/faults/call_gate.py)
+    FAULTS = auto()  # a test injects a fault into the request (testing/faults/interceptor.py)
     MIRROR = auto()  # another cluster may be the primary (mirror/member.py)
     TOKENS = auto()  # the token may be known only to another member (server.py)
     OBSERVERS = auto()  # the request is timed, logged and traced from this point (services.py)

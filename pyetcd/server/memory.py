@@ -10,7 +10,7 @@ from pyetcd.consensus.raft.records import ConfState
 from pyetcd.histogram import Histogram
 from pyetcd.state.mvcc.backend import Bucket
 from pyetcd.state.mvcc.memory import MemoryBackend
-from pyetcd.storage.page_account import COUNTED, PageAccount, share
+from pyetcd.storage.bbolt_size import COUNTED, PageAccount, share
 from pyetcd.storage.worker import Done, Job
 
 Rows = list[tuple[bytes, bytes]]

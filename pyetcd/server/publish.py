@@ -9,7 +9,7 @@ from collections.abc import Callable
 
 from pyetcd.api.rpc.errors import status
 from pyetcd.errors import DiskFailure, EtcdError, NoLeader, Stopped
-from pyetcd.golang.flag_values import format_duration
+from pyetcd.go_compat.flag_values import format_duration
 from pyetcd.member.member import Member
 from pyetcd.member.proposal import Result
 from pyetcd.member.version_monitor import VersionMonitor

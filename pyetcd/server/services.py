@@ -17,9 +17,9 @@ from pyetcd.api.rpc.concurrency.lock import LockService
 from pyetcd.api.rpc.downgrade import DowngradeService
 from pyetcd.api.rpc.health import HealthService
 from pyetcd.api.rpc.kv import KVService
-from pyetcd.api.rpc.leadership import LeadershipService
 from pyetcd.api.rpc.lease import LeaseService
 from pyetcd.api.rpc.maintenance import MaintenanceService
+from pyetcd.api.rpc.move_leader import LeadershipService
 from pyetcd.api.rpc.password_worker import PasswordWorker
 from pyetcd.api.rpc.router import ServiceRouter
 from pyetcd.api.rpc.watch import WatchService
@@ -29,7 +29,7 @@ from pyetcd.operations.config.config import Config
 from pyetcd.operations.config.initial_cluster import added_member
 from pyetcd.operations.debug import header_log
 from pyetcd.operations.logs.logger import Logger
-from pyetcd.operations.observe.observers import RequestObservers, times_every_call
+from pyetcd.operations.request_telemetry.observers import RequestObservers, times_every_call
 from pyetcd.server.interceptors import Layer
 from pyetcd.server.server_loop import ServerLoop
 from pyetcd.server.storage_usage import StorageUsage

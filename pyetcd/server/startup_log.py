@@ -6,12 +6,12 @@ import os
 from collections.abc import Iterable
 from typing import Any
 
-from pyetcd.golang.flag_values import format_duration
-from pyetcd.golang.sizes import human_bytes
+from pyetcd.command_line.redact_args import shown_value
+from pyetcd.go_compat.flag_values import format_duration
+from pyetcd.go_compat.sizes import human_bytes
 from pyetcd.operations.config.config import DEFAULT_QUOTA, Config
 from pyetcd.operations.config.feature_gates import format_gates
 from pyetcd.operations.logs.logger import Seconds
-from pyetcd.secret_words import shown_value
 from pyetcd.server.storage_usage import StorageUsage
 from pyetcd.state.mvcc.compaction import Compaction
 from pyetcd.version import build, go_arch, go_os, runtime

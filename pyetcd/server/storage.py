@@ -16,8 +16,8 @@ from pyetcd.server.server_loop import ServerLoop
 from pyetcd.state.mvcc.backend import Backend
 from pyetcd.storage.checkpoint import ENTRIES, Checkpointer
 from pyetcd.storage.directory import DataDirectory
+from pyetcd.storage.directory_handle import readable
 from pyetcd.storage.file_ops import Files
-from pyetcd.storage.held import readable
 from pyetcd.storage.rocks import RocksBackend
 from pyetcd.storage.wal import SLOW_SYNC_SECONDS, WriteAheadLog
 from pyetcd.storage.wal_reader import WalContents

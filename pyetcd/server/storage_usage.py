@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator
 
-from pyetcd.golang.sizes import human_bytes
+from pyetcd.go_compat.sizes import human_bytes
 from pyetcd.operations.logs.logger import Logger
 from pyetcd.server.storage import StateBackend
 from pyetcd.storage.worker import Worker

@@ -15,9 +15,9 @@ import shutil
 from errno import ESTALE
 from typing import Final
 
+from pyetcd.storage.directory_handle import HeldDirectory, leads_to, readable
 from pyetcd.storage.file_ops import Files
-from pyetcd.storage.held import HeldDirectory, leads_to, readable
-from pyetcd.storage.state_folder import PARTIAL, STATE, settle
+from pyetcd.storage.state_directory import PARTIAL, STATE, settle
 from pyetcd.storage.wal_reader import list_segments
 
 HANDED_ON: Final = "PYETCD_HELD_DIRECTORY"
@@ -38,7 +38,7 @@ class DataDirectory:
     """
 
     def __init__(self, path: str, wal_dir: str = "", member: str = "") -> None:
-        """If ``member`` is set, use that directory instead of member/ (server/datadir/import_official.py)."""
+        """If ``member`` is set, use that directory instead of member/ (server/datadir/import_etcd.py)."""
         self.path = path
         self._name = member or os.path.join(path, "member")
         _make(path)

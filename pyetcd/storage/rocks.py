@@ -27,12 +27,12 @@ from rocksdict import AccessType, CompactOptions, Rdict, WriteBatch, WriteOption
 from pyetcd.errors import DamagedState, DiskFailure
 from pyetcd.histogram import Histogram
 from pyetcd.state.mvcc.backend import Bucket, Rows, scan_columns
-from pyetcd.storage.early_batch import RocksEarlyBatch
-from pyetcd.storage.held import readable
+from pyetcd.storage.bbolt_size import COUNTED, SHARES, SMALL, PageAccount, share, shares
+from pyetcd.storage.directory_handle import readable
 from pyetcd.storage.links import LinkedFolder, link_tables
-from pyetcd.storage.page_account import COUNTED, SHARES, SMALL, PageAccount, share, shares
 from pyetcd.storage.rocks_options import options
 from pyetcd.storage.rocks_reader import RocksReader, Row
+from pyetcd.storage.staged_batch import RocksEarlyBatch
 
 _PREFIX: Final = {bucket: bytes((n,)) for n, bucket in enumerate(Bucket, start=1)}
 _AFTER: Final = {bucket: bytes((n + 1,)) for n, bucket in enumerate(Bucket, start=1)}

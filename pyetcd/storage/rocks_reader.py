@@ -17,7 +17,7 @@ from rocksdict import Rdict, ReadOptions
 
 from pyetcd.errors import DamagedState
 from pyetcd.state.mvcc.backend import Rows
-from pyetcd.storage.held import readable
+from pyetcd.storage.directory_handle import readable
 
 _READAHEAD: Final = 1 << 20
 

@@ -8,8 +8,8 @@ import os
 from collections import deque
 from typing import Final
 
+from pyetcd.storage.directory_handle import HeldDirectory, readable
 from pyetcd.storage.file_ops import Files
-from pyetcd.storage.held import HeldDirectory, readable
 from pyetcd.storage.wal_reader import Segment, TornTail, list_segments, segment_name
 
 #: The bytes preallocated for each segment. The batch that reaches this limit is still written in full.

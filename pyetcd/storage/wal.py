@@ -24,8 +24,8 @@ from pyetcd.consensus.raft.records import Entry, HardState, encode_conf_state, e
 from pyetcd.errors import DiskFailure
 from pyetcd.histogram import Histogram
 from pyetcd.pb.varint import varint
+from pyetcd.storage.directory_handle import readable
 from pyetcd.storage.file_ops import Files
-from pyetcd.storage.held import readable
 from pyetcd.storage.segment_writer import SEGMENT_SIZE, SegmentWriter, next_segment, open_locked
 from pyetcd.storage.wal_codec import RecordEncoder, RecordType
 from pyetcd.storage.wal_reader import (

@@ -26,7 +26,7 @@ from pyetcd.consensus.raft.records import (
     raise_term,
 )
 from pyetcd.pb.varint import fields, varint
-from pyetcd.storage.held import readable
+from pyetcd.storage.directory_handle import readable
 from pyetcd.storage.segment_reader import read_segment
 from pyetcd.storage.wal_codec import BadRecord, RecordDecoder, RecordType
 

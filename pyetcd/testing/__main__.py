@@ -6,7 +6,7 @@ import sys
 from functools import partial
 from http.server import HTTPServer
 
-from pyetcd.command_parser import CommandParser
+from pyetcd.command_line.parser import CommandParser
 from pyetcd.errors import ConfigError, sentence
 from pyetcd.launch.ports import free_port
 from pyetcd.launch.program import NotReady

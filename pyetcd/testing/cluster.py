@@ -9,7 +9,7 @@ from typing import Self
 from pyetcd.launch.folder import TemporaryFolder
 from pyetcd.launch.ports import free_port
 from pyetcd.launch.program import READY_SECONDS, NotReady
-from pyetcd.testing.any_etcd import AnyEtcd
+from pyetcd.testing.base import AnyEtcd
 from pyetcd.testing.etcd import Etcd
 from pyetcd.testing.settings import peer_flags
 

@@ -8,7 +8,7 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
-from pyetcd.golang.yaml import PlainScalar, YamlSyntax, parse_as_written
+from pyetcd.go_compat.yaml import PlainScalar, YamlSyntax, parse_as_written
 
 # JSON syntax, so 0123 and 12:30 are strings.
 NUMBER = re.compile(r"-?(?:0|[1-9][0-9]*)(?:\.[0-9]+)?(?:[eE][-+]?[0-9]+)?")

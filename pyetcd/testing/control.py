@@ -12,9 +12,9 @@ from urllib.parse import parse_qsl, urlsplit
 
 from pyetcd import errors
 from pyetcd.api.rpc.errors import status
-from pyetcd.local_port import LocalPort
 from pyetcd.testing.etcd import Etcd
 from pyetcd.testing.faults.faults import ActiveFault
+from pyetcd.webui.origin_check import LocalPort
 
 FAULT = "/faults/"
 BODY_BYTES = 1 << 20

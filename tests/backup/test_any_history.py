@@ -14,7 +14,7 @@ from pyetcd.backup.restore_point import past
 from pyetcd.backup.time_to_revision import SURE_MILLISECONDS, revision_at
 
 from pyetcd.pb.kv_pb2 import KeyValue
-from pyetcd.server.datadir.past_state import PastState
+from pyetcd.server.datadir.state_at_revision import PastState
 from pyetcd.state.mvcc.backend import Bucket
 from tests.backup.recorded import Recording, Source, State
 from tests.examples import examples

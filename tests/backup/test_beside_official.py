@@ -12,9 +12,9 @@ from pyetcd.backup.restore_point import past
 from pyetcd.backup.storage.directory import Folder
 
 from pyetcd.cli.backup.check.archive import hash_of
-from pyetcd.cli.backup.moment import state_of
+from pyetcd.cli.backup.restore_point import state_of
 from pyetcd.launch.etcd_process import EtcdProcess
-from pyetcd.server.datadir.past_state import write_past
+from pyetcd.server.datadir.state_at_revision import write_past
 from tests.backup.archiver import Archiver, backup, contents
 from tests.backup.load import Hash, Load
 from tests.backup.programs import source_program

@@ -12,7 +12,7 @@ from typing import NamedTuple
 
 import pytest
 
-from pyetcd.cli.backup.served import ServedPast
+from pyetcd.cli.backup.serve_process import ServedPast
 from pyetcd.launch.etcd_process import EtcdProcess
 from pyetcd.launch.kube_apiserver import KubeAPIServer
 from tests.backup.archiver import PATIENCE, Archiver, backup

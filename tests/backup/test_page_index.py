@@ -17,8 +17,8 @@ from pyetcd.backup.ui.key_history import value_of, versions
 from pyetcd.backup.ui.listing import COUNTED, PAGE, Question, entries, only_folder
 
 from pyetcd.cli.backup.run import PlainLog
-from pyetcd.server.datadir.past_state import key_at, key_rows
-from pyetcd.source.troubles import ErrorTracker
+from pyetcd.remote_cluster.error_tracker import ErrorTracker
+from pyetcd.server.datadir.state_at_revision import key_at, key_rows
 from tests.backup.recorded import Recording, Source, State
 from tests.backup.test_any_history import STEPS, replay
 from tests.examples import examples

@@ -14,7 +14,7 @@ from pyetcd.backup.storage.directory import Folder
 from pyetcd.backup.storage.ownership import cluster_of, owned
 
 from pyetcd.cli.main import main
-from pyetcd.server.datadir import past_state
+from pyetcd.server.datadir import state_at_revision
 from tests.backup.recorded import CLUSTER, NOON, Recording, Source
 
 
@@ -124,7 +124,7 @@ def test_restore_stopped_by_sigterm_leaves_no_files(archive: Path, monkeypatch: 
     def end(*_: object) -> None:
         os.kill(os.getpid(), signal.SIGTERM)
 
-    monkeypatch.setattr(past_state, "write_snapshot", end)
+    monkeypatch.setattr(state_at_revision, "write_snapshot", end)
     before = signal.getsignal(signal.SIGTERM)
     try:
         with pytest.raises(SystemExit) as ending:

@@ -12,12 +12,12 @@ from pyetcd.backup.recording.retention_cutoff import Horizon
 from pyetcd.backup.restore_point import past
 from pyetcd.backup.time_to_revision import revision_at
 
-from pyetcd.cli.backup.base import BaseMaker
+from pyetcd.cli.backup.base_snapshot import BaseMaker
 from pyetcd.cli.backup.check.archive import hash_of
-from pyetcd.cli.backup.moment import state_of
+from pyetcd.cli.backup.restore_point import state_of
 from pyetcd.cli.backup.run import PlainLog
 from pyetcd.pb.backup_pb2 import SourceHash
-from pyetcd.source.troubles import ErrorTracker
+from pyetcd.remote_cluster.error_tracker import ErrorTracker
 from pyetcd.state.lease.lease import from_record
 from tests.backup.recorded import NOON, Recording, Source
 from tests.backup.test_any_history import restored

@@ -13,11 +13,11 @@ from pyetcd.backup.recording.buffer import Draft
 from pyetcd.backup.recording.change_stream import WatchCompacted, Watching
 from pyetcd.backup.time_to_revision import RevisionTimestamp
 
-from pyetcd.dial.answers import CallEnded
+from pyetcd.grpc_client.response_parser import CallEnded
 from pyetcd.launch.etcd_process import EtcdProcess
 from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.pb.kv_pb2 import Event, KeyValue
-from pyetcd.source.troubles import ErrorTracker
+from pyetcd.remote_cluster.error_tracker import ErrorTracker
 from tests.backup.archiver import Archiver, contents
 from tests.backup.load import delete, put
 from tests.migrate.workload import KV, Client

@@ -14,7 +14,7 @@ from pyetcd.backup.recording.merge import COUNT, join_small
 from pyetcd.backup.restore_point import past
 
 from pyetcd.pb.rpc_pb2 import WatchResponse
-from pyetcd.server.datadir.past_state import key_rows
+from pyetcd.server.datadir.state_at_revision import key_rows
 from tests.backup.recorded import Recording, Source
 from tests.backup.test_any_history import restored
 

@@ -30,7 +30,7 @@ from pyetcd.state.mvcc.store import Store
 from pyetcd.state.watch.hub import WatchHub
 from pyetcd.state.watch.responses import SharedEvent
 from pyetcd.state.watch.stream import WatchStream
-from pyetcd.storage.page_account import SHARES, share
+from pyetcd.storage.bbolt_size import SHARES, share
 from pyetcd.storage.rocks import RocksBackend
 from pyetcd.storage.segment_reader import Bytes, read_segment
 from pyetcd.storage.segment_writer import SEGMENT_SIZE

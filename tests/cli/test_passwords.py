@@ -12,7 +12,7 @@ from pathlib import Path
 
 import pytest
 
-from pyetcd.passwords import NoLogin, UserLogin, add_login_flags, login_of
+from pyetcd.command_line.passwords import NoLogin, UserLogin, add_login_flags, login_of
 
 NOBODY: Mapping[str, str] = {}
 FROM_THE_ENVIRONMENT = {"ETCDCTL_USER": "alice", "ETCDCTL_PASSWORD": "word"}
@@ -82,7 +82,7 @@ def test_missing_password_without_terminal_suggests_file_or_variable(monkeypatch
 
 QUESTION = """
 from argparse import Namespace
-from pyetcd.passwords import login_of
+from pyetcd.command_line.passwords import login_of
 print("got", login_of(Namespace(user="root", password="", password_file=""), environ={}).password[::-1])
 """
 

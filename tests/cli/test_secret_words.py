@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from pyetcd.secret_words import shown_command, without_secrets
+from pyetcd.command_line.redact_args import shown_command, without_secrets
 
 
 @pytest.mark.parametrize(

@@ -12,7 +12,7 @@ from pathlib import Path
 import pytest
 
 from pyetcd.cli.snapshot import BAD_ARGUMENTS, FAILED, main
-from pyetcd.golang.sizes import human_bytes
+from pyetcd.go_compat.sizes import human_bytes
 from pyetcd.server.bootstrap import identity
 from pyetcd.state.mvcc.backend import Bucket
 from pyetcd.state.mvcc.record import encode_first_version, encode_tombstone

@@ -11,10 +11,10 @@ import pytest
 from pyetcd import errors
 from pyetcd.api.rpc import errors as wire
 from pyetcd.client.core.arguments import seconds
+from pyetcd.client.core.auth import Login
 from pyetcd.client.core.failures import KNOWN, Unanswered
-from pyetcd.client.core.logins import Login
+from pyetcd.client.core.key_codec import Names, after_all
 from pyetcd.client.core.methods import GRANT, PUT
-from pyetcd.client.core.names import Names, after_all
 from pyetcd.client.core.session import Namespace, Session
 from pyetcd.client.core.store import Store
 from pyetcd.client.core.transport import DEADLINE_EXCEEDED, UNAVAILABLE, CallFailed, NotSent, Stream, Target, Task

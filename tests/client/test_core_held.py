@@ -10,11 +10,11 @@ from random import Random
 import pytest
 
 from pyetcd.client.core.candidates import Candidate
-from pyetcd.client.core.copies import PrefixCache, ignore
-from pyetcd.client.core.grants import Grant
+from pyetcd.client.core.key_codec import Names
+from pyetcd.client.core.leader_watch import Observing
+from pyetcd.client.core.leases import Grant
 from pyetcd.client.core.methods import Message
-from pyetcd.client.core.names import Names
-from pyetcd.client.core.observing import Observing
+from pyetcd.client.core.prefix_cache import PrefixCache, ignore
 from pyetcd.client.core.registrations import Instance, Registered
 from pyetcd.client.core.session import Namespace, Session
 from pyetcd.client.core.transport import UNAVAILABLE, CallFailed, Stream, Target, Task

@@ -7,8 +7,8 @@ from collections.abc import Coroutine, Iterable
 import pytest
 
 from pyetcd import errors
-from pyetcd.client.core.logins import Login
-from pyetcd.client.core.names import Names, Range
+from pyetcd.client.core.auth import Login
+from pyetcd.client.core.key_codec import Names, Range
 from pyetcd.client.core.session import Namespace, Session
 from pyetcd.client.core.transport import UNAVAILABLE, CallFailed, Target, Task
 from pyetcd.client.core.watching import Watching

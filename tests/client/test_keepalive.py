@@ -9,8 +9,8 @@ import h2.connection
 import h2.events
 
 from pyetcd.client.channels import OPTIONS
-from pyetcd.dial.channel import open_channel
-from pyetcd.dial.endpoints import Endpoint
+from pyetcd.grpc_client.channel import open_channel
+from pyetcd.grpc_client.endpoints import Endpoint
 
 OFTEN = {**dict(OPTIONS), "grpc.keepalive_time_ms": 100}  # grpcio: once a second
 TIMEOUT = 30  # seconds, half of grpcio's pause after some pings in vain

@@ -12,11 +12,11 @@ from pathlib import Path
 import grpc
 import pytest
 
-from pyetcd.dial import bulk_call
-from pyetcd.dial.answers import Answers, CallEnded
-from pyetcd.dial.bulk_call import BulkCall
-from pyetcd.dial.endpoints import Endpoint, endpoints_of
-from pyetcd.dial.https import https_context
+from pyetcd.grpc_client import bulk_call
+from pyetcd.grpc_client.bulk_call import BulkCall
+from pyetcd.grpc_client.endpoints import Endpoint, endpoints_of
+from pyetcd.grpc_client.https import https_context
+from pyetcd.grpc_client.response_parser import Answers, CallEnded
 from pyetcd.launch.certificates import Authority
 from pyetcd.transport.http2.frames import (
     CONTINUATION,

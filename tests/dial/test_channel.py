@@ -10,9 +10,9 @@ from pathlib import Path
 import grpc
 import pytest
 
-from pyetcd.dial.channel import open_channel
-from pyetcd.dial.credentials import channel_credentials
-from pyetcd.dial.endpoints import endpoints_of
+from pyetcd.grpc_client.channel import open_channel
+from pyetcd.grpc_client.credentials import channel_credentials
+from pyetcd.grpc_client.endpoints import endpoints_of
 from pyetcd.launch.certificates import Authority
 from pyetcd.testing import Etcd
 

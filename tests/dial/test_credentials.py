@@ -6,9 +6,9 @@ from pathlib import Path
 
 import pytest
 
-from pyetcd.dial.channel import open_channel
-from pyetcd.dial.credentials import BadCertificate, channel_credentials
-from pyetcd.dial.endpoints import endpoints_of
+from pyetcd.grpc_client.channel import open_channel
+from pyetcd.grpc_client.credentials import BadCertificate, channel_credentials
+from pyetcd.grpc_client.endpoints import endpoints_of
 from pyetcd.launch.certificates import Authority
 from pyetcd.testing import Etcd
 

@@ -2,7 +2,7 @@
 
 import pytest
 
-from pyetcd.dial.endpoints import Endpoint, endpoints_of
+from pyetcd.grpc_client.endpoints import Endpoint, endpoints_of
 
 
 @pytest.mark.parametrize(

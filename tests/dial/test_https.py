@@ -8,8 +8,8 @@ from pathlib import Path
 
 import pytest
 
-from pyetcd.dial.credentials import BadCertificate
-from pyetcd.dial.https import https_context
+from pyetcd.grpc_client.credentials import BadCertificate
+from pyetcd.grpc_client.https import https_context
 from pyetcd.launch.certificates import Authority
 from pyetcd.testing import Etcd
 from tests.repository.test_architecture import ROOT, modules

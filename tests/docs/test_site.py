@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from pyetcd.cli.sub_commands import SUB_COMMANDS
+from pyetcd.cli.command_table import SUB_COMMANDS
 from tools.docs_site import command_reference, flag_reference, with_site_links
 
 

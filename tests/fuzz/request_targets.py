@@ -9,9 +9,9 @@ from pyetcd.api.http.json_gateway.encode import UNARY
 from pyetcd.api.http.json_gateway.routes import Route, routes
 from pyetcd.api.http.json_gateway.scanner import Scanner, SyntaxFault
 from pyetcd.api.http.json_gateway.tokens import ValueFault
-from pyetcd.golang.url_paths import BadTarget, clean, escaped_path, segments, split_target, unescape
+from pyetcd.go_compat.url_paths import BadTarget, clean, escaped_path, segments, split_target, unescape
 from pyetcd.operations.logs.logger import Logger, LogOutput
-from pyetcd.operations.observe.request_lines import ApplyLines
+from pyetcd.operations.request_telemetry.request_log import ApplyLines
 from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.transport.http2.method import Kind
 from tests.api.rpc.auth_world import AuthCall, AuthWorld

@@ -6,7 +6,14 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from pyetcd.golang.flag_values import ValueSyntax, duration_nanoseconds, format_duration, parse_int, parse_uint, quote
+from pyetcd.go_compat.flag_values import (
+    ValueSyntax,
+    duration_nanoseconds,
+    format_duration,
+    parse_int,
+    parse_uint,
+    quote,
+)
 
 
 @pytest.mark.parametrize(

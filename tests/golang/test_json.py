@@ -8,7 +8,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from pyetcd.golang.json import go_json
+from pyetcd.go_compat.json import go_json
 from pyetcd.state.cluster.membership import MemberInfo
 
 

@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from pyetcd.golang.yaml import YamlSyntax, parse_yaml
+from pyetcd.go_compat.yaml import YamlSyntax, parse_yaml
 
 TAKEN = [
     (b'{\n\t"a": 1,\n\t"b": [\n\t\t1\n\t]\n}\n', {"a": 1, "b": [1]}),

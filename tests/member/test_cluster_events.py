@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from pyetcd.api.rpc.cluster import ClusterService
-from pyetcd.api.rpc.promotion import promote
+from pyetcd.api.rpc.learner_promotion import promote
 from pyetcd.cluster_version import ClusterVersion, Downgrade
 from pyetcd.errors import LeaderChanged, LearnerNotReady, MemberNotFound, Timeout
 from pyetcd.member.member import Member

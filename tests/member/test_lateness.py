@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from pyetcd.errors import ConnectionLost, LeaderFailed, Timeout
-from pyetcd.member.lateness import Lateness
+from pyetcd.member.timeout_errors import Lateness
 
 OWN, MEMBERS, NOW = 1, (1, 2, 3), 100.0
 

@@ -11,7 +11,7 @@ from pyetcd.errors import DamagedState, Timeout, TooManyRequests
 from pyetcd.member import applier
 from pyetcd.pb import mirror_pb2 as mirror
 from pyetcd.pb import rpc_pb2 as rpc
-from pyetcd.state.apply import in_slices
+from pyetcd.state.apply import incremental
 from pyetcd.state.apply.result import ApplyResult
 from pyetcd.state.mvcc.query import Query
 from tests.api.rpc.watch_member import Served
@@ -239,7 +239,7 @@ def test_error_during_a_large_entry_crashes_the_member(monkeypatch: pytest.Monke
     def damaged(*_: object) -> None:
         raise DamagedState("a table cannot be read")
 
-    monkeypatch.setattr(in_slices, "detach", damaged)
+    monkeypatch.setattr(incremental, "detach", damaged)
     results = busy.propose("txn", LONG["txn"])
     busy.world.settle()
     assert [type(error) for error in busy.world.crashes] == [DamagedState] and not results

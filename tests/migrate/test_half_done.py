@@ -16,8 +16,8 @@ import pytest
 from pyetcd.migrate.control_socket import end
 from pyetcd.migrate.errors import MigrateError
 
-from pyetcd.cli.migrate import main
-from pyetcd.cli.migration_at import answer_of
+from pyetcd.cli.migrate.command import main
+from pyetcd.cli.migrate.lookup import answer_of
 from pyetcd.pb import rpc_pb2 as rpc
 from tests.migrate.migration_process import Mirror, official, verb
 from tests.migrate.proxy import Proxy

@@ -15,7 +15,7 @@ from pyetcd.migrate.states import State
 
 from pyetcd import durable_files
 from pyetcd.durable_files import write_whole
-from pyetcd.source.client import ClusterClient
+from pyetcd.remote_cluster.client import ClusterClient
 from tests.migrate.failing_disk import GuardedDisk
 from tests.migrate.workload import until
 

@@ -16,9 +16,9 @@ from pyetcd.migrate.reverse.lockstep import MOST, LockstepWriter, next_window, s
 
 from pyetcd.pb import kv_pb2 as kv
 from pyetcd.pb import rpc_pb2 as rpc
-from pyetcd.source.check import AnyCluster
-from pyetcd.source.client import ClusterClient
-from pyetcd.source.errors import Unanswered
+from pyetcd.remote_cluster.client import ClusterClient
+from pyetcd.remote_cluster.endpoint_check import AnyCluster
+from pyetcd.remote_cluster.errors import Unanswered
 
 KEYS = (b"a", b"b", b"c", b"d")
 operation = st.tuples(st.sampled_from(KEYS), st.booleans())

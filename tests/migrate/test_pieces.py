@@ -16,10 +16,10 @@ from pyetcd.migrate.plan import make_plan
 from pyetcd.migrate.reverse.client_writes import MAX_OPS, as_operations, joined, parts
 from pyetcd.migrate.states import FOLLOWS, State
 
-from pyetcd.cli.migrate import main
+from pyetcd.cli.migrate.command import main
 from pyetcd.pb import kv_pb2 as kv
 from pyetcd.pb import rpc_pb2 as rpc
-from pyetcd.source.client import ClusterClient
+from pyetcd.remote_cluster.client import ClusterClient
 from pyetcd.state.mvcc.backend import Bucket
 from pyetcd.state.mvcc.memory import MemoryBackend
 from pyetcd.state.mvcc.query import Change

@@ -206,7 +206,7 @@ def test_there_are_no_circular_imports() -> None:
         ("pyetcd.conformance.execution.runner", "from pyetcd.state.mvcc import store"),
         ("pyetcd.migrate.copy", "from pyetcd.conformance import runner"),
         ("pyetcd.backup.restore_point", "from pyetcd.storage.bbolt.reader import BboltReader"),
-        ("pyetcd.client.channels", "from pyetcd.golang import json"),
+        ("pyetcd.client.channels", "from pyetcd.go_compat import json"),
     ],
 )
 def test_forbidden_import_is_detected(module: str, source: str) -> None:

@@ -68,7 +68,7 @@ def test_recorded_cases_are_in_the_wheel(wheel_files: set[str]) -> None:
 
 def test_web_assets_are_in_the_wheel(wheel_files: set[str]) -> None:
     looks = on_disk("*.css") | on_disk("*.html") | on_disk("*.js")
-    assert "pyetcd/local_page/page.html" in looks
+    assert "pyetcd/webui/page.html" in looks
     assert looks <= wheel_files
 
 

@@ -7,11 +7,11 @@ from typing import Any
 
 import pytest
 
-from pyetcd.api.rpc.leadership import LeadershipService
+from pyetcd.api.rpc.move_leader import LeadershipService
 from pyetcd.errors import DeadlineExceeded, Timeout
 from pyetcd.pb import rpc_pb2 as rpc
-from pyetcd.server.peers.handover import Handover
 from pyetcd.server.peers.leaderless import Leaderless
+from pyetcd.server.peers.leadership_transfer import Handover
 from pyetcd.server.peers.peers import Peers
 from tests.api.rpc.recorded_call import RecordedCall
 from tests.consensus.rafthttp.follower import Lines

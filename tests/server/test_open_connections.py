@@ -10,7 +10,7 @@ from contextlib import suppress
 import pytest
 
 from pyetcd.consensus.rafthttp.dialer import Dialer
-from pyetcd.server.peers.open_connections import OpenConnections
+from pyetcd.server.peers.connection_pool import OpenConnections
 from pyetcd.transport.net.reactor.reactor import LoopReactor
 from tests.transport.net.on_reactor import run, turn
 

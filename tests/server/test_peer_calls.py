@@ -11,7 +11,7 @@ from twisted.internet.task import Clock
 
 from pyetcd.consensus.rafthttp.http_client import Answer
 from pyetcd.errors import NoLeader, Timeout
-from pyetcd.line_log import NO_LOG
+from pyetcd.log_interface import NO_LOG
 from pyetcd.member.parts import Limits
 from pyetcd.member.peers import Reply
 from pyetcd.server.peers.calls import PeerCalls

@@ -12,13 +12,13 @@ import pytest
 from twisted.internet.defer import Deferred, succeed
 
 from pyetcd.errors import DamagedState
-from pyetcd.line_log import NO_LOG
+from pyetcd.log_interface import NO_LOG
 from pyetcd.member.applier import CONF_STATE, CONSISTENT_INDEX, TERM
 from pyetcd.pb import raft_pb2
-from pyetcd.server.peers.received_files import ReceivedFiles
-from pyetcd.server.peers.received_state import read_state, read_tables
-from pyetcd.server.peers.sent_state import PIECE_BYTES, database
-from pyetcd.server.peers.sent_tables import copy_state
+from pyetcd.server.peers.snapshot_files import ReceivedFiles
+from pyetcd.server.peers.snapshot_installer import read_state, read_tables
+from pyetcd.server.peers.snapshot_sender import PIECE_BYTES, database
+from pyetcd.server.peers.sst_sender import copy_state
 from pyetcd.server.storage import DiskStorage
 from pyetcd.state.mvcc.backend import Bucket
 from pyetcd.state.mvcc.index import Index
@@ -27,7 +27,7 @@ from pyetcd.storage.bbolt.page import PAGE_SIZE
 from pyetcd.storage.bbolt.reader import BrokenFile
 from pyetcd.storage.file_ops import Files
 from pyetcd.storage.rocks import RocksBackend
-from pyetcd.storage.tables import FORMAT, SentTables, TableFolder
+from pyetcd.storage.sst_transfer import FORMAT, SentTables, TableFolder
 from pyetcd.storage.worker import SteppedWorker
 
 KEYS = 3000

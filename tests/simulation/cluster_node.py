@@ -7,12 +7,12 @@ from functools import partial
 from random import Random
 from typing import Any
 
-from pyetcd.consensus.rafthttp.early_appends import EarlyAppends
-from pyetcd.line_log import NO_LOG
-from pyetcd.member.lone_member import LoneMember
+from pyetcd.consensus.rafthttp.append_reorder import EarlyAppends
+from pyetcd.log_interface import NO_LOG
+from pyetcd.member.single_node import LoneMember
 from pyetcd.pb import raft_pb2 as raftpb
 from pyetcd.server.peers.engines import engine_for_others
-from pyetcd.server.peers.received_state import SnapshotInstaller
+from pyetcd.server.peers.snapshot_installer import SnapshotInstaller
 from pyetcd.state.cluster.membership import Membership
 from pyetcd.state.mvcc.index import Index
 from pyetcd.state.mvcc.memory import MemoryBackend

@@ -14,12 +14,12 @@ from math import inf
 from typing import Any
 from unittest.mock import patch
 
-from pyetcd.api.rpc.renewal import Renewal
+from pyetcd.api.rpc.lease_renewal import Renewal
 from pyetcd.consensus.raft import Ready
 from pyetcd.consensus.raft.cluster_engine import ClusterEngine
 from pyetcd.consensus.raft.engine import Role
+from pyetcd.consensus.raft.in_flight import SharedReads
 from pyetcd.consensus.raft.records import decode_entry
-from pyetcd.consensus.raft.under_way import SharedReads
 from pyetcd.member.leadership import Leadership
 from pyetcd.member.member import Member
 from pyetcd.member.pending import Pending

@@ -6,8 +6,8 @@ import pytest
 
 from pyetcd.pb import kv_pb2 as kv
 from pyetcd.pb import rpc_pb2 as rpc
-from pyetcd.source.errors import Diverged
-from pyetcd.source.transactions import Transactions
+from pyetcd.remote_cluster.errors import Diverged
+from pyetcd.remote_cluster.transactions import Transactions
 
 
 def response(*mods: int, fragment: bool = False) -> rpc.WatchResponse:

@@ -11,23 +11,23 @@ from types import ModuleType
 from unittest.mock import patch
 
 from pyetcd.member import applier
-from pyetcd.state.apply import in_slices, long_txn, txn
+from pyetcd.state.apply import incremental, long_txn, txn
 from pyetcd.state.mvcc import (
+    bulk_delete,
     compaction,
-    deleting,
-    draft,
     hashes,
     history,
     ordering,
-    past,
+    pending_revision,
     range,
     rebuild,
     replay,
     rope,
     sorted_keys,
     tree,
+    watch_history,
 )
-from pyetcd.state.watch import large
+from pyetcd.state.watch import large_revision
 
 Sizes = Mapping[ModuleType, Mapping[str, int]]
 
@@ -38,25 +38,25 @@ OF_THE_STORE: Sizes = {
     rope: {"PIECE": 40},
     range: {"PIECE": 3, "SLICE": 2, "IDLE": 1},
     ordering: {"RUN": 2, "LIKE_GO": 0},  # the model keeps ties in key order
-    past: {"BATCH": 3},
+    watch_history: {"BATCH": 3},
     hashes: {"BATCH": 3},
     rebuild: {"BATCH": 5},
     compaction: {"INDEX_SLICE": 2, "TRIM_SLICE": 2},
 }
 ONE_KEY_AT_A_TIME: Sizes = {
-    in_slices: {"AT_ONCE": 0, "DETACHED": 2, "SHOWN": 2},
+    incremental: {"AT_ONCE": 0, "DETACHED": 2, "SHOWN": 2},
     long_txn: {"NOTED": 1},
     txn: {"AT_ONCE": 0, "COMPARED": 0, "OPERATIONS": 1},
-    deleting: {"SLICE": 1, "SORTED": 1},
-    draft: {"LEAVES": 1},
+    bulk_delete: {"SLICE": 1, "SORTED": 1},
+    pending_revision: {"LEAVES": 1},
 }
 ONE_KEY_A_TURN: Sizes = {
-    deleting: {"SLICE": 2, "SORTED": 2},
-    in_slices: {"AT_ONCE": 1, "DETACHED": 2},
+    bulk_delete: {"SLICE": 2, "SORTED": 2},
+    incremental: {"AT_ONCE": 1, "DETACHED": 2},
     txn: {"AT_ONCE": 1},
     tree: {"FULL": 2, "LOADED": 1, "SPARSE": 1},
     replay: {"SLICE": 2},
-    large: {"SLICE_WORK": 2},
+    large_revision: {"SLICE_WORK": 2},
     applier: {"SLICES": 1},
 }
 

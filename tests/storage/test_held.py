@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from pyetcd.errors import DiskFailure
-from pyetcd.storage import held
+from pyetcd.storage import directory_handle
 from pyetcd.storage.directory import DataDirectory
 from pyetcd.storage.file_ops import Files
 from pyetcd.storage.rocks import RocksBackend
@@ -38,7 +38,7 @@ def test_moved_directory_is_not_modified_when_proc_is_unavailable(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Without /proc, only paths are available, so the path is checked before every write."""
-    monkeypatch.setattr(held, "leads_to", lambda path, descriptor: False)
+    monkeypatch.setattr(directory_handle, "leads_to", lambda path, descriptor: False)
     directory = DataDirectory(str(tmp_path / "data"))
     assert directory.state == str(tmp_path / "data" / "member" / "snap" / "rocks")
     backend = RocksBackend(directory.state, may_change=directory.must_be_ours)
@@ -61,7 +61,7 @@ def test_moved_directory_is_not_modified_when_proc_is_unavailable(
 
 def test_error_messages_show_paths_instead_of_file_descriptors(tmp_path: Path) -> None:
     directory = DataDirectory(str(tmp_path / "data"))
-    assert held.readable(f"{directory.wal}: {directory.state}") == (
+    assert directory_handle.readable(f"{directory.wal}: {directory.state}") == (
         f"{tmp_path}/data/member/wal: {tmp_path}/data/member/snap/rocks"
     )
     with pytest.raises(CorruptWal, match=f"^{tmp_path}/data/member/wal: no log segment found"):

@@ -11,7 +11,7 @@ from pyetcd.consensus.raft import Entry, EntryType, HardState
 from pyetcd.consensus.raft.records import raise_term
 from pyetcd.server.datadir.check.report import Part
 from pyetcd.server.datadir.check.wal import check_position, check_wal
-from pyetcd.server.datadir.official import read_tail
+from pyetcd.server.datadir.etcd_directory import read_tail
 from pyetcd.storage.file_ops import Files
 from pyetcd.storage.wal import create_wal
 from pyetcd.storage.wal_reader import CorruptWal, SnapshotRecord, read_wal

@@ -21,7 +21,7 @@ from rocksdict import Options
 from pyetcd.state.mvcc.backend import Bucket
 from pyetcd.state.mvcc.memory import MemoryBackend
 from pyetcd.storage import rocks
-from pyetcd.storage.page_account import PAGE, PageAccount
+from pyetcd.storage.bbolt_size import PAGE, PageAccount
 from pyetcd.storage.rocks import RocksBackend
 from pyetcd.storage.rocks_options import options
 from tests.examples import examples

@@ -6,7 +6,7 @@ from email.message import Message
 
 import pytest
 
-from pyetcd.local_port import LocalPort
+from pyetcd.webui.origin_check import LocalPort
 
 PORT = LocalPort(["build-7", ".internal"])
 

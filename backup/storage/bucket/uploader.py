@@ -6,8 +6,8 @@ import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 
-from pyetcd.source.supervised import Supervised
-from pyetcd.source.troubles import ErrorTracker
+from pyetcd.remote_cluster.error_tracker import ErrorTracker
+from pyetcd.remote_cluster.supervised_thread import Supervised
 
 from ...errors import ArchiveInUse
 from ..spool import Spool

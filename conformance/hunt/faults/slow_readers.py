@@ -10,8 +10,8 @@ from contextlib import ExitStack, contextmanager, suppress
 from itertools import islice
 
 import grpc
-from pyetcd.dial.channel import open_channel
-from pyetcd.dial.endpoints import Endpoint
+from pyetcd.grpc_client.channel import open_channel
+from pyetcd.grpc_client.endpoints import Endpoint
 from pyetcd.pb import rpc_pb2
 
 from ...wire.client import abandon

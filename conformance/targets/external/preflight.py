@@ -9,7 +9,7 @@ from pathlib import Path
 import grpc
 from cryptography import x509
 from cryptography.x509.oid import NameOID
-from pyetcd.passwords import NoLogin, UserLogin
+from pyetcd.command_line.passwords import NoLogin, UserLogin
 from pyetcd.pb import rpc_pb2 as rpc
 
 from ...wire.auth import Login

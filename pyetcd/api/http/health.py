@@ -7,7 +7,7 @@ from collections.abc import Callable, Sequence
 
 from pyetcd.api.http.member_view import HealthCounters, StatusSource
 from pyetcd.api.http.response_writer import TEXT, Done, Handler, Request, Response, http_error, method_not_allowed
-from pyetcd.line_log import LineLog
+from pyetcd.log_interface import LineLog
 
 Check = Callable[[StatusSource, Callable[[str | None], object]], object]
 """Runs one check. The callback receives None on success, or the reason for the failure."""

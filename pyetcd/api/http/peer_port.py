@@ -33,8 +33,8 @@ from pyetcd.api.http.router import HTTPRouter, version_handler
 from pyetcd.api.http.site import GatewayFactory
 from pyetcd.api.rpc.authorization import caller_with
 from pyetcd.api.rpc.errors import status
-from pyetcd.api.rpc.promotion import count_refusal, promote, reason
-from pyetcd.api.rpc.renewal import LATER, Renewal, renew_at_once
+from pyetcd.api.rpc.learner_promotion import count_refusal, promote, reason
+from pyetcd.api.rpc.lease_renewal import LATER, Renewal, renew_at_once
 from pyetcd.consensus.rafthttp.cluster_mismatch import MismatchLog
 from pyetcd.consensus.rafthttp.headers import INCOMPATIBLE, OTHER_CLUSTER, MemberIdentity, Refusal
 from pyetcd.consensus.rafthttp.transport import Transport
@@ -47,17 +47,17 @@ from pyetcd.errors import (
     NotPrimaryLessor,
 )
 from pyetcd.event_loop import run_in_slices
-from pyetcd.golang.json import go_json
-from pyetcd.line_log import NO_LOG, LineLog
+from pyetcd.go_compat.json import go_json
+from pyetcd.log_interface import NO_LOG, LineLog
 from pyetcd.member.member import Member
 from pyetcd.member.proposal import Result
-from pyetcd.member.refused import UNKNOWN_SENDER
+from pyetcd.member.rejection_counters import UNKNOWN_SENDER
 from pyetcd.pb import lease_pb2 as leases
 from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.state.apply.result import MembershipResult
 from pyetcd.state.cluster.membership import MemberInfo
 from pyetcd.state.mvcc.hashes import HashResult
-from pyetcd.transport.net.turns import Reactor
+from pyetcd.transport.net.reactor_loop import Reactor
 
 M = TypeVar("M", bound=Message)
 _JSON = "application/json"

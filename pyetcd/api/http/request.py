@@ -14,7 +14,7 @@ from pyetcd.api.http import response_writer
 from pyetcd.api.http.channel import GatewayChannel
 from pyetcd.api.http.response_writer import HANG_UP, REASONS, Response
 from pyetcd.api.http.write_buffer import WriteBuffer
-from pyetcd.golang.url_paths import BadTarget
+from pyetcd.go_compat.url_paths import BadTarget
 
 _BUFFERED = 2048
 """Go sends a Content-Length for responses up to this size, and uses chunked encoding for longer ones."""

@@ -6,7 +6,7 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 from typing import Protocol
 
-from pyetcd.golang.url_paths import query_values
+from pyetcd.go_compat.url_paths import query_values
 
 TEXT = "text/plain; charset=utf-8"
 

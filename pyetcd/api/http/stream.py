@@ -8,7 +8,7 @@ from typing import Any
 
 from pyetcd.api.http.response_writer import HANG_UP, Response, UpgradeChannel, UpgradeReceiver
 from pyetcd.api.http.router import HTTPRouter
-from pyetcd.golang.url_paths import BadTarget
+from pyetcd.go_compat.url_paths import BadTarget
 from pyetcd.transport.http2.plain_http import PlainStream
 
 _BUFFERED = 4096

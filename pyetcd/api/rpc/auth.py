@@ -14,11 +14,11 @@ from google.protobuf.message import Message
 
 from pyetcd.api.rpc.decode import decode
 from pyetcd.api.rpc.errors import fail
-from pyetcd.api.rpc.outcome import answer
+from pyetcd.api.rpc.proposal_result import answer
+from pyetcd.emulated_versions import CURRENT, Release
 from pyetcd.errors import AuthFailed, EtcdError
 from pyetcd.pb import raft_internal_pb2 as internal
 from pyetcd.pb import rpc_pb2 as rpc
-from pyetcd.release import CURRENT, Release
 from pyetcd.state.apply.result import ApplyResult
 from pyetcd.transport.http2.call import Call
 from pyetcd.transport.http2.method import Kind, Method

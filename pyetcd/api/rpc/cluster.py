@@ -14,7 +14,7 @@ from typing import Final
 from pyetcd.api.rpc.authorization import Guard
 from pyetcd.api.rpc.decode import decode
 from pyetcd.api.rpc.errors import fail, passes
-from pyetcd.api.rpc.promotion import count_refusal, promote
+from pyetcd.api.rpc.learner_promotion import count_refusal, promote
 from pyetcd.consensus.raft.conf_change import ConfChange
 from pyetcd.errors import (
     EtcdError,

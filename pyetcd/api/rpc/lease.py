@@ -12,9 +12,9 @@ from pyetcd.api.rpc.authorization import Guard
 from pyetcd.api.rpc.decode import STREAM, decode
 from pyetcd.api.rpc.errors import fail, passes
 from pyetcd.api.rpc.leader_leases import LeaderLeases
-from pyetcd.api.rpc.outcome import answer
+from pyetcd.api.rpc.lease_renewal import LATER, Renewal, renew_at_once
+from pyetcd.api.rpc.proposal_result import answer
 from pyetcd.api.rpc.quota import fits_quota
-from pyetcd.api.rpc.renewal import LATER, Renewal, renew_at_once
 from pyetcd.errors import EtcdError, NotPrimaryLessor
 from pyetcd.event_loop import for_call
 from pyetcd.member.member import Member

@@ -9,8 +9,9 @@ from typing import Any, Final, Protocol
 from pyetcd.api.rpc.authorization import Guard
 from pyetcd.api.rpc.decode import STREAM, decode
 from pyetcd.api.rpc.errors import fail, status
-from pyetcd.api.rpc.outcome import answer
+from pyetcd.api.rpc.proposal_result import answer
 from pyetcd.api.rpc.snapshot import Rows, SnapshotStream
+from pyetcd.emulated_versions import CURRENT, Release
 from pyetcd.errors import EtcdError
 from pyetcd.event_loop import for_call, run_in_slices
 from pyetcd.histogram import Histogram
@@ -18,7 +19,6 @@ from pyetcd.member.member import Member
 from pyetcd.member.version_monitor import STORAGE_VERSION
 from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.pb.varint import varint
-from pyetcd.release import CURRENT, Release
 from pyetcd.state.apply.quota import DEFAULT_BYTES
 from pyetcd.state.mvcc.backend import Bucket
 from pyetcd.state.mvcc.hashes import HashResult, hash_buckets
@@ -45,7 +45,7 @@ class DiskUsage(Protocol):
 
 
 class MaintenanceService:
-    """The Maintenance service, except for the RPCs in leadership.py and downgrade.py."""
+    """The Maintenance service, except for the RPCs in move_leader.py and downgrade.py."""
 
     def __init__(
         self,

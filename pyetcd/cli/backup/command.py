@@ -12,7 +12,7 @@ from types import FrameType
 from typing import TYPE_CHECKING, NoReturn
 
 from pyetcd.cli.backup.flags import parser_of_backup
-from pyetcd.command_parser import CommandParser
+from pyetcd.command_line.parser import CommandParser
 
 if TYPE_CHECKING:
     from pyetcd.backup.archive import Archive
@@ -29,7 +29,7 @@ def main(arguments: Sequence[str]) -> int:
         command.error(command.describe_unknown(flags[0]))
     given.flags = flags
     from pyetcd.backup.errors import BackupError
-    from pyetcd.source.errors import SourceError
+    from pyetcd.remote_cluster.errors import SourceError
     from pyetcd.storage.bbolt.reader import BrokenFile
 
     for number in (signal.SIGTERM, signal.SIGHUP):  # `run` and `serve` install their own handlers later.
@@ -78,7 +78,7 @@ def _list(given: argparse.Namespace) -> int:
     from pyetcd.backup.archive import Archive
     from pyetcd.backup.summary import as_dict, as_text
     from pyetcd.cli.backup.archive import storage_of
-    from pyetcd.golang.sizes import human_bytes
+    from pyetcd.go_compat.sizes import human_bytes
 
     archive = Archive(storage_of(given))
     if given.json:
@@ -93,8 +93,8 @@ def _restore(given: argparse.Namespace) -> int:
     from pyetcd.backup.archive import with_archive
     from pyetcd.backup.restore_point import past
     from pyetcd.cli.backup.archive import storage_of
-    from pyetcd.cli.backup.moment import ProgressLine, dated_by, state_of
-    from pyetcd.server.datadir.past_state import refuse_existing, write_past
+    from pyetcd.cli.backup.restore_point import ProgressLine, dated_by, state_of
+    from pyetcd.server.datadir.state_at_revision import refuse_existing, write_past
 
     target = Path(given.output)
     refuse_existing(target)
@@ -116,7 +116,7 @@ def _serve(given: argparse.Namespace) -> int:
 
 
 def _page(given: argparse.Namespace) -> int:
-    from pyetcd.cli.backup.page import serve_page
+    from pyetcd.cli.backup.ui import serve_page
 
     return serve_page(given)
 

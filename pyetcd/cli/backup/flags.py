@@ -5,8 +5,8 @@ from __future__ import annotations
 import argparse
 import shutil
 
-from pyetcd.cli.migrate_flags import access_flags
-from pyetcd.command_parser import CommandParser
+from pyetcd.cli.migrate.flags import access_flags
+from pyetcd.command_line.parser import CommandParser
 
 SPOOL_BYTES = 1 << 30
 SERVED = "http://127.0.0.1:2399"

@@ -15,7 +15,7 @@ from pyetcd.backup.history import KeyChange, history_of
 from pyetcd.backup.times import now, parse_moment, shown, shown_in_utc
 from pyetcd.backup.value_format import HIDDEN, cut, difference, is_secret, readable, shown_key
 from pyetcd.cli.backup.archive import storage_of
-from pyetcd.server.datadir.past_state import key_rows
+from pyetcd.server.datadir.state_at_revision import key_rows
 
 NOT_FOUND = 1
 LINES = 200

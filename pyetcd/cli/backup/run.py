@@ -19,16 +19,16 @@ from pyetcd.backup.storage.location import ArchiveLocation, Writable
 from pyetcd.backup.storage.storage import Storage
 from pyetcd.backup.times import parse_retention, shown_length
 from pyetcd.cli.backup.archive import key_of
-from pyetcd.cli.backup.base import BaseMaker
+from pyetcd.cli.backup.base_snapshot import BaseMaker
 from pyetcd.cli.backup.log import PlainLog
 from pyetcd.cli.backup.status import Status
-from pyetcd.cli.ending import ENDING
-from pyetcd.cli.migrate_flags import access_of, endpoints_in
+from pyetcd.cli.migrate.flags import access_of, endpoints_in
+from pyetcd.cli.shutdown_signals import ENDING
 from pyetcd.pb import rpc_pb2 as rpc
-from pyetcd.server.datadir.past_state import revisions_of
-from pyetcd.source.client import LOGIN_ADVICE, ClusterClient, details
-from pyetcd.source.errors import SourceError, SourceLost
-from pyetcd.source.troubles import ErrorTracker
+from pyetcd.remote_cluster.client import LOGIN_ADVICE, ClusterClient, details
+from pyetcd.remote_cluster.error_tracker import ErrorTracker
+from pyetcd.remote_cluster.errors import SourceError, SourceLost
+from pyetcd.server.datadir.state_at_revision import revisions_of
 
 
 def record(given: argparse.Namespace) -> int:

@@ -17,20 +17,20 @@ from pyetcd.backup.kubernetes.api_server import PastAPIServer
 from pyetcd.backup.restore_point import past
 from pyetcd.cli.backup.archive import is_snapshot_file, storage_of
 from pyetcd.cli.backup.kubernetes import APIServerMonitor
-from pyetcd.cli.backup.moment import LATEST, dated_by, state_of
-from pyetcd.cli.backup.served import SERVING
-from pyetcd.cli.ending import on_end
-from pyetcd.cli.last_line import end_as
+from pyetcd.cli.backup.restore_point import LATEST, dated_by, state_of
+from pyetcd.cli.backup.serve_process import SERVING
+from pyetcd.cli.shutdown_signals import on_end
+from pyetcd.cli.startup_error import end_as
 from pyetcd.operations.config.command_line import HelpWanted, UsageError, parse_command_line
 from pyetcd.operations.config.config import Config
 from pyetcd.operations.config.load import load_config
 from pyetcd.operations.config.settings import FatalExit
 from pyetcd.operations.logs.logger import Logger
-from pyetcd.server.datadir.past_state import state_in
+from pyetcd.server.datadir.state_at_revision import state_in
 from pyetcd.server.memory import MemoryState
-from pyetcd.server.past_member import PastServer, in_memory, load_from
 from pyetcd.server.process.serve import Process, serve
 from pyetcd.server.process.signals import end_process
+from pyetcd.server.restored_member import PastServer, in_memory, load_from
 from pyetcd.server.server import build
 
 PEERS = "http://127.0.0.1:0"

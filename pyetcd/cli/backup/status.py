@@ -14,7 +14,7 @@ from pyetcd.backup.recording.recorder import Recorder
 from pyetcd.backup.storage.spool import Spool
 from pyetcd.backup.times import shown
 from pyetcd.cli.backup.log import PlainLog
-from pyetcd.golang.sizes import human_bytes
+from pyetcd.go_compat.sizes import human_bytes
 
 QUIET_SECONDS = 600.0
 """The interval between status lines if standard error is not a terminal."""

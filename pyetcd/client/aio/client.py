@@ -7,11 +7,11 @@ from typing import Any, Self, TypeVar, overload
 
 from pyetcd.client.channels import Places, Tls
 from pyetcd.client.core.arguments import seconds, text
-from pyetcd.client.core.copies import OnChange, ignore
+from pyetcd.client.core.auth import login_of
 from pyetcd.client.core.items import Item
-from pyetcd.client.core.logins import login_of
-from pyetcd.client.core.names import Names, Text, encoded
+from pyetcd.client.core.key_codec import Names, Text, encoded
 from pyetcd.client.core.pages import Order, Pages, Selection
+from pyetcd.client.core.prefix_cache import OnChange, ignore
 from pyetcd.client.core.registrations import Instance, instance_of
 from pyetcd.client.core.session import Namespace, Session
 from pyetcd.client.core.store import Store, commit

@@ -12,20 +12,20 @@ from types import TracebackType
 from typing import Protocol, Self, TypeVar
 
 from pyetcd.client.core.callbacks import ordinary
-from pyetcd.client.core.copies import OnChange, PrefixCache, Readable
 from pyetcd.client.core.failures import ClientClosed, NotAcquired
-from pyetcd.client.core.grants import Grant, begun
 from pyetcd.client.core.items import Change, Item
+from pyetcd.client.core.key_codec import Text
+from pyetcd.client.core.leader_watch import Observing
+from pyetcd.client.core.leases import Grant, begun
 from pyetcd.client.core.locks import Locking, waiting
-from pyetcd.client.core.names import Text
-from pyetcd.client.core.observing import Observing
+from pyetcd.client.core.prefix_cache import OnChange, PrefixCache, Readable
 from pyetcd.client.core.registrations import Instance, Registered
 from pyetcd.client.core.session import Namespace
 from pyetcd.client.core.transactions import Condition
 from pyetcd.client.core.watching import Watching
 
 from .bodies import Body
-from .gates import TaskGate
+from .local_mutex import TaskGate
 
 V = TypeVar("V")
 

@@ -13,9 +13,9 @@ from pyetcd.pb import rpc_pb2 as rpc
 
 from .arguments import seconds
 from .failures import LeaseLost, NotAcquired
-from .grants import Grant
+from .key_codec import Range, Text, encoded
+from .leases import Grant
 from .methods import READING_TXN, TXN
-from .names import Range, Text, encoded
 from .session import Namespace
 from .transactions import Condition, create_revision
 from .watching import Watching

@@ -7,7 +7,7 @@ from dataclasses import dataclass
 
 from pyetcd.pb import kv_pb2 as kv
 
-from .names import Names
+from .key_codec import Names
 
 
 @dataclass(frozen=True, slots=True)

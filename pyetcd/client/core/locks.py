@@ -9,7 +9,7 @@ from warnings import warn
 from .arguments import seconds, whole
 from .candidates import Candidate
 from .failures import LeaseLost, NotAcquired, NotHeld
-from .names import Text
+from .key_codec import Text
 from .session import Namespace
 
 

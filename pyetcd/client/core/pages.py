@@ -11,8 +11,8 @@ from pyetcd.pb import rpc_pb2 as rpc
 
 from .arguments import past, whole
 from .items import Item, item_of
+from .key_codec import Names, Text
 from .methods import RANGE
-from .names import Names, Text
 from .session import Namespace
 
 Order = Literal[

@@ -11,12 +11,12 @@ from dataclasses import dataclass
 from pyetcd import errors
 from pyetcd.pb import rpc_pb2 as rpc
 
-from .copies import SkipValue
+from .backoff import pauses
 from .failures import ClientClosed
-from .grants import Grant
+from .key_codec import Text, encoded
+from .leases import Grant
 from .methods import PUT
-from .names import Text, encoded
-from .outages import pauses
+from .prefix_cache import SkipValue
 from .session import Namespace
 from .transport import Task
 

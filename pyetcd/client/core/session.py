@@ -8,11 +8,11 @@ from typing import NamedTuple, TypeVar
 
 from pyetcd.pb import rpc_pb2 as rpc
 
+from .auth import Login, Tokens
+from .backoff import Outage
 from .failures import NO_ANSWER, ClientClosed, RetryAction, error_of, judge, may_be_done
-from .logins import Login, Tokens
+from .key_codec import Names
 from .methods import RANGE, Message, Method
-from .names import Names
-from .outages import Outage
 from .transport import DEADLINE_EXCEEDED, UNAVAILABLE, CallFailed, NotSent, Stream, Target, Transport
 
 A = TypeVar("A")

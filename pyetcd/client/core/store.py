@@ -9,10 +9,10 @@ from pyetcd import errors
 from pyetcd.pb import rpc_pb2 as rpc
 
 from .arguments import past, whole
-from .grants import Grant
 from .items import Item, item_of
+from .key_codec import Range, Text, encoded
+from .leases import Grant
 from .methods import DELETE, PUT, RANGE, READING_TXN, TXN
-from .names import Range, Text, encoded
 from .session import Namespace
 from .transactions import LeaseOrId, Outcome, RequestDraft, counting, lease_id, only_reads, outcome_of
 

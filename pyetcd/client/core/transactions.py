@@ -17,7 +17,7 @@ from pyetcd.pb import rpc_pb2 as rpc
 from .arguments import whole
 from .failures import LeaseLost
 from .items import Item, item_of
-from .names import Names, Text, encoded, one_key
+from .key_codec import Names, Text, encoded, one_key
 from .pages import Order, Selection
 
 

@@ -11,8 +11,8 @@ from pyetcd.pb import rpc_pb2 as rpc
 from .arguments import seconds, whole
 from .failures import KNOWN, LOGIN_RAN_OUT, ClientClosed, error_of, refusal
 from .items import Change, change_of
+from .key_codec import Range
 from .methods import WATCH
-from .names import Range
 from .session import PAUSE, Namespace
 from .transport import CallFailed, Stream
 

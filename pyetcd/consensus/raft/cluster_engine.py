@@ -11,13 +11,13 @@ from collections.abc import Callable, Sequence
 from typing import Final
 
 from pyetcd.consensus.raft.conf_change import ConfChange, decode_conf_change
-from pyetcd.consensus.raft.early_election import EarlyElection
 from pyetcd.consensus.raft.engine import Engine, Role
 from pyetcd.consensus.raft.extension import check_extension
+from pyetcd.consensus.raft.fast_failover import EarlyElection
+from pyetcd.consensus.raft.in_flight import ProposalsPassedOn, Requests, SharedReads
 from pyetcd.consensus.raft.raftcore import Core
 from pyetcd.consensus.raft.ready import ReadState, Ready
 from pyetcd.consensus.raft.records import ConfState, Entry, HardState, raise_term
-from pyetcd.consensus.raft.under_way import ProposalsPassedOn, Requests, SharedReads
 from pyetcd.errors import NoLeader
 from pyetcd.pb import raft_pb2
 

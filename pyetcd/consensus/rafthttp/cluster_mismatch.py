@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 
 from pyetcd.consensus.rafthttp.headers import MIN_CLUSTER_VERSION, MemberIdentity
-from pyetcd.line_log import LineLog
+from pyetcd.log_interface import LineLog
 
 _REMEMBERED_SENDERS = 64
 _LONGEST_VALUE = 64

@@ -14,10 +14,10 @@ from twisted.internet.error import TimeoutError as Late
 from twisted.internet.interfaces import IAddress
 from twisted.internet.protocol import Factory, Protocol
 
-from pyetcd.consensus.rafthttp.under_way import within
+from pyetcd.consensus.rafthttp.task_group import within
 from pyetcd.transport.net.address import Address, parse_url, tune
+from pyetcd.transport.net.reactor_loop import Reactor
 from pyetcd.transport.net.tls_client import ClientHandshake
-from pyetcd.transport.net.turns import Reactor
 
 P = TypeVar("P", bound=Protocol)
 _USER_TIMEOUT = 5.0

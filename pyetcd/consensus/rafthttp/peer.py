@@ -6,8 +6,8 @@ import time
 from collections.abc import AsyncIterable, Callable, Sequence
 from functools import partial
 
+from pyetcd.consensus.rafthttp.context import TransportContext
 from pyetcd.consensus.rafthttp.http_client import PeerConnection
-from pyetcd.consensus.rafthttp.local import TransportContext
 from pyetcd.consensus.rafthttp.message import MessageType
 from pyetcd.consensus.rafthttp.peer_process import PeerProcess
 from pyetcd.consensus.rafthttp.peer_status import PeerStatus
@@ -16,7 +16,7 @@ from pyetcd.consensus.rafthttp.prober import Prober
 from pyetcd.consensus.rafthttp.snapshot_body import encode_snapshot_message
 from pyetcd.consensus.rafthttp.stream_reader import StreamReader
 from pyetcd.consensus.rafthttp.stream_writer import StreamWriter
-from pyetcd.consensus.rafthttp.under_way import TaskGroup
+from pyetcd.consensus.rafthttp.task_group import TaskGroup
 from pyetcd.consensus.rafthttp.urls import Urls
 from pyetcd.pb import raft_pb2
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 
 from pyetcd.histogram import Histogram, exponential_buckets
-from pyetcd.line_log import LineLog
+from pyetcd.log_interface import LineLog
 
 
 class Transfers:

@@ -5,10 +5,10 @@ from __future__ import annotations
 from collections import deque
 from collections.abc import Callable
 
+from pyetcd.consensus.rafthttp.context import TransportContext
 from pyetcd.consensus.rafthttp.http_client import Answer, PeerConnection
-from pyetcd.consensus.rafthttp.local import TransportContext
 from pyetcd.consensus.rafthttp.peer_status import PeerStatus
-from pyetcd.consensus.rafthttp.under_way import TaskGroup
+from pyetcd.consensus.rafthttp.task_group import TaskGroup
 from pyetcd.consensus.rafthttp.urls import Urls
 
 MOST_WAITING = 64

@@ -8,8 +8,8 @@ from datetime import datetime
 
 from twisted.internet.task import deferLater
 
+from pyetcd.consensus.rafthttp.context import TransportContext
 from pyetcd.consensus.rafthttp.http_client import PeerConnection
-from pyetcd.consensus.rafthttp.local import TransportContext
 from pyetcd.consensus.rafthttp.peer_status import PeerStatus
 from pyetcd.consensus.rafthttp.urls import Urls
 

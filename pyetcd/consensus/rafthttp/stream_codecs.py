@@ -9,8 +9,8 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-from pyetcd.consensus.rafthttp.cutter import Decoder
 from pyetcd.consensus.rafthttp.message import log_end
+from pyetcd.consensus.rafthttp.read_buffer import Decoder
 from pyetcd.pb.varint import varint
 
 LARGEST = 512 << 20

@@ -12,16 +12,16 @@ from twisted.internet.protocol import Protocol
 from twisted.internet.task import deferLater
 
 from pyetcd.consensus.rafthttp.chunks import Unchunker
-from pyetcd.consensus.rafthttp.cutter import Cutter, Decoder
+from pyetcd.consensus.rafthttp.context import TransportContext
 from pyetcd.consensus.rafthttp.headers import INCOMPATIBLE, OTHER_CLUSTER, REMOVED, supports_streams
 from pyetcd.consensus.rafthttp.http_client import PROGRESS_TIMEOUT, Answer, read_head, request_head
-from pyetcd.consensus.rafthttp.local import TransportContext
 from pyetcd.consensus.rafthttp.peer_process import PeerProcess
 from pyetcd.consensus.rafthttp.peer_status import PeerStatus
+from pyetcd.consensus.rafthttp.read_buffer import Cutter, Decoder
 from pyetcd.consensus.rafthttp.stream_codecs import decode_appends, decode_messages
 from pyetcd.consensus.rafthttp.urls import Urls
 from pyetcd.transport.net.lost_connection import cause_of
-from pyetcd.transport.net.turns import Reactor, cancel
+from pyetcd.transport.net.reactor_loop import Reactor, cancel
 
 REDIAL = 0.1
 """The minimum seconds between attempts. As in etcd, the first attempt after a long-lived stream is immediate."""

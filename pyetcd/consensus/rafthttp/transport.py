@@ -10,6 +10,7 @@ import time
 from collections.abc import AsyncIterable, Iterable, Mapping, Sequence
 
 from pyetcd.consensus.rafthttp.cluster_mismatch import MismatchLog
+from pyetcd.consensus.rafthttp.context import TransportContext
 from pyetcd.consensus.rafthttp.headers import (
     OTHER_CLUSTER,
     REMOVED,
@@ -22,12 +23,11 @@ from pyetcd.consensus.rafthttp.headers import (
     parse_id,
 )
 from pyetcd.consensus.rafthttp.incoming_snapshot import UNTOLD, IncomingSnapshot
-from pyetcd.consensus.rafthttp.local import TransportContext
 from pyetcd.consensus.rafthttp.message import read_header
 from pyetcd.consensus.rafthttp.peer import Peer
 from pyetcd.consensus.rafthttp.peer_status import PeerStatus, Transfers
 from pyetcd.consensus.rafthttp.stream_writer import BEAT, Channel, StreamWriter
-from pyetcd.transport.net.turns import cancel
+from pyetcd.transport.net.reactor_loop import cancel
 
 MOST_REMOTES = 64
 """The maximum number of unknown members that may register as remotes. The cluster ID is not a secret."""

@@ -10,7 +10,7 @@ from __future__ import annotations
 from collections import deque
 from typing import Protocol
 
-from pyetcd.golang.flag_values import duration_nanoseconds
+from pyetcd.go_compat.flag_values import duration_nanoseconds
 
 Retention = int
 """Nanoseconds in periodic mode, or a number of revisions in revision mode. Zero or less disables compaction."""

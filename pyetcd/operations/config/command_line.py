@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from pyetcd.golang.flag_values import ValueSyntax, quote
+from pyetcd.go_compat.flag_values import ValueSyntax, quote
 from pyetcd.operations.config.flags import FLAGS
 from pyetcd.operations.config.settings import Settings
 

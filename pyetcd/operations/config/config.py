@@ -9,15 +9,15 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any, NamedTuple
 
+from pyetcd.emulated_versions import RELEASES, Release
 from pyetcd.errors import ConfigError
-from pyetcd.golang.flag_values import ValueSyntax
+from pyetcd.go_compat.flag_values import ValueSyntax
 from pyetcd.operations.config import feature_gates
 from pyetcd.operations.config.auto_compaction import Retention, parse_retention
 from pyetcd.operations.config.flags import FLAGS
 from pyetcd.operations.config.settings import Settings
 from pyetcd.operations.config.tls_flags import client_tls, peer_tls
 from pyetcd.operations.config.urls import Url
-from pyetcd.release import RELEASES, Release
 from pyetcd.transport.tls.info import TLSInfo
 
 DEFAULT_QUOTA = 2 << 30

@@ -10,7 +10,7 @@ from __future__ import annotations
 from typing import Any
 
 from pyetcd.errors import ConfigError, reason
-from pyetcd.golang.flag_values import ValueSyntax
+from pyetcd.go_compat.flag_values import ValueSyntax
 from pyetcd.operations.config.flags import DURATION, FLAGS, Flag, Value, ValueKind
 from pyetcd.operations.config.settings import FatalExit, Settings
 from pyetcd.operations.config.urls import parse_urls
@@ -86,7 +86,7 @@ def _load(path: str) -> Any:
             data = file.read()
     except OSError as error:
         raise ConfigError(f"open {path}: {reason(error)}") from None
-    from pyetcd.golang.yaml import YamlSyntax, parse_yaml  # needed only with --config-file
+    from pyetcd.go_compat.yaml import YamlSyntax, parse_yaml  # needed only with --config-file
 
     try:
         return parse_yaml(data)

@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
+from pyetcd.command_line.redact_args import shown_value
 from pyetcd.errors import ConfigError
-from pyetcd.golang.flag_values import ValueSyntax, quote
+from pyetcd.go_compat.flag_values import ValueSyntax, quote
 from pyetcd.operations.config.flags import FLAGS
 from pyetcd.operations.config.settings import FatalExit, Settings
 from pyetcd.operations.logs.logger import Logger
-from pyetcd.secret_words import shown_value
 
 SHADOWED = (
     "conflicting environment variable is shadowed by corresponding command-line flag "

@@ -5,7 +5,7 @@ See docs/protocol/flags.md#feature-gates.
 
 from __future__ import annotations
 
-from pyetcd.golang.flag_values import ValueSyntax, parse_bool, quote
+from pyetcd.go_compat.flag_values import ValueSyntax, parse_bool, quote
 
 ALPHA = (
     "CompactHashCheck",

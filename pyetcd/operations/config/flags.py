@@ -10,8 +10,8 @@ from collections.abc import Callable
 from enum import Enum
 from typing import NamedTuple
 
-from pyetcd.golang import flag_values
-from pyetcd.golang.flag_values import ValueSyntax, quote
+from pyetcd.go_compat import flag_values
+from pyetcd.go_compat.flag_values import ValueSyntax, quote
 from pyetcd.operations.config.feature_gates import KNOWN_GATES, parse_gates
 from pyetcd.operations.config.urls import Url, parse_urls
 

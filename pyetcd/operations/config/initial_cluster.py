@@ -10,7 +10,7 @@ import socket
 from collections.abc import Callable, Iterable, Mapping, Sequence
 
 from pyetcd.errors import BadMemberURLs, ConfigError
-from pyetcd.golang.flag_values import ValueSyntax, quote
+from pyetcd.go_compat.flag_values import ValueSyntax, quote
 from pyetcd.operations.config.urls import Url, parse_urls
 from pyetcd.state.cluster.membership import MemberInfo
 

@@ -8,8 +8,9 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 
+from pyetcd.command_line.redact_args import without_secrets
 from pyetcd.errors import ConfigError
-from pyetcd.golang.flag_values import format_duration, quote
+from pyetcd.go_compat.flag_values import format_duration, quote
 from pyetcd.operations.config.config import Config, build_config
 from pyetcd.operations.config.config_file import read_config_file
 from pyetcd.operations.config.default_host import default_host, with_default_host
@@ -20,7 +21,6 @@ from pyetcd.operations.config.tracing_packages import check_packages
 from pyetcd.operations.config.urls import Url
 from pyetcd.operations.config.validate import check_settings
 from pyetcd.operations.logs.logger import Logger
-from pyetcd.secret_words import without_secrets
 
 _DEPRECATED = {
     "max-snapshots": "--max-snapshots is deprecated in 3.6 and will be decommissioned in 3.8.",

@@ -6,7 +6,7 @@ import os
 from typing import TYPE_CHECKING
 
 from pyetcd.errors import ConfigError
-from pyetcd.golang.flag_values import quote
+from pyetcd.go_compat.flag_values import quote
 from pyetcd.operations.config.settings import FatalExit, Settings
 from pyetcd.operations.logs.logger import Logger, LogOutput, Sink, parse_level
 from pyetcd.operations.logs.systemd_journal import SystemdJournal

@@ -6,7 +6,7 @@ import re
 from collections.abc import Callable, Iterable
 from typing import NamedTuple
 
-from pyetcd.golang.flag_values import ValueSyntax, quote
+from pyetcd.go_compat.flag_values import ValueSyntax, quote
 
 _SCHEME = re.compile(r"([a-zA-Z][a-zA-Z0-9+.-]*):")
 _HOST_CHARACTERS = re.compile(r"[^\x00-\x20#/?@\\^`{|}\x7f]*")

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 
 from pyetcd.errors import ConfigError
-from pyetcd.golang.flag_values import ValueSyntax, format_duration, quote
+from pyetcd.go_compat.flag_values import ValueSyntax, format_duration, quote
 from pyetcd.operations.config.feature_gates import enabled
 from pyetcd.operations.config.settings import Settings, UnsetAdvertiseClientUrls
 from pyetcd.operations.config.urls import Url, check_bind_urls, check_host_urls

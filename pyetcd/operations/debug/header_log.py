@@ -11,7 +11,7 @@ from collections.abc import Callable, Iterable, Mapping
 
 from pyetcd.api.rpc.authorization import TOKEN_HEADERS
 from pyetcd.api.rpc.router import ServiceRouter
-from pyetcd.golang.quote import quoted
+from pyetcd.go_compat.quote import quoted
 from pyetcd.transport.http2.method import Metadata, Method
 
 

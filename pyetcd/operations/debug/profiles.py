@@ -15,8 +15,8 @@ import traceback
 from collections.abc import Callable, Mapping
 
 from pyetcd.api.http.response_writer import TEXT, Done, Handler, Request, Response
+from pyetcd.command_line.redact_args import without_secrets
 from pyetcd.operations.debug.heap_profile import HeapProfiler
-from pyetcd.secret_words import without_secrets
 
 PREFIX = "/debug/pprof/"
 SECONDS = 30.0

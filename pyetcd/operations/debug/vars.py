@@ -9,7 +9,7 @@ from collections.abc import Mapping
 from typing import Any, Protocol
 
 from pyetcd.api.http.response_writer import Done, Handler, Request, Response, method_not_allowed
-from pyetcd.secret_words import without_secrets
+from pyetcd.command_line.redact_args import without_secrets
 
 
 class RaftSource(Protocol):

@@ -19,7 +19,7 @@ from enum import IntEnum
 from types import CodeType
 from typing import Any, Protocol
 
-from pyetcd.golang.flag_values import format_duration
+from pyetcd.go_compat.flag_values import format_duration
 
 Fields = Mapping[str, Any]
 

@@ -18,7 +18,7 @@ from datetime import UTC, datetime
 from typing import Any
 
 from pyetcd.errors import ConfigError
-from pyetcd.storage.held import leads_to
+from pyetcd.storage.directory_handle import leads_to
 
 _MEGABYTE = 1 << 20
 _LAYOUT = "%Y-%m-%dT%H-%M-%S.%f"

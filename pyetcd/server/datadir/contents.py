@@ -1,7 +1,7 @@
 """Classifies a data directory by its contents. Every command does this before it uses a directory.
 
   DATA/member/       a pyetcd member (snap/rocks) or an etcd member (snap/db), with its WAL
-  DATA/pyetcd/       the data imported from etcd (import_official.py)
+  DATA/pyetcd/       the data imported from etcd (import_etcd.py)
   DATA/migrate/      the state of a migration; an export has no member directory
   DATA/replace.json  the state of a rolling replacement; the new members may have directories next to it
 
@@ -24,7 +24,7 @@ from pyetcd.storage.rocks import RocksBackend
 from pyetcd.storage.wal_reader import list_segments
 
 OURS, PARTIAL = "pyetcd", "pyetcd.partial"
-"""Directory names of a complete import and an import in progress (import_official.py)."""
+"""Directory names of a complete import and an import in progress (import_etcd.py)."""
 MIGRATION, REPLACEMENT = "migrate", "replace.json"
 
 _LEFT_BY_STARTS = re.compile(r"lock|.*\.(tmp|broken)")

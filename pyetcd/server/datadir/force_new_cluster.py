@@ -1,7 +1,7 @@
 """Implements --force-new-cluster, which turns a member of a lost cluster into a single-node cluster.
 
 As in etcd, the other members are removed by membership changes that are marked as committed without a quorum.
-Uncommitted entries in etcd's WAL are dropped (import_official.py). Those in pyetcd's WAL are kept, because a single
+Uncommitted entries in etcd's WAL are dropped (import_etcd.py). Those in pyetcd's WAL are kept, because a single
 node acknowledges a write before it records the commit index.
 """
 

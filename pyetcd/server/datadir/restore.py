@@ -26,8 +26,8 @@ from pyetcd.state.mvcc.revision import main_key
 from pyetcd.storage.bbolt.reader import BboltReader
 from pyetcd.storage.bbolt.snapshot_file import check_digest, has_digest, read_status
 from pyetcd.storage.directory import DataDirectory, DirectoryInUse, lock_directory
+from pyetcd.storage.directory_handle import leads_to
 from pyetcd.storage.file_ops import Files
-from pyetcd.storage.held import leads_to
 from pyetcd.storage.rocks import RocksBackend
 from pyetcd.storage.wal import create_wal
 from pyetcd.storage.wal_reader import SnapshotRecord, read_wal

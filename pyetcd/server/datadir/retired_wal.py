@@ -10,7 +10,7 @@ from __future__ import annotations
 import os
 
 from pyetcd.consensus.raft.extension import StaleExtension, check_extension
-from pyetcd.server.datadir.official import Unusable
+from pyetcd.server.datadir.etcd_directory import Unusable
 from pyetcd.storage.file_ops import Files
 from pyetcd.storage.wal_reader import list_segments
 

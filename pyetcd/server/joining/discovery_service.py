@@ -14,11 +14,11 @@ from typing import Protocol, TypeVar
 
 import grpc
 
-from pyetcd.dial.channel import open_channel
-from pyetcd.dial.credentials import channel_credentials
-from pyetcd.dial.endpoints import Endpoint, endpoints_of
 from pyetcd.errors import ConfigError
-from pyetcd.golang.flag_values import format_duration
+from pyetcd.go_compat.flag_values import format_duration
+from pyetcd.grpc_client.channel import open_channel
+from pyetcd.grpc_client.credentials import channel_credentials
+from pyetcd.grpc_client.endpoints import Endpoint, endpoints_of
 from pyetcd.operations.config.config import Config
 from pyetcd.operations.config.initial_cluster import format_id
 from pyetcd.operations.config.urls import split_host_port

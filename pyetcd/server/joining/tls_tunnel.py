@@ -18,7 +18,7 @@ from twisted.python.failure import Failure
 
 from pyetcd.consensus.rafthttp.dialer import Dialer
 from pyetcd.transport.net.reactor.reactor import LoopReactor
-from pyetcd.transport.net.turns import Reactor
+from pyetcd.transport.net.reactor_loop import Reactor
 
 _PATIENCE = 60.0
 """Connection timeout in seconds."""

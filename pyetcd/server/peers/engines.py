@@ -14,7 +14,7 @@ from pyetcd.consensus.raft.solo import SoloEngine
 from pyetcd.errors import ConfigError
 from pyetcd.member.applier import TERM
 from pyetcd.operations.config.config import Config
-from pyetcd.server.peers.only_voter import is_only_voter
+from pyetcd.server.peers.single_voter import is_only_voter
 from pyetcd.state.cluster.membership import MemberInfo, Membership
 from pyetcd.state.mvcc.backend import Backend, Bucket
 

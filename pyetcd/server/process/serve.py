@@ -28,10 +28,10 @@ from pyetcd.server.process.signals import end_at_once, end_within, go_name, on_s
 from pyetcd.server.process.systemd_notify import notify_ready
 from pyetcd.server.server import Server, build
 from pyetcd.server.startup_log import closing_fields
-from pyetcd.storage.held import readable
+from pyetcd.storage.directory_handle import readable
 from pyetcd.storage.worker import SWITCH_INTERVAL
 from pyetcd.transport.net.reactor.reactor import LoopReactor
-from pyetcd.transport.net.turns import Reactor
+from pyetcd.transport.net.reactor_loop import Reactor
 
 END_SECONDS = 20.0  # the shutdown time limit, in case the disk or a thread hangs; Kubernetes waits 30 seconds
 

@@ -11,7 +11,7 @@ from pyetcd.state.apply.requests import Put
 from pyetcd.state.apply.result import ApplyResult
 from pyetcd.state.lease.lessor import Lessor
 from pyetcd.state.mvcc import record
-from pyetcd.state.mvcc.deleting import Deletions
+from pyetcd.state.mvcc.bulk_delete import Deletions
 from pyetcd.state.mvcc.query import Query, RangeResult
 from pyetcd.state.mvcc.store import Store
 

@@ -13,13 +13,13 @@ from typing import TYPE_CHECKING, Final
 
 from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.pb.varint import varint
-from pyetcd.state.apply import in_slices, txn
+from pyetcd.state.apply import incremental, txn
 from pyetcd.state.apply.kv import query, range_tail
 from pyetcd.state.apply.requests import Txn
 from pyetcd.state.apply.result import ApplyResult, LongApplyResult, SlicedWork
-from pyetcd.state.mvcc import deleting
-from pyetcd.state.mvcc.deleting import Deletions
-from pyetcd.state.mvcc.draft import RevisionDraft, free_tree
+from pyetcd.state.mvcc import bulk_delete
+from pyetcd.state.mvcc.bulk_delete import Deletions
+from pyetcd.state.mvcc.pending_revision import RevisionDraft, free_tree
 from pyetcd.state.mvcc.range import range_steps
 from pyetcd.state.mvcc.store import WriteTxn
 
@@ -67,7 +67,7 @@ def _write(writes: KVApplier, r: Txn, work: SlicedWork) -> Iterator[ApplyResult 
     body = yield from execution.body_steps(r, iter(path))
     changes = execution.txn.end()
     operations.txns += operations.total - before > 1
-    work.rest += (free_tree(execution.draft.accept()), in_slices.free_list(changes), execution.txn.free_memory())
+    work.rest += (free_tree(execution.draft.accept()), incremental.free_list(changes), execution.txn.free_memory())
     yield LongApplyResult(store.revision, b"", changes, body.size, chain.from_iterable(body.pieces))
 
 
@@ -148,17 +148,17 @@ class LongExecution(txn.Execution):
 
     def _delete_range(self, r: rpc.DeleteRangeRequest) -> Generator[None, None, Body]:
         changes, write_txn = Deletions(self.draft.store.revision + 1), self.txn
-        steps = deleting.erase_steps(self.draft.store, r.key, r.range_end, len(write_txn.changes), changes)
-        yield from in_slices.paced(self.draft, steps)
+        steps = bulk_delete.erase_steps(self.draft.store, r.key, r.range_end, len(write_txn.changes), changes)
+        yield from incremental.paced(self.draft, steps)
         for at in range(0, len(changes), NOTED):
             write_txn.add_all(changes[at : at + NOTED])
             yield
-        yield from in_slices.detach(self.writes, changes.keys)
+        yield from incremental.detach(self.writes, changes.keys)
         self.writes.operations.deletes += 1
         body = Body(self.header(), b"\x10" + varint(len(changes)) if changes else b"")
-        yield from in_slices.free_list(changes.keys)
+        yield from incremental.free_list(changes.keys)
         if r.prev_kv:
-            body.add((yield from in_slices.size_of(changes.prevs)), in_slices.shown(changes.prevs))
+            body.add((yield from incremental.size_of(changes.prevs)), incremental.shown(changes.prevs))
         else:
-            yield from in_slices.free_list(changes.prevs)
+            yield from incremental.free_list(changes.prevs)
         return body

@@ -11,11 +11,11 @@ from typing import Final
 
 from pyetcd.pb.kv_pb2 import Event
 from pyetcd.pb.mirror_pb2 import MirrorRequest
-from pyetcd.state.apply import in_slices
+from pyetcd.state.apply import incremental
 from pyetcd.state.apply.kv import KVApplier
 from pyetcd.state.apply.result import ApplyResult, SlicedWork
 from pyetcd.state.auth.store import AuthStore
-from pyetcd.state.mvcc.draft import RevisionDraft, free_tree
+from pyetcd.state.mvcc.pending_revision import RevisionDraft, free_tree
 from pyetcd.state.mvcc.query import Change
 from pyetcd.state.mvcc.replay import replay_revision, replay_steps
 
@@ -42,7 +42,7 @@ class MirrorApplier:
         changes: list[Change] = []
         different: list[bytes] = []
         if r.revision > self.store.revision:
-            if len(r.events) > in_slices.AT_ONCE:
+            if len(r.events) > incremental.AT_ONCE:
                 return SlicedWork(partial(self._steps, r, now))
             changes, different = replay_revision(self.store, r.revision, r.events)
             self._attach(r.events, now)
@@ -53,11 +53,11 @@ class MirrorApplier:
         draft = RevisionDraft(self.store)
         changes: list[Change] = []
         different: list[bytes] = []
-        yield from in_slices.paced(draft, replay_steps(draft.store, r.revision, r.events, changes, different))
-        for at in range(0, len(r.events), in_slices.DETACHED):
-            self._attach(r.events[at : at + in_slices.DETACHED], now)
+        yield from incremental.paced(draft, replay_steps(draft.store, r.revision, r.events, changes, different))
+        for at in range(0, len(r.events), incremental.DETACHED):
+            self._attach(r.events[at : at + incremental.DETACHED], now)
             yield None
-        work.rest += (free_tree(draft.accept()), in_slices.free_list(changes))
+        work.rest += (free_tree(draft.accept()), incremental.free_list(changes))
         yield self._end(r, changes, different)
 
     def _end(self, r: MirrorRequest, changes: list[Change], different: list[bytes]) -> ApplyResult:

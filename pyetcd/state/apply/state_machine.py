@@ -15,7 +15,7 @@ from pyetcd.errors import Corrupt, EtcdError, NoSpace
 from pyetcd.pb import membership_pb2
 from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.pb.varint import varint
-from pyetcd.state.apply import in_slices, long_txn, txn
+from pyetcd.state.apply import incremental, long_txn, txn
 from pyetcd.state.apply.auth import AuthApplier, PermissionChecks
 from pyetcd.state.apply.kv import KVApplier, compact, query, range_tail
 from pyetcd.state.apply.mirror import MirrorApplier
@@ -130,7 +130,7 @@ class StateMachine:
         return self.writes.put(r)
 
     def _delete_range(self, r: rpc.DeleteRangeRequest, now: float) -> ApplyResult | SlicedWork:
-        return in_slices.delete_range(self.writes, r) or self.writes.delete_range(r)
+        return incremental.delete_range(self.writes, r) or self.writes.delete_range(r)
 
     def _txn(self, r: Txn, now: float) -> ApplyResult | SlicedWork:
         try:
@@ -149,7 +149,7 @@ class StateMachine:
         return ApplyResult(self.store.revision, body)
 
     def _lease_revoke(self, r: rpc.LeaseRevokeRequest, now: float) -> ApplyResult | SlicedWork:
-        return in_slices.revoke(self.writes, r.ID) or self.writes.revoke(r.ID)
+        return incremental.revoke(self.writes, r.ID) or self.writes.revoke(r.ID)
 
     def _lease_checkpoint(self, r: rpc.LeaseCheckpointRequest, now: float) -> ApplyResult:
         for point in r.checkpoints:

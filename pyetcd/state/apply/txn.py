@@ -12,9 +12,9 @@ from typing import Any, Final
 from pyetcd.errors import Compacted, EtcdError, FutureRevision
 from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.pb.varint import varint
+from pyetcd.state.apply.bulk_put import plain_puts, put_all
 from pyetcd.state.apply.compare_and_put import CompareAndPut
 from pyetcd.state.apply.kv import KVApplier, query, range_tail, resolve_ignored, split
-from pyetcd.state.apply.plain_puts import plain_puts, put_all
 from pyetcd.state.apply.requests import Put, Txn
 from pyetcd.state.apply.result import ApplyResult
 from pyetcd.state.mvcc import record

@@ -13,7 +13,7 @@ from operator import attrgetter
 from typing import Any, Final
 
 from pyetcd.errors import InvalidAuthManagement, PermissionNotGiven, PermissionNotGranted
-from pyetcd.golang.sort import sort_like_go
+from pyetcd.go_compat.sort import sort_like_go
 from pyetcd.pb import auth_pb2 as authpb
 from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.state.auth.grant_tree import GrantTree

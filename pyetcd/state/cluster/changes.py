@@ -18,7 +18,7 @@ from pyetcd.errors import (
     SingleVoterOnly,
     TooManyLearners,
 )
-from pyetcd.golang.json import go_json
+from pyetcd.go_compat.json import go_json
 from pyetcd.state.cluster.membership import MemberInfo, Membership
 
 ADDING: Final = (ConfChangeType.ADD_NODE, ConfChangeType.ADD_LEARNER_NODE)

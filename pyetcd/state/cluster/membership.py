@@ -13,7 +13,7 @@ from typing import Final
 
 from pyetcd.cluster_version import NO_DOWNGRADE, Downgrade
 from pyetcd.consensus.raft.records import ConfState
-from pyetcd.golang.json import go_json
+from pyetcd.go_compat.json import go_json
 from pyetcd.state.mvcc.backend import Backend, Bucket
 
 CLUSTER_VERSION_KEY: Final = b"clusterVersion"

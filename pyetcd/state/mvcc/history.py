@@ -120,7 +120,7 @@ class History:
                     self.supersede(key, rev)
 
     def draft(self) -> History:
-        """Return the history for a draft revision (draft.py). This history's dead keys are not affected."""
+        """Return the history for a draft revision (pending_revision.py). This history's dead keys are not affected."""
         draft = History.__new__(History)
         draft.revs, draft.changed_revs, draft.changed_keys = self.revs, self.changed_revs, self.changed_keys
         draft.dead, draft.trimmed = self.dead.draft(), self.trimmed

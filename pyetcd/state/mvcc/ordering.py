@@ -7,7 +7,7 @@ from heapq import merge
 from itertools import islice
 from typing import Any, Final
 
-from pyetcd.golang.sort import sort_like_go
+from pyetcd.go_compat.sort import sort_like_go
 from pyetcd.state.mvcc.query import (
     ORDER_DESCEND,
     TARGET_CREATE,

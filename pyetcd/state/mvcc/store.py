@@ -12,10 +12,10 @@ from bisect import bisect_left, bisect_right
 from collections.abc import Iterable, Iterator, Sequence
 from typing import Final
 
-from pyetcd.state.mvcc import deleting, invariants, past, rebuild
+from pyetcd.state.mvcc import bulk_delete, invariants, rebuild, watch_history
 from pyetcd.state.mvcc.backend import Backend, Bucket
+from pyetcd.state.mvcc.bulk_delete import Deletions
 from pyetcd.state.mvcc.compaction import Compaction, schedule
-from pyetcd.state.mvcc.deleting import Deletions
 from pyetcd.state.mvcc.hashes import HashCache, HashResult, hash_steps
 from pyetcd.state.mvcc.index import Index
 from pyetcd.state.mvcc.new_keys import MOST, PutRow, put_new
@@ -69,7 +69,7 @@ class Store(Index):
         With ``with_prev``, ``prev`` is set unless it is compacted, at the cost of one backend read per change. Raises
         Compacted if ``start`` is before the compact revision.
         """
-        return past.changes(self, start, end, limit_revisions, with_prev)[0]
+        return watch_history.changes(self, start, end, limit_revisions, with_prev)[0]
 
     def changes_in_parts(
         self, start: int, end: int, limit_revisions: int, *, with_prev: bool, sub: int, most: int
@@ -79,7 +79,7 @@ class Store(Index):
         The sub-revision is 0 unless the read stopped inside a revision. It cannot be derived by counting changes,
         because compaction leaves gaps between sub-revisions.
         """
-        return past.changes(self, start, end, limit_revisions, with_prev, sub, most)
+        return watch_history.changes(self, start, end, limit_revisions, with_prev, sub, most)
 
     # -- writing
 
@@ -140,11 +140,11 @@ class Store(Index):
 
     def erase(self, key: bytes, end: bytes, main: int, sub: int) -> Deletions:
         """Delete the live keys of an interval as changes ``sub``, ``sub`` + 1, … of revision ``main``."""
-        return deleting.erase(self, key, end, main, sub)
+        return bulk_delete.erase(self, key, end, main, sub)
 
     def erase_keys(self, keys: Iterable[bytes]) -> Deletions:
         """Delete live keys, given in any order, as one revision. The changes are returned in ascending order."""
-        changes = deleting.erase_keys(self, keys, self.revision + 1)
+        changes = bulk_delete.erase_keys(self, keys, self.revision + 1)
         if changes:
             self.revision += 1
         return changes

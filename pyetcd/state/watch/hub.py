@@ -10,10 +10,10 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from typing import Final
 
-from pyetcd.state.mvcc.deleting import keys_of
+from pyetcd.state.mvcc.bulk_delete import keys_of
 from pyetcd.state.mvcc.query import Change
 from pyetcd.state.watch.catch_up import CatchUp
-from pyetcd.state.watch.large import notify_in_slices
+from pyetcd.state.watch.large_revision import notify_in_slices
 from pyetcd.state.watch.registry import FRAGMENT_LIMIT, Registry, WatchedStore
 from pyetcd.state.watch.responses import SharedEvent
 from pyetcd.state.watch.watcher import ResponseStream, Watcher, WatcherState

@@ -5,13 +5,13 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Collection
 
-from pyetcd.ended_leases import ended
 from pyetcd.errors import LeaseNotFound
+from pyetcd.lease_expiry_hooks import ended
 from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.server.assembly import MemberParts
 from pyetcd.state.lease.lease import LeaseState
 from pyetcd.testing.embedded_member import EmbeddedMember
-from pyetcd.testing.own_requests import propose
+from pyetcd.testing.internal_requests import propose
 
 
 async def advance(embedded: EmbeddedMember, seconds: float) -> list[int]:

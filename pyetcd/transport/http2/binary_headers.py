@@ -5,7 +5,7 @@ from __future__ import annotations
 import base64
 from typing import Final
 
-from pyetcd.golang.quote import quoted
+from pyetcd.go_compat.quote import quoted
 
 _ALPHABET: Final = frozenset(b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/")
 _PAD: Final = ord("=")

@@ -12,7 +12,8 @@ from functools import partial
 from typing import Final
 
 from pyetcd.transport.http2 import lifetime
-from pyetcd.transport.http2.control_in import (
+from pyetcd.transport.http2.connection_state import NEVER, ConnectionState
+from pyetcd.transport.http2.control_frames import (
     PROBE_SIZE,
     on_goaway,
     on_ping,
@@ -24,7 +25,7 @@ from pyetcd.transport.http2.control_in import (
     on_unknown,
     on_window_update,
 )
-from pyetcd.transport.http2.data_in import on_data, on_stream_data
+from pyetcd.transport.http2.data_frames import on_data, on_stream_data
 from pyetcd.transport.http2.frames import (
     ACK,
     CONTINUATION,
@@ -56,7 +57,7 @@ from pyetcd.transport.http2.frames import (
     window_frame,
 )
 from pyetcd.transport.http2.grpc_call import GrpcCall
-from pyetcd.transport.http2.headers_in import on_continuation, on_headers, on_stray_continuation
+from pyetcd.transport.http2.header_frames import on_continuation, on_headers, on_stray_continuation
 from pyetcd.transport.http2.limits import (
     LARGEST_HEADER_LIST,
     MAX_UNSENT_FRAMES,
@@ -69,8 +70,7 @@ from pyetcd.transport.http2.request_head import CallPhase
 from pyetcd.transport.http2.resolver import RequestResolver
 from pyetcd.transport.http2.send_buffer import Piece, Traffic
 from pyetcd.transport.http2.sending import take
-from pyetcd.transport.http2.state import NEVER, ConnectionState
-from pyetcd.transport.http2.states import StreamState
+from pyetcd.transport.http2.stream_states import StreamState
 from pyetcd.transport.http2.streams import handler_failed, open_stream, overloaded, start
 
 _LARGEST_WORD: Final = MIN_MAX_FRAME << 8 | 0xFF

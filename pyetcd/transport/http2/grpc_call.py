@@ -15,8 +15,8 @@ from pyetcd.transport.http2.method import Code
 from pyetcd.transport.http2.output import Output, Stream
 from pyetcd.transport.http2.request_head import CallPhase, RequestHead
 from pyetcd.transport.http2.sending import send_headers, send_messages, send_pieces, send_rope
-from pyetcd.transport.http2.states import StreamState
 from pyetcd.transport.http2.status import OK_BLOCK, OK_LEAD, trailer_block
+from pyetcd.transport.http2.stream_states import StreamState
 
 MAX_SEND: Final = (1 << 31) - 1
 """The maximum message size in bytes. For a larger message, gRPC-Go and therefore etcd return an error."""

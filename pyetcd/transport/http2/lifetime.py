@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from typing import Final
 
+from pyetcd.transport.http2.connection_state import NEVER, ConnectionState
 from pyetcd.transport.http2.frames import MAX_WINDOW, ErrorCode, goaway_frame, ping_frame
 from pyetcd.transport.http2.limits import LASTING
 from pyetcd.transport.http2.method import Code
-from pyetcd.transport.http2.state import NEVER, ConnectionState
-from pyetcd.transport.http2.states import StreamState
+from pyetcd.transport.http2.stream_states import StreamState
 
 DRAIN_PING: Final = b"\x01\x06\x01\x08\x00\x03\x03\x09"
 """gRPC-Go's PING between the two GOAWAYs of a graceful stop."""

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import zlib
 
-from pyetcd.golang.quote import quoted
+from pyetcd.go_compat.quote import quoted
 from pyetcd.transport.http2.frames import PREFIX
 from pyetcd.transport.http2.method import Code
 

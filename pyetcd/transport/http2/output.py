@@ -24,8 +24,8 @@ from pyetcd.transport.http2.frames import (
 from pyetcd.transport.http2.method import Inbound, Metadata, Method
 from pyetcd.transport.http2.request_head import BodyReader, CallPhase, RequestHead
 from pyetcd.transport.http2.send_buffer import Piece, SendBuffer, Traffic
-from pyetcd.transport.http2.states import StreamState
 from pyetcd.transport.http2.status import OK_BLOCK, OK_LEAD
+from pyetcd.transport.http2.stream_states import StreamState
 
 BURST: Final = 512 * 1024
 """The maximum DATA bytes per take, so that one connection cannot block an event loop iteration."""

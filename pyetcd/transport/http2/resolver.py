@@ -11,7 +11,7 @@ from collections.abc import Callable
 from functools import partial
 from typing import Final
 
-from pyetcd.golang.quote import quoted
+from pyetcd.go_compat.quote import quoted
 from pyetcd.transport.http2.binary_headers import decode_binary, decode_timeout
 from pyetcd.transport.http2.call import Call
 from pyetcd.transport.http2.frames import ErrorCode

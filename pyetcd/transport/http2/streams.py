@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from typing import Final
 
+from pyetcd.transport.http2.connection_state import ConnectionState
 from pyetcd.transport.http2.frames import ConnectionFault, ErrorCode
 from pyetcd.transport.http2.method import Code, Kind
 from pyetcd.transport.http2.output import Stream
 from pyetcd.transport.http2.request_head import CallPhase
-from pyetcd.transport.http2.state import ConnectionState
-from pyetcd.transport.http2.states import TABLE, StreamInput, StreamState, Verdict
+from pyetcd.transport.http2.stream_states import TABLE, StreamInput, StreamState, Verdict
 
 _NO_MESSAGE: Final = "cardinality violation: received no request message from non-client-streaming RPC"
 

@@ -12,8 +12,8 @@ from pyetcd.transport.net.address import PathSocket, printed
 from pyetcd.transport.net.fd_limit import first_reserved
 from pyetcd.transport.net.port import Port, ProtocolDetection, TLSOptions
 from pyetcd.transport.net.protocol_detection import ProtocolDetector
+from pyetcd.transport.net.reactor_loop import Reactor, Turns
 from pyetcd.transport.net.session import ConnectionFactory
-from pyetcd.transport.net.turns import Reactor, Turns
 
 
 def listen_on(

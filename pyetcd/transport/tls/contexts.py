@@ -12,7 +12,7 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from tempfile import NamedTemporaryFile
 
-from pyetcd.line_log import LineLog
+from pyetcd.log_interface import LineLog
 from pyetcd.transport.tls.files import FileMissing, TLSProblem, authorities, blocks, check_pair, read_file, read_pair
 from pyetcd.transport.tls.info import TLSInfo
 from pyetcd.transport.tls.suites import USUAL, openssl_names

@@ -13,7 +13,7 @@ from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
 from pyetcd.errors import naming
-from pyetcd.line_log import LineLog
+from pyetcd.log_interface import LineLog
 from pyetcd.transport.tls.files import TLSProblem
 
 _FOLDER_MODE, _KEY_MODE = 0o700, 0o600

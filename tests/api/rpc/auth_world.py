@@ -14,9 +14,9 @@ from pyetcd.api.rpc.concurrency.internal_client import InternalClient
 from pyetcd.api.rpc.concurrency.lock import LockService
 from pyetcd.api.rpc.downgrade import DowngradeService
 from pyetcd.api.rpc.kv import KVService
-from pyetcd.api.rpc.leadership import LeadershipService
 from pyetcd.api.rpc.lease import LeaseService
 from pyetcd.api.rpc.maintenance import MaintenanceService
+from pyetcd.api.rpc.move_leader import LeadershipService
 from pyetcd.api.rpc.password_worker import PasswordWorker
 from pyetcd.api.rpc.watch import WatchService
 from pyetcd.member.compactor import Compactor

@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 
 from pyetcd.api.rpc.downgrade import CANCEL, ENABLE, VALIDATE, DowngradeService
-from pyetcd.api.rpc.leadership import LeadershipService
+from pyetcd.api.rpc.move_leader import LeadershipService
 from pyetcd.cluster_version import ClusterVersion
 from pyetcd.consensus.raft.engine import Role
 from pyetcd.member.version_monitor import PERIOD, STORAGE_VERSION, VersionMonitor

@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from pyetcd.api.rpc.early_tokens import MOST_BYTES, wait_for_token
+from pyetcd.api.rpc.fresh_tokens import MOST_BYTES, wait_for_token
 from pyetcd.member.reads import Action, Reads
 from pyetcd.pb import election_pb2, raft_internal_pb2
 from pyetcd.pb import rpc_pb2 as rpc

@@ -17,7 +17,7 @@ from pyetcd.backup.storage.ownership import owned
 from pyetcd.backup.time_to_revision import RevisionTimestamp
 
 from pyetcd.cli.backup.check.archive import hash_of
-from pyetcd.cli.backup.served import ServedPast
+from pyetcd.cli.backup.serve_process import ServedPast
 from pyetcd.launch.etcd_process import PYETCD, EtcdProcess
 from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.pb.kv_pb2 import Event, KeyValue

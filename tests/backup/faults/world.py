@@ -11,7 +11,7 @@ from tempfile import mkdtemp
 from pyetcd.backup.storage.bucket.objects import Objects
 
 from pyetcd.launch.etcd_process import EtcdProcess
-from pyetcd.source.client import ClusterClient
+from pyetcd.remote_cluster.client import ClusterClient
 from tests.backup.archiver import KEY, PATIENCE, Archiver
 from tests.backup.load import Load
 from tests.backup.programs import source_program

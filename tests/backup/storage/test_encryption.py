@@ -15,7 +15,7 @@ from pyetcd.backup.storage.cipher import HEADING, PIECE_BYTES, Cipher
 from pyetcd.backup.storage.key_file import read_key
 from pyetcd.backup.storage.temp_snapshots import KeptOpen
 
-from pyetcd.cli.backup.base import BaseMaker
+from pyetcd.cli.backup.base_snapshot import BaseMaker
 from pyetcd.cli.main import main
 from tests.backup.archiver import KEY, key_flags
 from tests.backup.recorded import NOON, Recording, Source

@@ -21,8 +21,8 @@ from pyetcd.api.http.request import GatewayRequest
 from pyetcd.api.http.response_writer import ResponseWriter
 from pyetcd.api.http.router import HTTPRouter
 from pyetcd.consensus.rafthttp.chunks import chunk
-from pyetcd.consensus.rafthttp.cutter import Cutter
 from pyetcd.consensus.rafthttp.peer_status import PeerStatus
+from pyetcd.consensus.rafthttp.read_buffer import Cutter
 from pyetcd.consensus.rafthttp.stream_codecs import decode_appends, encode_append
 from pyetcd.consensus.rafthttp.stream_reader import StreamAnswer
 from pyetcd.consensus.rafthttp.stream_writer import StreamWriter

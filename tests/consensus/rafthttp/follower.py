@@ -9,10 +9,10 @@ from types import SimpleNamespace
 from typing import Any
 
 from pyetcd.api.http.peer_port import peer_site
+from pyetcd.consensus.rafthttp.append_reorder import EarlyAppends
+from pyetcd.consensus.rafthttp.context import TransportContext
 from pyetcd.consensus.rafthttp.dialer import Dialer
-from pyetcd.consensus.rafthttp.early_appends import EarlyAppends
 from pyetcd.consensus.rafthttp.headers import MemberIdentity
-from pyetcd.consensus.rafthttp.local import TransportContext
 from pyetcd.consensus.rafthttp.transport import Transport
 from pyetcd.pb import raft_pb2
 from pyetcd.state.cluster.membership import Membership
@@ -25,7 +25,7 @@ from pyetcd.transport.net.handshakes import HandshakeQueue
 from pyetcd.transport.net.listener import listen_on
 from pyetcd.transport.net.port import ProtocolDetection, TLSOptions
 from pyetcd.transport.net.reactor.reactor import LoopReactor
-from pyetcd.transport.net.turns import Turns
+from pyetcd.transport.net.reactor_loop import Turns
 from pyetcd.transport.tls.client_contexts import ClientContexts
 from pyetcd.transport.tls.contexts import ServerContexts
 from pyetcd.transport.tls.info import TLSInfo

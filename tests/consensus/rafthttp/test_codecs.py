@@ -11,8 +11,8 @@ from hypothesis import strategies as st
 
 from pyetcd.consensus.rafthttp import snapshot_body, stream_codecs
 from pyetcd.consensus.rafthttp.chunks import Unchunker, chunk
-from pyetcd.consensus.rafthttp.cutter import Cutter, Decoder
 from pyetcd.consensus.rafthttp.message import Header, log_end, read_header
+from pyetcd.consensus.rafthttp.read_buffer import Cutter, Decoder
 from pyetcd.consensus.rafthttp.stream_codecs import APPEND_HEARTBEAT, MESSAGE_HEARTBEAT, decode_appends, decode_messages
 from pyetcd.pb import raft_pb2
 from tests.consensus.rafthttp.recorded import TESTDATA, recorded

@@ -8,8 +8,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from pyetcd.consensus.rafthttp import early_appends
-from pyetcd.consensus.rafthttp.early_appends import EarlyAppends
+from pyetcd.consensus.rafthttp import append_reorder
+from pyetcd.consensus.rafthttp.append_reorder import EarlyAppends
 from pyetcd.pb import raft_pb2
 
 
@@ -83,7 +83,7 @@ def test_held_appends_are_passed_to_raft_when_the_gap_persists() -> None:
 
 
 def test_appends_beyond_the_buffer_limit_are_not_held(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(early_appends, "MOST_HELD", 2 * len(append(5)))
+    monkeypatch.setattr(append_reorder, "MOST_HELD", 2 * len(append(5)))
     log = Log()
     for index in (7, 6, 5):
         log.early.take(append(index))

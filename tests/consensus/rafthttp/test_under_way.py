@@ -9,7 +9,7 @@ import pytest
 from twisted.internet.defer import CancelledError, Deferred
 from twisted.logger import globalLogPublisher
 
-from pyetcd.consensus.rafthttp.under_way import together
+from pyetcd.consensus.rafthttp.task_group import together
 
 
 @pytest.fixture(autouse=True)

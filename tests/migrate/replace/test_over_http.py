@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 from pyetcd.migrate.replace.member_http import clock_offset, command_of
 
-from pyetcd.source.client import Access
+from pyetcd.remote_cluster.client import Access
 from pyetcd.testing import Etcd
 from tests.clusters.cluster import eventually
 from tests.dial.test_https import strict

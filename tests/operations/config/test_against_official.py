@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 
 from pyetcd.cli.serve import run_server
-from pyetcd.cli.texts import help_text
+from pyetcd.cli.server_help import help_text
 from pyetcd.operations.config.command_line import parse_command_line
 from pyetcd.operations.config.flags import FLAGS, Support
 from pyetcd.operations.config.initial_cluster import format_initial_cluster, parse_initial_cluster

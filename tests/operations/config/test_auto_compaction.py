@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from pyetcd.golang.flag_values import ValueSyntax
+from pyetcd.go_compat.flag_values import ValueSyntax
 from pyetcd.operations.config.auto_compaction import (
     PeriodicCompactor,
     RevisionCompactor,

@@ -13,8 +13,8 @@ from pyetcd.errors import Compacted, LeaseNotFound
 from pyetcd.member.proposal import Proposal
 from pyetcd.member.timings import RequestTimings
 from pyetcd.operations.logs.logger import Level, Logger, LogOutput
-from pyetcd.operations.observe.request_lines import ApplyLines, TraceLines
-from pyetcd.operations.observe.request_text import entry_text, put_text, text, txn_text
+from pyetcd.operations.request_telemetry.request_log import ApplyLines, TraceLines
+from pyetcd.operations.request_telemetry.request_text import entry_text, put_text, text, txn_text
 from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.state.apply.result import ApplyResult
 

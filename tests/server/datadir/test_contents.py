@@ -13,8 +13,8 @@ from pyetcd.cli.check import NOT_CHECKED, main
 from pyetcd.operations.logs.logger import Logger, LogOutput
 from pyetcd.server.bootstrap import initialise
 from pyetcd.server.datadir.contents import EXPORTED, MIGRATED, REPLACED, SERVED, DirKind, examine
-from pyetcd.server.datadir.import_official import open_directory
-from pyetcd.server.datadir.official import Unusable
+from pyetcd.server.datadir.etcd_directory import Unusable
+from pyetcd.server.datadir.import_etcd import open_directory
 from pyetcd.storage.directory import DataDirectory
 from pyetcd.storage.rocks import RocksBackend
 from pyetcd.storage.wal import create_wal

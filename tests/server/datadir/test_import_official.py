@@ -16,8 +16,8 @@ from pathlib import Path
 import pytest
 
 from pyetcd.operations.logs.logger import Logger
-from pyetcd.server.datadir.import_official import open_directory
-from pyetcd.server.datadir.official import Unusable
+from pyetcd.server.datadir.etcd_directory import Unusable
+from pyetcd.server.datadir.import_etcd import open_directory
 from pyetcd.state.mvcc.backend import Bucket
 from pyetcd.storage.bbolt.reader import BrokenFile
 from pyetcd.storage.file_ops import Files

@@ -6,7 +6,7 @@ from itertools import islice
 
 import pytest
 
-from pyetcd.state.watch import large
+from pyetcd.state.watch import large_revision
 from tests.state.watch.store_with_hub import World
 
 KEYS = (b"a", b"b", b"c")
@@ -17,7 +17,7 @@ DELETION = 2 + len(KEYS)
 def test_a_snapshot_during_a_large_revision_loses_and_repeats_no_event(
     slices: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(large, "SLICE_WORK", 0)
+    monkeypatch.setattr(large_revision, "SLICE_WORK", 0)
     world = World()
     for key in KEYS:
         world.put(key)

@@ -9,7 +9,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from pyetcd.transport.http2 import frames as f
-from pyetcd.transport.http2.states import StreamState
+from pyetcd.transport.http2.stream_states import StreamState
 from tests.examples import examples
 from tests.transport.http2.peer import DOWN, ECHO, ROPE, UNARY, WAIT, Honest, Raw, headers, message, parse_frames
 

@@ -10,9 +10,9 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from pyetcd.pb.varint import varint
-from pyetcd.transport.http2 import assembly
 from pyetcd.transport.http2 import frames as f
-from pyetcd.transport.http2.assembly import BlockAssembly
+from pyetcd.transport.http2 import header_assembly
+from pyetcd.transport.http2.header_assembly import BlockAssembly
 from pyetcd.transport.http2.headers import HeaderDecoder
 from pyetcd.transport.http2.limits import CONTROL, LARGEST_HEADER_LIST, LASTING, RESETS, ConnectionSettings
 from tests.transport.http2.peer import ECHO, UNARY, WAIT, Raw, headers, message
@@ -130,7 +130,7 @@ def test_header_block_decodes_identically_when_split_at_any_offsets(
         pieces.append(block[at : at + size])
         at += size
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(assembly, "LONG", 500)
+        patch.setattr(header_assembly, "LONG", 500)
         assembled = BlockAssembly(1, 0, pieces[0], 1 << 20, False)
         for piece in pieces[1:]:
             assert assembled.add(1, 0, piece) is None

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from pyetcd.transport.http2 import frames as f
-from pyetcd.transport.http2.states import TABLE, StreamInput, StreamState, Verdict
+from pyetcd.transport.http2.stream_states import TABLE, StreamInput, StreamState, Verdict
 from pyetcd.transport.http2.streams import state_of
 from tests.transport.http2.peer import DOWN, ECHO, Raw, headers, message
 

@@ -10,7 +10,7 @@ from twisted.internet.testing import StringTransport
 from pyetcd.transport.http2.frames import PREFACE
 from pyetcd.transport.net.port import DETECTION_TIMEOUT, Port
 from pyetcd.transport.net.protocol_detection import ProtocolDetector
-from pyetcd.transport.net.turns import Turns
+from pyetcd.transport.net.reactor_loop import Turns
 
 
 class Wire(StringTransport):

@@ -23,8 +23,8 @@ from pyetcd.transport.net.handshakes import HandshakeQueue
 from pyetcd.transport.net.listener import PortFactory
 from pyetcd.transport.net.port import Port, TLSOptions
 from pyetcd.transport.net.reactor.reactor import LoopReactor
+from pyetcd.transport.net.reactor_loop import Turns
 from pyetcd.transport.net.tls_handshake import ServerHandshake
-from pyetcd.transport.net.turns import Turns
 from pyetcd.transport.tls.contexts import ServerContexts
 from pyetcd.transport.tls.identity import common_name_of
 from pyetcd.transport.tls.info import TLSInfo

@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from pyetcd.launch.certificates import Authority, SignedPair
-from pyetcd.line_log import NO_LOG
+from pyetcd.log_interface import NO_LOG
 from pyetcd.state.auth.jwt_keys import signer
 from pyetcd.transport.tls.client_contexts import ClientContexts
 from pyetcd.transport.tls.contexts import ServerContexts

@@ -8,7 +8,7 @@ from __future__ import annotations
 import re
 from collections.abc import Callable
 
-from pyetcd.golang.quote import quoted_byte
+from pyetcd.go_compat.quote import quoted_byte
 
 DEPTH_LIMIT = 10_000
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from typing import NamedTuple
 
-from pyetcd.golang.quote import quoted
+from pyetcd.go_compat.quote import quoted
 
 _TOKEN = re.compile(
     rb'[ \t\r\n,]*(?:("[^"\\]*(?:\\.[^"\\]*)*")([ \t\r\n]*:)?|([{}\[\]])|([^\x00-\x20,:"{}\[\]]+))', re.DOTALL

@@ -11,9 +11,9 @@ from pyetcd.backup.blocks import changes_of
 from pyetcd.backup.errors import DamagedArchive, NotArchived
 from pyetcd.backup.restore_point import past
 from pyetcd.cli.backup.check.findings import Findings
-from pyetcd.cli.backup.moment import state_of
+from pyetcd.cli.backup.restore_point import state_of
 from pyetcd.pb.backup_pb2 import SourceHash
-from pyetcd.server.past_member import in_memory
+from pyetcd.server.restored_member import in_memory
 from pyetcd.state.mvcc.store import Store
 from pyetcd.storage.bbolt.reader import BrokenFile
 from pyetcd.storage.bbolt.snapshot_file import check_digest, read_status

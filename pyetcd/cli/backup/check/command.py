@@ -16,10 +16,10 @@ from pyetcd.cli.backup.archive import is_snapshot_file, storage_of
 from pyetcd.cli.backup.check.archive import check_archive
 from pyetcd.cli.backup.check.findings import Findings
 from pyetcd.cli.backup.check.snapshot import check_snapshot, count_keys
-from pyetcd.cli.backup.moment import state_of
-from pyetcd.cli.backup.served import ServedPast
+from pyetcd.cli.backup.restore_point import state_of
+from pyetcd.cli.backup.serve_process import ServedPast
 from pyetcd.launch.program import NotReady
-from pyetcd.server.datadir.past_state import write_past
+from pyetcd.server.datadir.state_at_revision import write_past
 from pyetcd.storage.bbolt.reader import BrokenFile
 
 WHOLE, DAMAGED = 0, 1

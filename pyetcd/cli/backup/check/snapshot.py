@@ -7,9 +7,9 @@ from pathlib import Path
 
 from pyetcd.backup.prefixes import place_of
 from pyetcd.cli.backup.check.findings import Findings
-from pyetcd.golang.sizes import human_bytes
-from pyetcd.server.datadir.past_state import key_rows, state_in
-from pyetcd.server.past_member import in_memory
+from pyetcd.go_compat.sizes import human_bytes
+from pyetcd.server.datadir.state_at_revision import key_rows, state_in
+from pyetcd.server.restored_member import in_memory
 from pyetcd.state.mvcc.backend import Bucket
 from pyetcd.state.mvcc.store import Store
 from pyetcd.storage.bbolt.reader import BboltReader, BrokenFile

@@ -10,7 +10,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 
 from pyetcd.errors import DiskFailure
-from pyetcd.golang.sizes import human_bytes
+from pyetcd.go_compat.sizes import human_bytes
 from pyetcd.member.applier import CONF_STATE, CONSISTENT_INDEX, TERM
 from pyetcd.pb import metadata_pb2 as metadata
 from pyetcd.server.datadir.check.references import check_alarms, check_auth, check_leases, read_members
@@ -18,8 +18,8 @@ from pyetcd.server.datadir.check.report import Part, Progress, Report
 from pyetcd.server.datadir.check.revisions import check_rows
 from pyetcd.server.datadir.check.wal import check_position, check_snapshots, check_wal
 from pyetcd.server.datadir.contents import OURS, DirKind, examine
-from pyetcd.server.datadir.import_official import copy_rows, our_folder
-from pyetcd.server.datadir.official import InUse, OfficialDirectory, Unusable, database_of
+from pyetcd.server.datadir.etcd_directory import InUse, OfficialDirectory, Unusable, database_of
+from pyetcd.server.datadir.import_etcd import copy_rows, our_folder
 from pyetcd.server.datadir.retired_wal import before_retirement
 from pyetcd.state.cluster.membership import MemberInfo
 from pyetcd.state.mvcc.backend import Bucket
@@ -28,7 +28,7 @@ from pyetcd.state.mvcc.store import Store
 from pyetcd.storage.bbolt.reader import BrokenFile
 from pyetcd.storage.directory import DirectoryInUse, lock, lock_directory
 from pyetcd.storage.rocks import RocksBackend
-from pyetcd.storage.state_folder import current_state
+from pyetcd.storage.state_directory import current_state
 from pyetcd.storage.wal_reader import CorruptWal, WalContents
 
 

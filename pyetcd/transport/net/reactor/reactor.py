@@ -21,7 +21,7 @@ from twisted.python.threadpool import ThreadPool
 from pyetcd.transport.net.reactor.connector import LoopConnector, Open
 from pyetcd.transport.net.reactor.listening_port import LoopPort
 from pyetcd.transport.net.reactor.loops import new_loop
-from pyetcd.transport.net.reactor.names import Names
+from pyetcd.transport.net.reactor.resolver import Names
 from pyetcd.transport.net.reactor.timer import LoopTimer
 from pyetcd.transport.net.reactor.transport import LoopTransport, address_of
 

@@ -1,0 +1,70 @@
+"""Creates a new base snapshot from an archive.
+
+The work runs in a child process, so that its CPU and memory usage does not delay the backup. ``python -m
+pyetcd.cli.backup.base_snapshot ARCHIVE HISTORY REVISION MOMENT FILE`` writes the snapshot and prints its compaction revision.
+The process reads the encryption key from standard input, in hex.
+"""
+
+from __future__ import annotations
+
+import os
+import signal
+import subprocess
+import sys
+from pathlib import Path
+from subprocess import PIPE
+
+from pyetcd.backup.archive import Archive
+from pyetcd.backup.errors import BackupError
+from pyetcd.backup.file_names import Base
+from pyetcd.backup.restore_point import past
+from pyetcd.backup.storage.location import ArchiveLocation
+from pyetcd.backup.storage.storage import Storage
+from pyetcd.cli.backup.restore_point import state_of
+from pyetcd.launch.python import python_module
+from pyetcd.server.datadir.state_at_revision import write_past
+
+NICE = 10
+
+
+class BaseMaker:
+    """Creates base snapshots in a child process, one at a time."""
+
+    def __init__(self, archive: str, key: bytes = b"") -> None:
+        self._key = key
+        self.archive = archive
+        self._process: subprocess.Popen[str] | None = None
+
+    def __call__(self, base: Base, target: Path) -> int:
+        """Write the snapshot to ``target``, and return its compaction revision. Raises BackupError or OSError."""
+        words = [str(each) for each in (self.archive, base.history, base.revision, base.moment, target)]
+        command = [*python_module(__name__), *words]
+        with subprocess.Popen(command, stdin=PIPE, stdout=PIPE, stderr=PIPE, text=True) as self._process:
+            printed, problem = self._process.communicate(self._key.hex())
+        if self._process.returncode:
+            cause = problem.strip().rpartition("\n")[2] or "it was killed"
+            raise BackupError(f"no new snapshot could be made: {cause}")
+        return int(printed)
+
+    def stop(self) -> None:
+        """Terminate the child process if it is running."""
+        if self._process is not None:
+            self._process.terminate()
+
+
+def make(storage: Storage, history: int, revision: int, moment: int, target: Path) -> int:
+    """Write a snapshot that omits the compacted history, and return its compaction revision."""
+    archive = Archive(storage)
+    with past(archive, archive.timeline.way_to(revision, history, moment)) as found:
+        state = state_of(found)
+        state.is_dense = True
+        write_past(state, target)
+    return found.compacted
+
+
+if __name__ == "__main__":
+    os.nice(NICE)
+    signal.signal(signal.SIGTERM, lambda *_: sys.exit("it was ended"))  # SystemExit removes the temporary files.
+    place, history, revision, moment, file = sys.argv[1:]
+    storage = ArchiveLocation(place, bytes.fromhex(sys.stdin.read())).readable()
+    print(make(storage, int(history), int(revision), int(moment), Path(file)))

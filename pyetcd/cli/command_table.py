@@ -1,0 +1,31 @@
+"""The table of top-level commands.
+
+The summaries are stored in this module so that ``pyetcd --help`` does not have to import the commands.
+"""
+
+SUB_COMMANDS = {
+    "backup": "pyetcd.cli.backup",
+    "migrate": "pyetcd.cli.migrate.command",
+    "snapshot": "pyetcd.cli.snapshot",
+    "check": "pyetcd.cli.check",
+    "top": "pyetcd.cli.top",
+    "conformance": "pyetcd.conformance.cli",
+    "compat": "pyetcd.compat.cli",
+    "completion": "pyetcd.cli.completion",
+    "version": "pyetcd.cli.version",
+    "help": "pyetcd.cli.help",
+}
+"""The module of each command. The module defines ``main(arguments)`` and ``build_parser()``."""
+
+SUMMARIES = {
+    "backup": "Back up a cluster continuously and restore it to a point in time",
+    "migrate": "Migrate a running cluster to or from pyetcd",
+    "snapshot": "Inspect or restore a snapshot file",
+    "check": "Check a data directory for corruption",
+    "top": "Show write activity by key prefix",
+    "conformance": "Test a server against the behavior of upstream etcd",
+    "compat": "Test third-party clients against etcd and pyetcd",
+    "completion": "Print a shell completion script",
+    "version": "Print the version and commit of pyetcd",
+    "help": "Show the help of a command",
+}

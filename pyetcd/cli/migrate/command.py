@@ -1,0 +1,305 @@
+"""The ``pyetcd migrate`` command, which migrates a running cluster to pyetcd (docs/guides/migration/overview.md)."""
+
+from __future__ import annotations
+
+import argparse
+import gc
+import json
+import shlex
+import sys
+from collections.abc import Callable, Sequence
+from contextlib import ExitStack
+from functools import partial
+from pathlib import Path
+from typing import TYPE_CHECKING, Any
+
+from pyetcd.cli.argv_secrets import start_again
+from pyetcd.cli.migrate.export import export
+from pyetcd.cli.migrate.flags import access_of, endpoints_in, parser_of_verbs, with_login
+from pyetcd.cli.migrate.replace_flags import parser_of_replace
+from pyetcd.cli.startup_error import end_as
+from pyetcd.command_line.parser import CommandParser
+from pyetcd.command_line.redact_args import without_secrets
+
+if TYPE_CHECKING:
+    from pyetcd.migrate.migration import Migration
+    from pyetcd.migrate.options import Options
+
+    from pyetcd.operations.config.config import Config
+    from pyetcd.operations.logs.logger import Logger
+    from pyetcd.server.mirror.control import MirrorControl
+    from pyetcd.server.process.serve import Process, ServerLike
+
+FAILED = 1
+INTERRUPTED = 130  # The status that a shell reports after Ctrl-C.
+SETTLED_SECONDS = 1.0  # The time after which the startup log lines have been written.
+
+
+def main(arguments: Sequence[str]) -> int:
+    """Run a subcommand and return the exit status. If the arguments begin with an option, run ``start``."""
+    words = list(arguments)
+    if words[:1] == ["replace"]:
+        from pyetcd.cli.migrate.replace import replace_members
+
+        return replace_members(words[1:])
+    if words and words[0].startswith("-") and words[0] not in ("-h", "--help"):
+        words.insert(0, "start")
+    parser = build_parser()
+    given, rest = parser.parse_known_args(words, argparse.Namespace(words=words))
+    if rest and given.verb not in ("plan", "start"):
+        print(f"pyetcd migrate {given.verb}: {parser.selected_by(words).describe_unknown(rest[0])}", file=sys.stderr)
+        return FAILED
+    from pyetcd.migrate.errors import MigrateError
+
+    try:
+        if given.verb not in ("start", "export"):
+            from pyetcd.cli.migrate.lookup import open_what_was_left_closed
+
+            open_what_was_left_closed(Path(given.data_dir))
+        return RUN[given.verb](given, rest)
+    except MigrateError as error:
+        print(f"Error: {error}", file=sys.stderr)
+    except KeyboardInterrupt:
+        return INTERRUPTED
+    return FAILED
+
+
+def build_parser() -> CommandParser:
+    """Return the parser of ``pyetcd migrate``."""
+    parser = parser_of_verbs()
+    parser.attach("replace", "Migrate by replacing the members of a cluster one at a time", parser_of_replace())
+    return parser
+
+
+def _options(given: argparse.Namespace, config: Config, flags: Sequence[str]) -> Options:
+    from pyetcd.migrate.options import Options
+
+    return Options(
+        endpoints=tuple(endpoints_in(given.source)),
+        name=config.name,
+        serves=tuple(map(str, config.advertise_client_urls)),
+        data_dir=Path(given.data_dir),
+        access=access_of(given),
+        max_rate=given.max_rate,
+        copy=given.copy,
+        overwrite=given.overwrite,
+        forward_writes=given.forward_writes,
+        ui=given.ui,
+        afterwards=_in_lines(["pyetcd", f"--data-dir={Path(given.data_dir).absolute()}", *flags]),
+    )
+
+
+def _in_lines(words: Sequence[str]) -> str:
+    """Format a shell command with one argument per line and with its secrets redacted."""
+    return " \\\n  ".join(map(shlex.quote, without_secrets(words)))
+
+
+# -- Subcommands ----------------------------------------------------------------------------------------------------
+
+
+def _plan(given: argparse.Namespace, rest: list[str]) -> int:
+    from pyetcd.migrate.plan import make_plan
+
+    from pyetcd.cli.migrate.config import member_config, obstacle
+    from pyetcd.operations.config.settings import FatalExit
+    from pyetcd.remote_cluster.client import ClusterClient
+
+    try:
+        config, _ = member_config("plan", given.data_dir, rest, quiet=True)
+    except FatalExit as ending:
+        return end_as(ending)
+    source = ClusterClient(endpoints_in(given.source), access_of(given))
+    plan = make_plan(source, Path(given.data_dir), config.quota_backend_bytes, "auth", obstacle(given.data_dir))
+    print(json.dumps(plan.as_dict(), indent=1) if given.json else plan.text())
+    return 0 if plan.possible else FAILED
+
+
+def _status(given: argparse.Namespace, _: list[str]) -> int:
+    status = partial(_read_status, Path(given.data_dir))
+    if given.watch:
+        from pyetcd.migrate.ui.status_table import MigrationRows
+        from pyetcd.migrate.ui.terminal import watch
+
+        watch(status, MigrationRows(), given.json)
+    else:
+        _print(status(), given.json)
+    return 0
+
+
+def _read_status(data_dir: Path) -> dict[str, Any]:
+    """Return the status of the running migration, or the saved status if no process is running."""
+    from pyetcd.migrate.control_socket import NotRunning
+
+    from pyetcd.cli.migrate.lookup import asked
+
+    try:
+        return asked(data_dir, "status", timeout=30)
+    except NotRunning:
+        from pyetcd.migrate.status import recorded_status
+
+        return recorded_status(data_dir)
+
+
+def _verify(given: argparse.Namespace, _: list[str]) -> int:
+    from pyetcd.migrate.control_socket import ask
+    from pyetcd.migrate.ui.progress_bar import bar, of_verify
+
+    from pyetcd.cli.migrate.lookup import asked
+
+    data_dir = Path(given.data_dir)
+    with bar(lambda: of_verify(ask(data_dir, "status", timeout=30))):
+        outcome = asked(data_dir, "verify", restart=given.restart)
+    _print(outcome, given.json)
+    return 0 if outcome["passed"] else FAILED
+
+
+def _cutover(given: argparse.Namespace, _: list[str]) -> int:
+    from pyetcd.cli.migrate.lookup import asked
+
+    names = ("dry_run", "fence", "command", "undo", "max_lag", "max_lag_seconds", "verify_age", "max_pause")
+    _print(asked(Path(given.data_dir), "cutover", **{name: getattr(given, name) for name in names}), given.json)
+    return 0
+
+
+def _rollback(given: argparse.Namespace, _: list[str]) -> int:
+    from pyetcd.cli.migrate.lookup import asked
+
+    names = ("dry_run", "max_lag", "max_pause")
+    _print(asked(Path(given.data_dir), "rollback", **{name: getattr(given, name) for name in names}), given.json)
+    return 0
+
+
+def _stop(given: argparse.Namespace, _: list[str]) -> int:
+    from pyetcd.migrate.control_socket import end
+
+    from pyetcd.cli.migrate.lookup import answer_of, asked
+
+    data_dir = Path(given.data_dir)
+    if given.complete:
+        done = asked(data_dir, "stop", complete=True, unfence=given.unfence)
+    else:
+        done = answer_of(data_dir, lambda: end(data_dir))
+    _print(done, given.json)
+    return 0
+
+
+def _print(shown: dict[str, Any], as_json: bool) -> None:
+    if as_json:
+        print(json.dumps(shown))
+        return
+    from pyetcd.migrate.cutover.fence_recovery import clock
+
+    for name, value in shown.items():
+        text = clock(value) if name.endswith("_at") else value
+        print(f"{name}: {text if isinstance(text, (str, int, float)) else json.dumps(text)}")
+
+
+# -- Running the mirror ---------------------------------------------------------------------------------------------
+
+
+def _start(given: argparse.Namespace, rest: list[str]) -> int:
+    from pyetcd.migrate.cutover.fence_recovery import left_closed
+
+    from pyetcd.cli.migrate.config import claim_for, member_config
+    from pyetcd.cli.shutdown_signals import end_at_once_from_now_on
+    from pyetcd.operations.config.settings import FatalExit
+    from pyetcd.server.datadir.contents import MIGRATED
+    from pyetcd.server.process.signals import end_process
+    from pyetcd.storage.directory import pass_on_lock
+
+    gc.disable()  # As in serve.py, garbage collection is disabled until the database is loaded.
+    try:
+        config, log = member_config("start", given.data_dir, rest)
+    except FatalExit as ending:
+        return end_as(ending)
+    held = claim_for(given.data_dir, MIGRATED)
+    migration = _migration(given, config, rest, log)
+    status = _run(migration, config, log)
+    end_at_once_from_now_on()
+    if migration.restart_needed and not migration.told_to_end and status == 0:
+        log.info("mirror: starting again on the new copy")
+        pass_on_lock(held)
+        start_again(["migrate", *with_login(given.words, migration.options.access)])
+    if closed := left_closed(migration.journal):
+        log.error(f"mirror: {closed}: give any command of pyetcd migrate to open it")
+    end_process(status)
+
+
+def _migration(given: argparse.Namespace, config: Config, flags: Sequence[str], log: Logger) -> Migration:
+    from pyetcd.migrate.journal import Journal
+    from pyetcd.migrate.migration import Migration
+
+    from pyetcd.server.datadir.from_source import MirrorBuilder
+
+    return Migration(_options(given, config, flags), Journal(Path(given.data_dir)), MirrorBuilder(config), log)
+
+
+def _run(migration: Migration, config: Config, log: Logger) -> int:
+    """Copy the source, and then serve until a signal arrives or a new copy requires a restart."""
+    from pyetcd.migrate.control_socket import Control, Verb
+    from pyetcd.migrate.states import TAKES_WRITES
+    from pyetcd.migrate.status import status_of
+    from pyetcd.migrate.ui.progress_bar import bar, of_copy
+
+    from pyetcd.cli.shutdown_signals import end_copying
+
+    m = migration
+    verbs: dict[str, Verb] = {
+        "status": lambda _: status_of(m),
+        "verify": m.verify,
+        "cutover": m.cutover,
+        "rollback": m.rollback,
+        "stop": m.stop,
+    }
+    with ExitStack() as closing:
+        control = Control(m.options.data_dir, verbs, m.troubles)
+        closing.callback(control.close)
+        m.end_copying = partial(end_copying, control.close)
+        show_page: Callable[[], object] = _no_page
+        if m.options.ui:
+            from pyetcd.migrate.ui.server import Site
+            from pyetcd.migrate.ui.view_model import subject
+
+            site = Site(m.options.ui, subject(m, verbs), m.journal.folder, m.troubles)
+            closing.callback(site.close)
+            if sys.stdout.isatty():  # Scripts read the URL from the log instead.
+                show_page = partial(print, f"\nThe page of this migration:\n{site.url}\n", flush=True)
+        show_page()
+        with bar(lambda: of_copy(m.progress.as_dict())):
+            m.prepare()
+        from pyetcd.server.process.unused_libraries import leave_out_unused_libraries
+
+        leave_out_unused_libraries()
+        from pyetcd.server.process.serve import serve
+
+        return serve(config, log, partial(_build, m, show_page, m.journal.state in TAKES_WRITES))
+
+
+def _no_page() -> None:
+    """Print nothing, because there is no web UI or the output is not a terminal. The log also contains the URL."""
+
+
+def _build(migration: Migration, show_page: Callable[[], object], takes_writes: bool, process: Process) -> ServerLike:
+    from pyetcd.cli.shutdown_signals import on_end
+    from pyetcd.server.mirror.server import MirrorServer
+
+    def serving(control: MirrorControl) -> None:
+        on_end(migration.is_told_to_end)
+        migration.begin(control)
+        process.reactor.callLater(SETTLED_SECONDS, show_page)  # Repeat the URL after the startup log lines.
+
+    return MirrorServer(
+        process.plain_server(), takes_writes=takes_writes, serving=serving, stopping=migration.end, end=process.stop
+    )
+
+
+RUN: dict[str, Callable[[argparse.Namespace, list[str]], int]] = {
+    "plan": _plan,
+    "start": _start,
+    "status": _status,
+    "verify": _verify,
+    "cutover": _cutover,
+    "rollback": _rollback,
+    "stop": _stop,
+    "export": export,
+}

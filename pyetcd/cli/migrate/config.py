@@ -1,0 +1,116 @@
+"""Loads and validates the member's configuration, and locks the data directory, before a migration starts."""
+
+from __future__ import annotations
+
+import os
+import sys
+from collections.abc import Mapping, Sequence
+
+from pyetcd.migrate.errors import MigrateError
+
+from pyetcd.errors import ConfigError, sentence
+from pyetcd.operations.config.command_line import HelpWanted, UsageError, parse_command_line
+from pyetcd.operations.config.config import Config
+from pyetcd.operations.config.initial_cluster import parse_initial_cluster, verify_bootstrap
+from pyetcd.operations.config.load import load_config
+from pyetcd.operations.config.settings import FatalExit
+from pyetcd.operations.logs.logger import Level, Logger, LogOutput
+from pyetcd.server.datadir.contents import MIGRATED, DirKind, examine
+from pyetcd.storage.directory import DirectoryInUse, lock_directory
+
+
+def member_config(verb: str, data_dir: str, flags: Sequence[str], *, quiet: bool = False) -> tuple[Config, Logger]:
+    """Load the configuration and the logger of the member from flags, environment variables or a configuration file.
+
+    If ``quiet`` is true, log lines are printed only if the configuration is invalid.
+
+    Raises FatalExit as ``load_config`` does, and MigrateError for settings that a migration does not support.
+    """
+    words = [*flags, f"--data-dir={data_dir}"]
+    try:
+        settings = parse_command_line(words)
+    except (HelpWanted, UsageError) as error:
+        raise MigrateError(str(error) or "flags of the server: see pyetcd --help") from None
+    path = settings.text("config-file") or os.environ.get("ETCD_CONFIG_FILE", "")
+    environ = os.environ if path else _without_data_dir(os.environ, data_dir)
+    kept = _Kept()
+    try:
+        config, log = load_config(
+            [sys.argv[0], "migrate", verb, *words],
+            settings,
+            environ,
+            Logger(LogOutput((), sinks=[kept]), Level.WARN) if quiet else None,
+        )
+    except FatalExit:
+        sys.stderr.write(kept.text)
+        raise
+    if path:
+        _must_be(data_dir, config.data_dir or f"{config.name}.etcd", f"the configuration file {path}")
+    _must_fit(config)
+    return config._replace(data_dir=data_dir), log
+
+
+class _Kept:
+    """A log sink that buffers its lines, so that the caller can print them after an error."""
+
+    def __init__(self) -> None:
+        self.text = ""
+
+    def write(self, data: bytes) -> None:
+        self.text += data.decode()
+
+
+def _without_data_dir(environ: Mapping[str, str], data_dir: str) -> Mapping[str, str]:
+    """Return the environment without ETCD_DATA_DIR, after checking that the variable names the same directory.
+
+    The server would otherwise reject the variable, because ``--data-dir`` is also set.
+    """
+    if named := environ.get("ETCD_DATA_DIR"):
+        _must_be(data_dir, named, "ETCD_DATA_DIR")
+    return {name: value for name, value in environ.items() if name != "ETCD_DATA_DIR"}
+
+
+def _must_be(data_dir: str, other: str, who: str) -> None:
+    """Raise MigrateError if the setting ``who`` names a different directory than ``--data-dir``."""
+    if os.path.realpath(data_dir) != os.path.realpath(other):
+        raise MigrateError(f"--data-dir is {data_dir}, but {who} has the member in {other}: name one directory in both")
+
+
+def _must_fit(config: Config) -> None:
+    """Raise MigrateError for unsupported settings, so that they fail before the source is copied."""
+    if config.wal_dir:
+        raise MigrateError(f"a migration has its log in --data-dir: leave --wal-dir ({config.wal_dir}) out")
+    try:
+        cluster = parse_initial_cluster(config.initial_cluster)
+        verify_bootstrap(cluster, config.name, config.initial_advertise_peer_urls)
+    except ConfigError as error:
+        raise MigrateError(str(error)) from None
+    if len(cluster) > 1:
+        raise MigrateError(f"--initial-cluster names {len(cluster)} members: a migration has one, add others later")
+
+
+def claim_for(data_dir: str, allowed: frozenset[DirKind]) -> int:
+    """Lock the data directory, and return a file descriptor. Closing the descriptor releases the lock.
+
+    Raises MigrateError if another process holds the lock, or if the directory is not of an ``allowed`` kind.
+    """
+    try:
+        held = lock_directory(data_dir)
+    except DirectoryInUse as error:
+        raise MigrateError(str(error)) from None
+    except OSError as error:
+        raise MigrateError(f"cannot access data directory: {sentence(error)}") from None
+    if problem := examine(data_dir).refusal(allowed):
+        os.close(held)
+        raise MigrateError(problem)
+    return held
+
+
+def obstacle(data_dir: str) -> str:
+    """Return why ``migrate start`` would reject the directory, or "" if it is usable. The directory is not created."""
+    if os.path.exists(data_dir):
+        try:
+            os.close(claim_for(data_dir, MIGRATED))
+        except MigrateError as error:
+            return str(error)
+    return ""

@@ -1,0 +1,84 @@
+"""Contacts the migration in a data directory, whose process can be running, restarting or killed."""
+
+from __future__ import annotations
+
+import os
+import sys
+import time
+from collections.abc import Callable
+from pathlib import Path
+from typing import Any
+
+from pyetcd.migrate.control_socket import NotRunning, RequestInterrupted, ask
+from pyetcd.migrate.cutover.fence_recovery import left_closed, open_again
+from pyetcd.migrate.errors import MigrateError
+from pyetcd.migrate.journal import Journal
+from pyetcd.migrate.states import State
+
+START_SECONDS = 60.0  # The maximum wait for a response from the process that holds the directory.
+PAUSE_SECONDS = 0.05
+Question = Callable[[], dict[str, Any]]
+
+
+def asked(data_dir: Path, verb: str, timeout: float | None = None, **arguments: Any) -> dict[str, Any]:
+    """Send a request to the migration process, and return its response. Raises the same errors as ``answer_of``."""
+    once = verb in ("cutover", "rollback") or "complete" in arguments
+    return answer_of(data_dir, lambda: ask(data_dir, verb, timeout, **arguments), once=once)
+
+
+def answer_of(data_dir: Path, question: Question, *, once: bool = False) -> dict[str, Any]:
+    """Call ``question`` and return its result. Retry while the migration process restarts on a new copy.
+
+    If ``once`` is true, an interrupted request is not repeated. Raises NotRunning if no process is going to respond.
+    """
+    give_up = time.monotonic() + START_SECONDS
+    while True:
+        try:
+            return question()
+        except NotRunning as problem:
+            if (
+                (once and isinstance(problem, RequestInterrupted))
+                or time.monotonic() > give_up
+                or not _is_starting(data_dir)
+            ):
+                raise
+        time.sleep(PAUSE_SECONDS)
+
+
+def _is_starting(data_dir: Path) -> bool:
+    """Return whether another process holds the directory of a migration in progress, and will therefore respond."""
+    from pyetcd.storage.directory import lock_holder
+
+    try:
+        under_way = Journal(data_dir).state not in (State.PLANNED, State.DONE)
+        return under_way and lock_holder(str(data_dir)) not in (0, os.getpid())
+    except (OSError, MigrateError):
+        return False
+
+
+def open_what_was_left_closed(data_dir: Path) -> None:
+    """Remove a fence that a killed cutover or rollback left in place, and report this on standard error.
+
+    The function does nothing if the migration is running, because that process removes the fence itself.
+    """
+    try:
+        if not left_closed(Journal(data_dir)):
+            return
+    except MigrateError:  # The subcommand reports the error itself.
+        return
+    from pyetcd.cli.migrate.config import claim_for
+    from pyetcd.operations.logs.logger import Logger, LogOutput
+    from pyetcd.server.datadir.contents import MIGRATED
+
+    try:
+        held = claim_for(str(data_dir), MIGRATED)
+    except MigrateError:
+        return
+    try:
+        journal = Journal(data_dir)  # Read the state again, now that the directory is locked.
+        if closed := left_closed(journal):
+            print(f"Warning: {closed}: it is opened now", file=sys.stderr, flush=True)
+            problem = open_again(journal, Logger(LogOutput(())))
+            print(f"Warning: it could not be opened: {problem}" if problem else "It is open again", file=sys.stderr)
+    finally:
+        os.close(held)

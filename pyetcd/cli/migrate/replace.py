@@ -1,0 +1,261 @@
+"""The ``pyetcd migrate replace`` command (docs/guides/migration/rolling-replacement.md)."""
+
+from __future__ import annotations
+
+import argparse
+import json
+import shutil
+import signal
+import sys
+from collections.abc import Callable, Sequence
+from contextlib import ExitStack, suppress
+from pathlib import Path
+from typing import TYPE_CHECKING, Any
+
+from pyetcd.cli.migrate.replace_flags import parser_of_replace
+from pyetcd.cli.migrate.replace_restart import restart
+from pyetcd.cli.migrate.replace_status import membership_of, show_status
+from pyetcd.launch.command import words_of
+from pyetcd.launch.python import python_module
+
+if TYPE_CHECKING:
+    from pyetcd.migrate.replace.cluster_view import Exchange
+    from pyetcd.migrate.replace.command_line import Program
+    from pyetcd.migrate.replace.membership import Membership
+    from pyetcd.migrate.replace.replacement import Replacement
+    from pyetcd.migrate.replace.state_file import ReplaceRecord
+    from pyetcd.migrate.ui.server import Site
+
+FAILED = 1
+OVER = "over: every member has been replaced"
+BACK = "over: the old members are there, and no others"
+COMPLETE = "complete: the cluster version rises to 3.7 within seconds"
+
+
+def replace_members(arguments: Sequence[str]) -> int:
+    """Run a subcommand and return the exit status. Unknown options are server flags for the new members."""
+    import grpc
+    from pyetcd.migrate.errors import MigrateError
+
+    from pyetcd.remote_cluster.error_tracker import described
+
+    if arguments[:1] == ["restart"]:  # Used by `complete`. The arguments are a member's command line.
+        return restart(arguments[1:])
+    parser = parser_of_replace()
+    given, rest = parser.parse_known_args(list(arguments))
+    if rest and (given.verb in ("status", "stop") or not rest[0].startswith("--")):
+        command = parser.selected_by(arguments)
+        print(f"{command.prog}: {command.describe_unknown(rest[0])}", file=sys.stderr)
+        return FAILED
+    try:
+        return RUN[given.verb](given, rest)
+    except (MigrateError, grpc.RpcError) as error:
+        print(f"Error: {described(error)}", file=sys.stderr)
+    return FAILED
+
+
+def _settings(given: argparse.Namespace, rest: list[str], record: ReplaceRecord, towards: str) -> dict[str, Any]:
+    """Return the settings for starting members. Options override the settings that were saved for this direction."""
+    known = record.settings.get(towards, {})
+    return {
+        "program": given.program or known.get("program", ""),
+        "run": given.run or known.get("run", ""),
+        "flags": rest or known.get("flags", []),
+    }
+
+
+def _program(settings: dict[str, Any], towards: str, exchanges: Sequence[Exchange]) -> Program:
+    """Return the program of the new members. Raises MigrateError if it is needed on this machine and is missing."""
+    from pyetcd.migrate.errors import MigrateError
+    from pyetcd.migrate.replace.command_line import Program
+    from pyetcd.migrate.replace.launch import is_here
+    from pyetcd.migrate.replace.member_pairs import host_of
+    from pyetcd.migrate.replace.state_file import TO_OURS
+
+    is_ours, words = towards == TO_OURS, words_of(settings["program"])
+    starts_here = not settings["run"] and any(is_here(host_of(each.joins)) for each in exchanges if not each.stays)
+    name = "pyetcd" if is_ours else "etcd"
+    words = words or (_found(name) if starts_here else [name])
+    if not words:
+        raise MigrateError("official etcd is not in PATH: give --program /path/to/etcd")
+    if starts_here and shutil.which(words[0]) is None:
+        raise MigrateError(f"--program: there is no program {words[0]}")
+    return Program(words, is_ours, settings["flags"])
+
+
+def _found(name: str) -> list[str]:
+    """Return the command for a program on this machine, or an empty list. pyetcd itself is always found."""
+    beside = Path(sys.executable).parent / name
+    if name == "pyetcd":
+        return [str(beside)] if beside.exists() else list(python_module("pyetcd.cli.main"))
+    path = shutil.which(name)
+    return [path] if path else []
+
+
+# -- Subcommands ----------------------------------------------------------------------------------------------------
+
+
+def _plan(given: argparse.Namespace, rest: list[str]) -> int:
+    from pyetcd.migrate.replace.plan import make_replace_plan
+    from pyetcd.migrate.replace.state_file import TO_OURS, exchanges_for, read_replacement
+
+    record = read_replacement(Path(given.data_dir))
+    membership = membership_of(given, record)
+    view = membership.poll()
+    exchanges = exchanges_for(record, TO_OURS, view, given.new)
+    plan = make_replace_plan(membership, view, exchanges, Path(given.data_dir))
+    print(json.dumps(plan.as_dict(), indent=1) if given.json else plan.text())
+    return 0 if plan.possible else FAILED
+
+
+def _start(given: argparse.Namespace, rest: list[str]) -> int:
+    from pyetcd.migrate.replace.state_file import TO_OURS
+
+    return _run(given, rest, TO_OURS)
+
+
+def _rollback(given: argparse.Namespace, rest: list[str]) -> int:
+    from pyetcd.migrate.replace.state_file import TO_OFFICIAL
+
+    _end_running(Path(given.data_dir))
+    return _run(given, rest, TO_OFFICIAL)
+
+
+def _complete(given: argparse.Namespace, rest: list[str]) -> int:
+    from pyetcd.migrate.replace.state_file import TO_OURS
+
+    return _run(given, rest, TO_OURS, _to_complete)
+
+
+def _run(given: argparse.Namespace, rest: list[str], towards: str, begun: Begun | None = None) -> int:
+    """Replace members until all are replaced or a signal arrives. ``begun`` overrides the preparation step."""
+    from pyetcd.migrate.control_socket import Control, Verb
+    from pyetcd.migrate.replace.launch import Launcher
+    from pyetcd.migrate.replace.replacement import Replacement
+    from pyetcd.migrate.replace.state_file import TO_OURS, read_replacement
+    from pyetcd.migrate.ui.progress_bar import bar
+
+    from pyetcd.cli.migrate.config import claim_for
+    from pyetcd.remote_cluster.error_tracker import ErrorTracker
+    from pyetcd.server.datadir.contents import REPLACED
+
+    data_dir = Path(given.data_dir)
+    claim_for(given.data_dir, REPLACED)  # The directory stays locked until the process exits.
+    record = read_replacement(data_dir)
+    membership = membership_of(given, record)
+    settings = _settings(given, rest, record, towards)
+    if not (begun or _begun)(record, membership, towards, settings, given):
+        return FAILED
+    program, troubles = _program(settings, towards, record.exchanges), ErrorTracker(_Lines())
+    replacement = Replacement(record, membership, program, Launcher(data_dir, settings["run"], _say), troubles, _say)
+    for number in (signal.SIGINT, signal.SIGTERM):
+        signal.signal(number, lambda *_: replacement.stop())
+    verbs: dict[str, Verb] = {"status": lambda _: replacement.status(), "stop": replacement.end}
+    with ExitStack() as closing:
+        closing.callback(Control(data_dir, verbs, troubles).close)
+        if given.ui:
+            closing.callback(_page(given.ui, replacement, data_dir).close)
+        closing.enter_context(bar(replacement.progress))
+        is_over = replacement.run()
+    ends = COMPLETE if begun is _to_complete else OVER if towards == TO_OURS else BACK
+    _say(ends if is_over else "stopped: the same command goes on from here")
+    return 0
+
+
+def _page(address: str, replacement: Replacement, data_dir: Path) -> Site:
+    from pyetcd.migrate.journal import FOLDER
+    from pyetcd.migrate.replace.web_ui import subject
+    from pyetcd.migrate.ui.server import Site
+
+    return Site(address, subject(replacement), data_dir / FOLDER, replacement.troubles)
+
+
+def _begun(
+    record: ReplaceRecord, membership: Membership, towards: str, settings: dict[str, Any], given: argparse.Namespace
+) -> bool:
+    """Resume the saved replacement or begin a new one. If the preflight checks fail, print them and return False."""
+    from pyetcd.migrate.replace.addresses import with_addresses
+    from pyetcd.migrate.replace.plan import make_replace_plan
+    from pyetcd.migrate.replace.state_file import exchanges_for
+
+    view = membership.poll()
+    found = exchanges_for(record, towards, view, given.new)
+    _program(settings, towards, found)  # Fail early if the program is missing.
+    exchanges = with_addresses(found, view, membership.command_of)
+    if found == record.exchanges and record.towards == towards:
+        record.begin(towards, exchanges, settings)
+        return True
+    plan = make_replace_plan(membership, view, exchanges, Path(given.data_dir))
+    if not plan.possible:
+        print(plan.text(), file=sys.stderr)
+        return False
+    record.saw(view, given.source)
+    record.begin(towards, exchanges, settings)
+    return True
+
+
+def _to_complete(
+    record: ReplaceRecord, membership: Membership, towards: str, settings: dict[str, Any], given: argparse.Namespace
+) -> bool:
+    """Begin the final step of a replacement, which restarts the members as version 3.7.
+
+    Raises MigrateError if an etcd member is still in the cluster or if a member is down.
+    """
+    from pyetcd.migrate.errors import MigrateError
+    from pyetcd.migrate.replace.addresses import with_addresses
+    from pyetcd.migrate.replace.completion import completed
+    from pyetcd.migrate.replace.state_file import exchanges_for
+
+    if record.exchanges and record.towards != towards:
+        raise MigrateError("the old members were coming back: pyetcd migrate replace start turns round, and ends first")
+    if "{command}" not in (settings["run"] or "{command}") and not given.run:
+        raise MigrateError("--run, as remembered, starts members: give one that restarts them, as plain 3.7")
+    view = membership.poll()
+    exchanges = completed(view, exchanges_for(record, towards, view, given.new))
+    exchanges = with_addresses(exchanges, view, membership.command_of)
+    record.saw(view, given.source)
+    record.begin(towards, exchanges, settings)
+    return True
+
+
+def _end_running(data_dir: Path) -> None:
+    """Stop the replacement process if it is running, so that a rollback can begin."""
+    from pyetcd.migrate.control_socket import NotRunning, end
+
+    with suppress(NotRunning):
+        end(data_dir)
+
+
+def _stop(given: argparse.Namespace, _: list[str]) -> int:
+    from pyetcd.migrate.control_socket import end
+
+    end(Path(given.data_dir))
+    return 0
+
+
+def _say(text: str) -> None:
+    print(text, flush=True)
+
+
+class _Lines:
+    """A logger that prints unexpected errors to standard error as plain text."""
+
+    def info(self, text: str, /, **fields: Any) -> None:
+        self.error(text, **fields)
+
+    def warn(self, text: str, /, **fields: Any) -> None:
+        self.error(text, **fields)
+
+    def error(self, text: str, /, **fields: Any) -> None:
+        print(f"{text.removeprefix('mirror: ')}: {', '.join(map(repr, fields.values()))}", file=sys.stderr, flush=True)
+
+
+Begun = Callable[["ReplaceRecord", "Membership", str, dict[str, Any], argparse.Namespace], bool]
+RUN: dict[str, Callable[[argparse.Namespace, list[str]], int]] = {
+    "plan": _plan,
+    "start": _start,
+    "status": show_status,
+    "rollback": _rollback,
+    "complete": _complete,
+    "stop": _stop,
+}

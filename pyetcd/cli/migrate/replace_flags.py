@@ -1,0 +1,172 @@
+"""The subcommands and options of ``pyetcd migrate replace``."""
+
+from __future__ import annotations
+
+import argparse
+
+from pyetcd.cli.migrate.flags import UI_HELP, access_flags, endpoints_in
+from pyetcd.command_line.parser import CommandParser
+
+
+def parser_of_replace() -> CommandParser:
+    """Return the parser of ``pyetcd migrate replace``."""
+    parser = CommandParser(
+        "pyetcd migrate replace",
+        """Migrate a running etcd 3.5, 3.6 or 3.7 cluster by rolling replacement. pyetcd members join the cluster, and
+        the etcd members are removed, one at a time. The cluster stays available and keeps its ID, revisions, leases,
+        users and watches. You can roll back until you complete the migration.""",
+        _start_example("start")
+        + """
+        pyetcd migrate replace complete --data-dir replaced
+        """,
+    )
+    for add in (_add_plan, _add_start, _add_status, _add_rollback, _add_complete, _add_stop):
+        add(parser)
+    return parser
+
+
+def _start_example(command: str) -> str:
+    return f"""
+        pyetcd migrate replace {command} --data-dir replaced --from http://10.0.0.1:2379 \\
+          --new new1=http://10.0.1.1:2379,http://10.0.1.1:2380 \\
+          --new new2=http://10.0.1.2:2379,http://10.0.1.2:2380 \\
+          --new new3=http://10.0.1.3:2379,http://10.0.1.3:2380 \\
+          --run 'ssh {{host}} {{command}}'"""
+
+
+def _add_plan(group: CommandParser) -> None:
+    parser = group.add_command(
+        "plan",
+        "Check the cluster and show what 'start' would do",
+        """Check the cluster, and show which members 'start' would replace. Pass the options that you intend to pass to
+        'start'. The command changes nothing. The exit status is 1 if the replacement is not possible.""",
+        _start_example("plan"),
+    )
+    _common_flags(parser, json_help="Print the plan as JSON.")
+    _member_flags(parser)
+    _cluster_flags(parser)
+
+
+def _add_start(group: CommandParser) -> None:
+    parser = group.add_command(
+        "start",
+        "Replace the members one at a time; run it again to resume",
+        """Replace the etcd members with pyetcd members, one at a time. The command saves its options in the data
+        directory, and it resumes when you run it again.
+
+        You can add server flags for the new members, such as --cert-file. In their values, {name} and {host} are
+        replaced for each member.""",
+        _start_example("start"),
+    )
+    _replacement_flags(parser)
+
+
+def _add_status(group: CommandParser) -> None:
+    parser = group.add_command(
+        "status",
+        "Show the progress of a replacement",
+        """Show which members have been replaced and what the next step is. If the replacement is not running, the
+        command reads the saved state and queries the cluster.""",
+        "pyetcd migrate replace status --data-dir replaced --watch",
+    )
+    _common_flags(parser, json_help="Print the status as JSON.")
+    parser.add_argument("--watch", action="store_true", help="Update the status continuously until Ctrl-C.")
+    _cluster_flags(parser)
+
+
+def _add_rollback(group: CommandParser) -> None:
+    parser = group.add_command(
+        "rollback",
+        "Replace the pyetcd members with etcd members",
+        """Replace the pyetcd members with etcd members, one at a time. You can roll back at any stage before
+        'complete', even while 'start' is running. By default, the etcd members return with their old names and URLs.
+
+        You can add server flags for the etcd members.""",
+        "pyetcd migrate replace rollback --data-dir replaced --program /usr/bin/etcd",
+    )
+    _replacement_flags(parser)
+
+
+def _add_complete(group: CommandParser) -> None:
+    parser = group.add_command(
+        "complete",
+        "Finalize the migration and raise the cluster version to 3.7",
+        """Restart the new members without --compat-release, one at a time. The cluster version rises to 3.7, and older
+        etcd versions can no longer join. The command fails if an etcd member is still in the cluster or if a member is
+        down.""",
+        """
+        pyetcd migrate replace complete --data-dir replaced
+
+        # Use systemd, after you remove --compat-release from the units.
+        pyetcd migrate replace complete --data-dir replaced \\
+          --run 'ssh {host} systemctl restart {name}'
+        """,
+    )
+    _replacement_flags(parser)
+
+
+def _add_stop(group: CommandParser) -> None:
+    parser = group.add_command(
+        "stop",
+        "Stop the replacement after its current step",
+        """Stop the replacement process after its current step. The members keep running. To resume, repeat the command
+        that you stopped.""",
+        "pyetcd migrate replace stop --data-dir replaced",
+    )
+    _common_flags(parser)
+
+
+def _replacement_flags(parser: argparse.ArgumentParser) -> None:
+    """Add the options of a subcommand that starts or restarts members."""
+    _common_flags(parser)
+    _member_flags(parser)
+    parser.add_argument("--ui", default="", metavar="[HOST]:PORT", help=UI_HELP)
+    _cluster_flags(parser)
+
+
+def _common_flags(parser: argparse.ArgumentParser, json_help: str = "Has no effect on this command.") -> None:
+    add = parser.add_argument
+    add(
+        "--data-dir",
+        required=True,
+        metavar="DIR",
+        help="Directory for the state of the replacement, and for the data and logs of new members on this machine.",
+    )
+    add("--json", action="store_true", help=json_help)
+
+
+def _cluster_flags(parser: argparse.ArgumentParser) -> None:
+    parser.add_argument(
+        "--from",
+        dest="source",
+        type=endpoints_in,
+        default=[],
+        metavar="URL[,URL]",
+        help="Client URLs of the cluster. One URL is enough (default: the URLs that are saved in --data-dir).",
+    )
+    access_flags(parser, "", "the cluster")
+
+
+def _member_flags(parser: argparse.ArgumentParser) -> None:
+    add = parser.add_argument
+    add(
+        "--new",
+        action="append",
+        default=[],
+        metavar="NAME=CLIENT_URL,PEER_URL",
+        help="Name and URLs of a new member. Repeat the option for each member that is replaced. A rollback uses the "
+        "names and URLs of the old members by default.",
+    )
+    add(
+        "--program",
+        default="",
+        metavar="COMMAND",
+        help="Server command for the new members (default: pyetcd, or etcd for a rollback).",
+    )
+    add(
+        "--run",
+        default="",
+        metavar="COMMAND",
+        help="Command template that starts a member, such as 'ssh {host} {command}' or 'ssh {host} systemctl start "
+        "{name}' (default: start local members directly, and print the command for remote members).",
+    )

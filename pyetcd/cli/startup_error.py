@@ -1,0 +1,63 @@
+"""Explains a failed startup in one final line. The line follows etcd's log output, and appears only on a terminal."""
+
+from __future__ import annotations
+
+import re
+import sys
+
+from pyetcd.cli.command_table import SUB_COMMANDS
+from pyetcd.errors import sentence
+from pyetcd.operations.config.command_line import UsageError
+from pyetcd.operations.config.flags import FLAGS
+from pyetcd.operations.config.settings import FatalExit
+
+_IN_USE = re.compile(r"listen tcp (?P<address>\S+): (bind|listen): address already in use")
+
+
+def end_with(text: str) -> None:
+    """Print the message as the last line of output if standard error is a terminal."""
+    if text and sys.stderr.isatty():
+        print(f"\npyetcd: {text}", file=sys.stderr, flush=True)
+
+
+def end_as(ending: FatalExit, reason: str = "") -> int:
+    """Print the output of a fatal error, and return its exit status. ``reason`` overrides the error's own last line."""
+    sys.stderr.write(ending.text)
+    end_with(reason or ending.reason)
+    return ending.code
+
+
+def of_usage(problem: UsageError) -> str:
+    """Return the message for an invalid flag. For an unknown flag, the message suggests a similar name."""
+    from pyetcd.command_line.parser import did_you_mean
+
+    if not problem.unknown:
+        return str(problem)
+    return f"there is no flag --{problem.unknown}{did_you_mean(problem.unknown, FLAGS, '--')}"
+
+
+def is_mistyped_command(word: str) -> bool:
+    """Return whether to report a leading argument as an unknown command, instead of with etcd's JSON log lines.
+
+    Programs still get etcd's output, unless the argument resembles one of pyetcd's own commands.
+    """
+    from pyetcd.command_line.parser import did_you_mean
+
+    return sys.stderr.isatty() or bool(did_you_mean(word, SUB_COMMANDS))
+
+
+def of_word(word: str) -> str:
+    """Return the message for an argument that is neither a flag nor a command."""
+    from pyetcd.command_line.parser import did_you_mean
+
+    advice = "; pyetcd alone starts the server, and 'pyetcd help' lists the commands"
+    return f'"{word}" is not a command{did_you_mean(word, SUB_COMMANDS) or advice}'
+
+
+def end_with_failure(error: Exception) -> None:
+    """Print why the server did not start. If an address is in use, name the flags that select another address."""
+    found, flags = _IN_USE.search(str(error)), getattr(error, "flags", "")
+    if found and flags:
+        end_with(f"{found['address']} is in use by another program; choose another address with {flags}")
+    else:
+        end_with(sentence(error))

@@ -1,0 +1,77 @@
+"""Watch the leader of an election."""
+
+from __future__ import annotations
+
+from pyetcd import errors
+
+from .items import Item
+from .key_codec import Text, encoded
+from .pages import Pages
+from .session import Namespace
+from .watching import Watching
+
+
+class Observing:
+    """Reports the current leader, and then each change of the leader or its value.
+
+    None means that there is no leader.
+    """
+
+    def __init__(self, space: Namespace, name: Text) -> None:
+        self._space, self._prefix = space, encoded(name) + b"/"
+        self._candidates: dict[str, Item] = {}
+        self._told: Item | None = None
+        self._is_first = True
+        self._watching: Watching | None = None
+        self._closed = False
+
+    async def open(self) -> None:
+        """Read the current leader. No later change is missed. Raises EtcdError."""
+        self._told = await self._read()
+
+    def close(self) -> None:
+        """Stop watching, and interrupt a waiting ``next``."""
+        self._closed = True
+        if self._watching is not None:
+            self._watching.close()
+
+    async def next(self) -> tuple[Item | None] | None:
+        """Return the next leader in a one-element tuple, or None after ``close``. Raises EtcdError."""
+        if self._is_first and not self._closed:
+            self._is_first = False
+            return (self._told,)
+        assert self._watching is not None
+        while True:
+            leader = await self._changed(self._watching)
+            if self._closed:
+                return None
+            if leader != self._told:
+                self._told = leader
+                return (leader,)
+
+    async def _changed(self, watching: Watching) -> Item | None:
+        """Wait for a change to any candidate, and then return the leader."""
+        try:
+            change = await watching.next()
+        except errors.Compacted:
+            return await self._read()
+        if change is None:  # the watch or the entire client was closed
+            self._closed = True
+            return None
+        self._candidates.pop(change.key, None)
+        if not change.deleted:
+            self._candidates[change.key] = change.item
+        return self._leader()
+
+    async def _read(self) -> Item | None:
+        pages = Pages(self._space, self._prefix)
+        self._candidates = {}
+        while page := await pages.next_page():
+            self._candidates.update({item.key: item for item in page})
+        self._watching = Watching(self._space, self._space.names.under(self._prefix), after=pages.revision)
+        if self._closed:  # another thread called ``close`` and closed only the previous watch
+            self._watching.close()
+        return self._leader()
+
+    def _leader(self) -> Item | None:
+        return min(self._candidates.values(), key=lambda item: item.create_revision, default=None)

@@ -1,0 +1,117 @@
+"""Grant a lease, keep it alive in the background, and detect its loss."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from contextlib import suppress
+
+from pyetcd import errors
+from pyetcd.lease_expiry_hooks import ended
+from pyetcd.pb import rpc_pb2 as rpc
+
+from .arguments import whole
+from .backoff import pauses
+from .failures import ClientClosed, LeaseLost, NotHeld
+from .methods import GRANT, KEEP_ALIVE, REVOKE
+from .session import Session
+from .transport import Task
+
+SHORTEST = 0.2  # minimum timeout in seconds for renewing a lease that has almost expired
+PATIENCE = 2.0  # timeout in seconds for revoking a lease, which otherwise expires
+
+
+def begun(grant: Grant | None) -> Grant:
+    """Return ``grant``. Raises NotHeld if the lease has not been granted yet."""
+    if grant is None:
+        raise NotHeld("this lease has not begun: enter it with `with` or `async with`, or call `open`")
+    return grant
+
+
+class Grant:
+    """One lease. ``on_lost`` is called if a lease that is being kept alive is lost, or if its client is closed.
+
+    The TTL is counted from before a renewal is sent, so the lease expires locally before it expires on the server.
+    """
+
+    def __init__(self, session: Session, on_lost: Callable[[], None] = lambda: None) -> None:
+        self.id = 0
+        self.ttl = 0  # seconds
+        self.on_lost = on_lost
+        self.lost = False
+        self._session = session
+        self._ends = 0.0
+        self._task: Task | None = None
+
+    async def open(self, ttl: int, *, patient: bool = False) -> None:
+        """Grant the lease. The server may grant a longer TTL than requested. Raises EtcdError."""
+        asked = self._session.transport.now()
+        request = rpc.LeaseGrantRequest(TTL=whole(ttl, "ttl"))
+        answer = await self._session.call(GRANT, request, patient=patient)
+        self.id, self.ttl, self._ends = answer.ID, answer.TTL, asked + answer.TTL
+
+    @property
+    def left(self) -> float:
+        """The seconds until the lease expires unless it is renewed, or 0 if it has ended."""
+        return max(0.0, self._ends - self._session.transport.now())
+
+    async def renew(self, within: float | None = None) -> None:
+        """Reset the lease to its full TTL. Raises EtcdError, such as LeaseLost if the lease no longer exists.
+
+        ``within`` sets a timeout in seconds and marks the renewal as a background request.
+        """
+        asked = self._session.transport.now()
+        request = rpc.LeaseKeepAliveRequest(ID=self.id)
+        answer = await self._session.call(KEEP_ALIVE, request, within=within, patient=within is not None)
+        if answer.TTL <= 0:
+            raise LeaseLost("etcdserver: requested lease not found")
+        self._ends = asked + answer.TTL
+
+    def keep(self) -> None:
+        """Renew the lease in the background, each time a third of its remaining TTL has passed."""
+        if self._task is None:
+            self._task = self._session.transport.start(self.keeping())
+
+    async def keeping(self) -> None:
+        """Renew the lease until it is lost."""
+        try:
+            with suppress(errors.LeaseNotFound, ClientClosed):
+                while self.left:
+                    await self._rest(self.left / 3)
+                    await self._renew_in_time()
+            self._ends = 0.0
+        finally:  # also runs when closing the client cancels this task
+            self.lost = True
+            self.on_lost()
+
+    async def _rest(self, seconds: float) -> None:
+        """Sleep until the next renewal is due. Return early if a test has expired the lease."""
+        while seconds > 0 and self.id not in ended.ids:
+            step = min(seconds, ended.look_seconds)
+            await self._session.transport.pause(step)
+            seconds -= step
+        ended.ids.discard(self.id)
+
+    async def _renew_in_time(self) -> None:
+        """Retry the renewal after any other error until the lease expires. Raises LeaseNotFound or ClientClosed."""
+        transport = self._session.transport
+        for pause in pauses(transport.chance):
+            try:
+                return await self.renew(max(self.left / 2, SHORTEST))
+            except (errors.LeaseNotFound, ClientClosed):
+                raise
+            except errors.EtcdError:
+                if not self.left:
+                    return
+                await transport.pause(min(pause, self.left / 2))
+
+    async def close(self) -> None:
+        """Revoke the lease, which deletes its keys. If no server can be reached, the lease expires instead."""
+        if self._session.is_inherited:  # the parent process owns this resource
+            return
+        self.on_lost = lambda: None
+        if self._task is not None:
+            self._task.cancel()
+        left, self._ends = self.left, 0.0
+        if left:
+            with suppress(errors.Unavailable, errors.LeaseNotFound, ClientClosed):
+                await self._session.call(REVOKE, rpc.LeaseRevokeRequest(ID=self.id), within=min(left, PATIENCE))

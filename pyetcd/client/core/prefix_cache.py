@@ -1,0 +1,194 @@
+"""A cache of all keys with a prefix, kept up to date by a watch."""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Callable, ItemsView, Iterable, Iterator, KeysView, Mapping, ValuesView
+from inspect import isawaitable
+from typing import Generic, TypeVar
+
+from pyetcd import errors
+
+from .backoff import pauses
+from .failures import NotHeld
+from .items import Item
+from .key_codec import Text, encoded
+from .pages import Pages
+from .session import Namespace
+from .transport import Task
+from .watching import Watching
+
+V = TypeVar("V")
+OnChange = Callable[[str, V | None], object]
+LONGEST = 10.0  # maximum backoff in seconds after the server rejects a request
+
+
+def ignore(key: str, value: object) -> None:
+    """Ignore a change."""
+
+
+log = logging.getLogger("pyetcd.client")
+
+
+class SkipValue(ValueError):
+    """Raised by ``load`` for a value of an unrelated kind. The cache skips the value."""
+
+
+class PrefixCache(Generic[V]):
+    """A cache of all keys with a prefix.
+
+    ``data`` maps each key, without the prefix, to the result of ``load``. The dictionary is replaced and never
+    modified. ``changed`` is called after each replacement. ``on_change`` is called for each changed key, with None for
+    a deletion, and its result is awaited if it is awaitable.
+    """
+
+    def __init__(
+        self,
+        space: Namespace,
+        prefix: Text,
+        load: Callable[[bytes], V],
+        on_change: OnChange[V],
+        changed: Callable[[], None],
+    ) -> None:
+        self.data: dict[str, V] = {}
+        self._space, self._prefix = space, encoded(prefix)
+        self._load, self._on_change, self._changed = load, on_change, changed
+        self._revisions: dict[str, int] = {}  # the mod revision of each key
+        self._watching: Watching | None = None
+        self._task: Task | None = None
+        self._closed = False
+        self._retries = pauses(space.session.transport.chance, LONGEST)
+
+    async def open(self) -> None:
+        """Read all keys. Raises EtcdError, or any exception from ``load``."""
+        found, revision = await self._read()
+        for key, item in found.items():
+            try:
+                self.data[key] = self._load(item.value)
+            except SkipValue as error:
+                log.warning("%s is passed over: %s", item.key, error)
+        self._revisions = {key: item.mod_revision for key, item in found.items()}
+        self._watch(revision)
+
+    def follow(self) -> None:
+        """Apply the changes since ``open`` in the background."""
+        self._task = self._space.session.transport.start(self._follow())
+
+    def present(self) -> dict[str, V]:
+        """Return the latest contents. Raises ClientClosed in a forked child, where the cache is never updated."""
+        self._space.session.check_process()
+        return self.data
+
+    async def close(self) -> None:
+        """Stop updating the cache. The last contents remain readable."""
+        if self._space.session.is_inherited:  # the parent process owns this resource
+            return
+        self._closed = True
+        if self._watching is not None:
+            self._watching.close()
+        if self._task is not None:
+            self._task.cancel()
+
+    def _watch(self, revision: int) -> None:
+        self._watching = Watching(self._space, self._space.names.under(self._prefix), after=revision)
+        if self._closed:  # another thread called ``close`` and closed only the previous watch
+            self._watching.close()
+
+    async def _read(self) -> tuple[dict[str, Item], int]:
+        """Return the items by key, and the revision at which they were read."""
+        pages = Pages(self._space, self._prefix)
+        found = {}
+        while page := await pages.next_page():
+            found.update({self._short(item): item for item in page})
+        return found, pages.revision
+
+    def _short(self, item: Item) -> str:
+        return encoded(item.key)[len(self._prefix) :].decode("utf-8", "surrogateescape")
+
+    async def _follow(self) -> None:
+        """Apply changes until ``close`` is called."""
+        assert self._watching is not None
+        while True:
+            try:
+                while changes := await self._watching.batch():
+                    await self._take([(self._short(change.item), change.item) for change in changes])
+                return
+            except errors.Compacted:
+                await self._read_again()
+            except errors.EtcdError as error:
+                log.warning("watching %r: %s", self._prefix, error)
+                await self._space.session.transport.pause(next(self._retries))
+
+    async def _read_again(self) -> None:
+        """Reread all keys after missed changes were compacted, and apply the differences as changes."""
+        try:
+            found, revision = await self._read()
+        except errors.EtcdError as error:
+            log.warning("reading %r: %s", self._prefix, error)
+            await self._space.session.transport.pause(next(self._retries))
+            return
+        gone = [(key, Item(key, b"", 0, 0, revision, 0)) for key in self._revisions if key not in found]
+        put = [(key, item) for key, item in found.items() if self._revisions.get(key) != item.mod_revision]
+        await self._take([*gone, *put])
+        self._watch(revision)
+
+    async def _take(self, changes: Iterable[tuple[str, Item]]) -> None:
+        """Apply the changes atomically, and then call the callbacks."""
+        self._retries = pauses(self._space.session.transport.chance, LONGEST)
+        data = dict(self.data)
+        told: list[tuple[str, V | None]] = []
+        for key, item in changes:
+            if item.version == 0:
+                data.pop(key, None)
+                self._revisions.pop(key, None)
+                told.append((key, None))
+                continue
+            self._revisions[key] = item.mod_revision
+            try:
+                data[key] = self._load(item.value)
+            except Exception as error:  # keep the last valid value
+                log.warning("%s: revision %d cannot be used: %s", item.key, item.mod_revision, error)
+                continue
+            told.append((key, data[key]))
+        self.data = data
+        self._changed()
+        await self._tell(told)
+
+    async def _tell(self, told: Iterable[tuple[str, V | None]]) -> None:
+        for key, value in told:
+            try:
+                result = self._on_change(key, value)
+                if isawaitable(result):
+                    await result
+            except Exception:
+                log.exception("on_change failed for %s", key)
+
+
+class Readable(Mapping[str, V]):
+    """A read-only mapping view of a cache. A single read, such as ``items()``, never sees part of a revision."""
+
+    _copy: PrefixCache[V] | None = None  # the most recently opened cache
+
+    @property
+    def _data(self) -> dict[str, V]:
+        if self._copy is None:
+            raise NotHeld("this mapping has not begun: enter it with `async with`, or await it")
+        return self._copy.present()
+
+    def __getitem__(self, key: str) -> V:
+        return self._data[key]
+
+    def __iter__(self) -> Iterator[str]:
+        return iter(self._data)
+
+    def __len__(self) -> int:
+        return len(self._data)
+
+    def keys(self) -> KeysView[str]:
+        return self._data.keys()
+
+    def values(self) -> ValuesView[V]:
+        return self._data.values()
+
+    def items(self) -> ItemsView[str, V]:
+        return self._data.items()

@@ -1,0 +1,1 @@
+"""Argument parsing, credentials and secret redaction, shared by all commands and tools."""

@@ -1,0 +1,63 @@
+"""What all connections of this member share."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import NamedTuple, Protocol
+
+from pyetcd.consensus.rafthttp.dialer import Dialer
+from pyetcd.consensus.rafthttp.headers import MemberIdentity
+from pyetcd.log_interface import LineLog
+
+
+class SnapshotSink(Protocol):
+    """Receives the database of a snapshot. storage.received_snapshot has the implementation."""
+
+    def write(self, block: bytes) -> object: ...
+
+    def ready(self, go_on: Callable[[], object]) -> bool:
+        """Return whether more blocks may be written. If not, ``go_on`` is called when writing may resume."""
+
+    def finish(self, done: Callable[[BaseException | None], object]) -> object:
+        """Mark the snapshot as complete. ``done`` receives None once it is on disk, or the error."""
+
+    def abort(self) -> object:
+        """Discard the incomplete snapshot."""
+
+
+class Raft(Protocol):
+    """The member that uses the transport. It receives messages, and reports about the messages that it sent."""
+
+    def received(self, sender: int, message: bytes) -> object:
+        """Process a raftpb.Message. An exception closes the sender's connection."""
+
+    def snapshot_begins(self, message: bytes) -> SnapshotSink:
+        """Return the sink for a MsgSnap's database. Once the database is on disk, ``received`` gets the message.
+
+        If this method raises OSError, the error message is returned to the sender.
+        """
+
+    def process_ended(self, id: int) -> object:
+        """Record that a member's process has exited. The member may restart."""
+
+    def undelivered(self, message: bytes) -> object:
+        """Take back a message that was not sent because the connection was refused."""
+
+    def unreachable(self, id: int) -> object:
+        """Record that a message to the member ``id`` was lost."""
+
+    def snapshot_sent(self, id: int, arrived: bool) -> object: ...
+
+    def is_removed(self, id: int) -> bool: ...
+
+    def removed(self) -> object:
+        """Handle a peer's report that this member has been removed from the cluster."""
+
+
+class TransportContext(NamedTuple):
+    """The parts of this member that connections to its peers need."""
+
+    own: MemberIdentity
+    raft: Raft
+    dialer: Dialer
+    log: LineLog

@@ -1,0 +1,55 @@
+"""Helpers that cancel coroutines as a group, run them concurrently, or run them with a timeout."""
+
+from __future__ import annotations
+
+from collections.abc import Coroutine, Iterable
+from typing import Any, TypeVar
+
+from twisted.internet.defer import CancelledError, Deferred, FirstError, gatherResults
+from twisted.internet.defer import TimeoutError as Late
+from twisted.internet.task import deferLater
+from twisted.python.failure import Failure
+
+from pyetcd.transport.net.reactor_loop import Reactor
+
+T = TypeVar("T")
+
+
+class TaskGroup:
+    """A group of running coroutines that can be canceled together."""
+
+    def __init__(self, reactor: Reactor) -> None:
+        self._reactor = reactor
+        self._all: set[Deferred[Any]] = set()
+
+    def start(self, work: Coroutine[Any, Any, None]) -> None:
+        """Start ``work`` in the next event loop iteration, so that it cannot reenter the caller."""
+        running: Deferred[Any] = deferLater(self._reactor, 0, Deferred.fromCoroutine, work)
+        self._all.add(running)
+
+        def ended(result: Any) -> Any:
+            self._all.discard(running)
+            work.close()  # the coroutine may never have started
+            return None if isinstance(result, Failure) and result.check(CancelledError) else result
+
+        running.addBoth(ended)
+
+    def cancel(self) -> None:
+        for running in tuple(self._all):
+            running.cancel()
+
+
+async def together(works: Iterable[Coroutine[Any, Any, T]]) -> list[T]:
+    """Return the results of all ``works``. The first error is raised unwrapped, which preserves a cancellation."""
+    try:
+        return await gatherResults([Deferred.fromCoroutine(work) for work in works], consumeErrors=True)
+    except FirstError as first:
+        first.subFailure.raiseException()
+
+
+async def within(reactor: Reactor, seconds: float, work: Coroutine[Any, Any, T]) -> T:
+    """Return the result of ``work``. Raises the built-in TimeoutError, which is an OSError, after ``seconds``."""
+    try:
+        return await Deferred.fromCoroutine(work).addTimeout(seconds, reactor)
+    except Late:
+        raise TimeoutError from None

@@ -1,0 +1,170 @@
+"""A long-running streaming RPC whose many small messages are read in batches.
+
+grpcio delivers messages one at a time, each through another thread. At 1,000 changes per second, a backup process that
+watches all keys uses 185 ms of CPU per 1,000 changes with grpcio, and 18 ms with this module (``python -m
+tests.backup.bench``).
+"""
+
+from __future__ import annotations
+
+import select
+import socket
+import ssl
+import time
+from collections.abc import Iterable, Iterator
+from contextlib import suppress
+
+from hpack import Encoder
+
+from pyetcd.transport.http2.frames import (
+    DATA,
+    INITIAL_WINDOW_SIZE,
+    PREFACE,
+    PREFIX,
+    frame,
+    header_frames,
+    ping_frame,
+    settings_frame,
+    window_frame,
+)
+
+from .endpoints import Endpoint
+from .response_parser import STREAM, UNAVAILABLE, Answers, CallEnded
+
+WINDOW = 4 << 20
+"""The flow control window: the number of bytes that the server may send before they are read."""
+MOST = 1 << 20
+"""The maximum number of bytes in one read."""
+MANY = 1 << 16
+"""After a read of this many bytes, more data is expected, so the next read does not pause."""
+CONNECT_SECONDS = 5.0
+SILENT_SECONDS = 10.0  # the server rejects more than one ping per 5 s
+PING_SECONDS = 5.0
+
+
+class BulkCall:
+    """One streaming RPC on a dedicated connection. Raises CallEnded, including when the connection fails.
+
+    ``context`` enables TLS. ``pause`` is the number of seconds to wait for more messages after the first in a batch.
+    """
+
+    def __init__(
+        self,
+        endpoint: Endpoint,
+        path: str,
+        request: bytes,
+        metadata: Iterable[tuple[str, str]] = (),
+        context: ssl.SSLContext | None = None,
+        pause: float = 0.1,
+    ) -> None:
+        self._pause = pause
+        self._answers = Answers()
+        self._before = 0  # size of the previous read, in bytes
+        try:
+            self._socket = _connected(endpoint, context)
+            self._send(_opening(endpoint, path, request, metadata))
+        except OSError as problem:
+            raise _lost(problem) from None
+        self._readable = select.poll()
+        self._readable.register(self._socket, select.POLLIN)
+
+    def cancel(self) -> None:
+        """Cancel the RPC. This method is thread-safe."""
+        with suppress(OSError):
+            socket.socket.shutdown(self._socket, socket.SHUT_RDWR)  # a TLS shutdown would wait for the server
+
+    def __iter__(self) -> Iterator[list[bytes]]:
+        """Yield batches of messages. Raises CallEnded when the server ends the RPC or the connection is lost."""
+        with self._socket:
+            while self._answers.ending is None:
+                try:
+                    data = self._received()
+                    messages = self._answers.take(data)
+                    self._send(self._answers.replies)
+                except OSError as problem:
+                    raise _lost(problem) from None
+                self._answers.replies.clear()
+                if messages:
+                    yield messages
+        raise self._answers.ending
+
+    def _received(self) -> bytes:
+        """Return the data that arrives until ``pause`` seconds after the first byte. Raises OSError."""
+        if self._before < MOST:
+            self._wait()
+        if self._before < MANY:
+            time.sleep(self._pause)
+        parts, size = list[bytes](), 0
+        self._socket.settimeout(0)
+        with suppress(BlockingIOError, ssl.SSLWantReadError):
+            while size < MOST:  # TLS returns one record at a time
+                if not (part := self._socket.recv(MOST)):
+                    if parts:
+                        break
+                    raise ConnectionError("the connection is closed")
+                parts.append(part)
+                size += len(part)
+        self._before = size
+        return b"".join(parts)
+
+    def _wait(self) -> None:
+        """Wait until the socket is readable, and ping the server if it stays silent. Raises OSError."""
+        if not self._readable.poll(SILENT_SECONDS * 1000):
+            self._send(ping_frame(bytes(8)))
+            if not self._readable.poll(PING_SECONDS * 1000):
+                raise TimeoutError("the server does not answer any more")
+
+    def _send(self, data: bytes | bytearray) -> None:
+        if data:
+            self._socket.settimeout(PING_SECONDS)
+            self._socket.sendall(data)
+
+
+def _connected(endpoint: Endpoint, context: ssl.SSLContext | None) -> socket.socket:
+    """Connect to ``endpoint``. Raises OSError."""
+    host, _, port = endpoint.target.rpartition(":")
+    host = host.strip("[]")
+    is_file = endpoint.target.startswith("unix:")
+    plain = _on_file(endpoint) if is_file else socket.create_connection((host, int(port)), CONNECT_SECONDS)
+    if context is None:
+        return plain
+    context.set_alpn_protocols(["h2"])
+    return context.wrap_socket(plain, server_hostname=endpoint.server_name or host)
+
+
+def _on_file(endpoint: Endpoint) -> socket.socket:
+    """Connect to a Unix socket. Raises OSError."""
+    found = socket.socket(socket.AF_UNIX)
+    try:
+        found.settimeout(CONNECT_SECONDS)
+        found.connect(endpoint.target.removeprefix("unix:"))
+    except OSError:
+        found.close()
+        raise
+    return found
+
+
+def _opening(endpoint: Endpoint, path: str, request: bytes, metadata: Iterable[tuple[str, str]]) -> bytes:
+    """Return the connection preface followed by the complete request."""
+    fields = [
+        (":method", "POST"),
+        (":scheme", "https" if endpoint.secure else "http"),
+        (":path", path),
+        (":authority", "localhost" if endpoint.target.startswith("unix:") else endpoint.target),
+        ("te", "trailers"),
+        ("content-type", "application/grpc"),
+        *metadata,
+    ]
+    return b"".join(
+        (
+            PREFACE,
+            settings_frame({INITIAL_WINDOW_SIZE: WINDOW}),
+            window_frame(0, WINDOW),
+            header_frames(STREAM, Encoder().encode(fields), end_stream=False),
+            frame(DATA, 0, STREAM, PREFIX.pack(0, len(request)) + request),
+        )
+    )
+
+
+def _lost(problem: OSError) -> CallEnded:
+    return CallEnded(UNAVAILABLE, str(problem) or type(problem).__name__)

@@ -1,0 +1,97 @@
+"""Sets up the configured request observers: log messages, duration histograms and traces."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Collection, Iterable
+from typing import Any, Final
+
+from pyetcd.member.proposal import Proposal
+from pyetcd.member.timings import TRACED, RequestTimings
+from pyetcd.operations.config.config import Config
+from pyetcd.operations.logs.callbacks import log_exceptions
+from pyetcd.operations.logs.logger import Level, Logger
+from pyetcd.operations.metrics.call_timings import CallTimings
+from pyetcd.operations.request_telemetry.request_log import ApplyLines, RequestStats, TraceLines
+from pyetcd.transport.http2.method import Kind, Method
+from pyetcd.transport.http2.observed_call import CallObserver
+
+_OBSERVED_WHEN_SLOW: Final = frozenset(
+    b"/etcdserverpb.KV/" + name for name in (b"Put", b"Range", b"DeleteRange", b"Txn")
+)
+"""The hot KV methods, which are observed only when the member or the service reports a slow request."""
+_QUICK_READ: Final = 0.001
+"""An upper bound in seconds for a single-key read. With a lower slow-request threshold, every request is observed."""
+
+
+def times_every_call(config: Config) -> bool:
+    """Return whether a slow-request threshold is so low that any request can exceed it."""
+    return min(config.warning_apply_duration, config.warning_unary_request_duration) < _QUICK_READ
+
+
+class RequestObservers:
+    """The observers that the configuration enables in addition to the plain counters.
+
+    ``paths`` has the methods for which every request is observed. ``calls`` intercepts those requests, and must be
+    notified of slow requests to the other methods.
+    """
+
+    def __init__(
+        self,
+        config: Config,
+        log: Logger,
+        durations: RequestTimings,
+        now: Callable[[], float],
+        methods: Collection[Method],
+    ) -> None:
+        """Create the observers that the flags enable. ``methods`` are all methods that the server has."""
+        self._patience = config.warning_unary_request_duration
+        self.calls = CallObserver(now, self._patience)
+        if log.level <= Level.WARN:
+            self.calls.add(RequestStats(log, self._patience))
+            ApplyLines(log, durations)
+        self._timings = CallTimings(methods) if config.metrics == "extensive" else None
+        self._spans: Any = _spans(config, log) if config.enable_distributed_tracing else None
+        wants_all = [listener for listener in (self._timings, self._spans) if listener is not None]
+        for listener in wants_all:
+            self.calls.add(listener)
+        every_call = bool(wants_all) or log.debugging or times_every_call(config)
+        self.paths = {method.path for method in methods if every_call or _is_observed_always(method)}
+        self._traces = TraceLines(log)
+        durations.patience = min(TRACED, self._patience)
+        durations.on_slow_answer = log_exceptions(log, self._slow_answer)
+        durations.on_traced_read = log_exceptions(log, self._traces.read)
+
+    def _slow_answer(self, proposal: Proposal, seconds: float) -> None:
+        self._traces.write(proposal, seconds)
+        call = proposal.call
+        if seconds > self._patience and call is not None and call.method.kind is Kind.UNARY:
+            self.calls.adopt(call, seconds, proposal.message)
+
+    def close(self) -> None:
+        """Stop observing. Finished spans are still sent."""
+        if self._spans is not None:
+            self._spans.close()
+
+    def collectors(self) -> Iterable[Any]:
+        """Return the collectors for /metrics. They are imported lazily, because HTTP may never be used."""
+        if self._timings is None:
+            return []
+        from pyetcd.operations.metrics.duration_collectors import HandlingCollector
+
+        return [HandlingCollector(self._timings)]
+
+
+def _is_observed_always(method: Method) -> bool:
+    return method.kind is Kind.UNARY and method.path not in _OBSERVED_WHEN_SLOW
+
+
+def _spans(config: Config, log: Logger) -> Any:
+    from pyetcd.operations.request_telemetry.tracing import Spans, open_provider
+
+    address, service = config.distributed_tracing_address, config.distributed_tracing_service_name
+    instance, rate = config.distributed_tracing_instance_id, config.distributed_tracing_sampling_rate
+    provider = open_provider(address, service, instance, rate)
+    named = {"address": address, "service-name": service, "service-instance-id": instance, "sampling-rate": rate}
+    log.debug("distributed tracing enabled", named)
+    log.info("distributed tracing setup enabled")
+    return Spans(provider)

@@ -1,0 +1,318 @@
+"""Verify the identity of the cluster at an endpoint before each request.
+
+A cluster ID is derived from the startup flags, so unrelated clusters can have the same ID. A cluster's history is
+unique, however. This module remembers a few keys with their mod revisions, and a cluster that lacks these changes is a
+different cluster. If both sides have the same revision numbers, the hash of the entire history is also compared.
+
+There are three checks:
+
+- ``prove`` runs before the first request to an endpoint, and again whenever the connection may have been replaced.
+- ``make_sure`` runs before every write. It is one small read, which is needed because gRPC reconnects silently.
+- ``condition`` guards every transaction, so that the check and the write are atomic.
+"""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Callable, Sequence
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
+from threading import Lock, RLock
+from typing import Any, Protocol
+
+import grpc
+
+from pyetcd.pb import rpc_pb2 as rpc
+
+from .client import TXN, ClusterClient
+from .endpoint_check import PASSING, READS
+from .errors import SourceError, SourceLost, UnverifiedCluster, WrongCluster
+from .fingerprints import KEPT, KnownChanges, LastChanges, has_change, last_changed
+from .foreign_writes import ForeignWrites
+
+SURE_SECONDS = 0.2
+"""How long a check stays valid for requests whose effect expires automatically. Lease grants can be very frequent."""
+DELETE = 1
+SharesHistory = Callable[[ClusterClient], bool | None]
+"""A read-only check of whether a cluster has the expected history. It returns None if no comparison is possible."""
+
+
+class Journal(Protocol):
+    """A state file that stores named values on disk."""
+
+    def get(self, name: str, default: Any = None) -> Any:
+        """Return the value of ``name``, or the default."""
+
+    def note(self, **facts: Any) -> None:
+        """Save values, and delete those that are None. Raises OSError."""
+
+
+class ClusterIdentity:
+    """The known identity of the cluster that ``source`` connects to. The state file stores it under ``name``.
+
+    Error messages use ``work`` to name the operation that the cluster belongs to, and they end with ``advice()``.
+    """
+
+    def __init__(
+        self,
+        source: ClusterClient,
+        journal: Journal,
+        name: str,
+        shares_history: SharesHistory,
+        advice: Callable[[], str],
+        work: str = "this migration",
+    ) -> None:
+        self.source = source
+        self.journal = journal
+        self.name = name
+        self.shares_history = shares_history
+        self.advice = advice
+        self.work = work
+        self._lock = Lock()
+        self._proving = RLock()
+        self._proven: set[str] = set()
+        self._sure = "", 0.0  # the last endpoint that was checked, and the time of the check
+        self._read(journal.get(name, {}))
+        source.identity = self
+
+    def _read(self, record: dict[str, Any]) -> None:
+        self.cluster_id = int(record["id"], 16) if record else None
+        self.revision = int(record.get("revision", 0))  # the cluster has reached at least this revision
+        self.foreign = ForeignWrites(record.get("written", 0), map(bytes.fromhex, record.get("strays", ())))
+        self.known = KnownChanges({bytes.fromhex(key): revision for key, revision in record.get("changes", ())})
+
+    # -- called by the client for each request -----------------------------------------------------------------------
+
+    def is_proven(self, endpoint: str) -> bool:
+        return endpoint in self._proven
+
+    def admit(self, endpoint: str, path: str) -> None:
+        if endpoint not in self._proven:
+            with self._proving:
+                if endpoint not in self._proven:
+                    self.prove(endpoint)
+        elif path not in READS and path != TXN and not (path in PASSING and self._is_sure(endpoint)):
+            self.make_sure(endpoint)
+
+    def _is_sure(self, endpoint: str) -> bool:
+        there, since = self._sure
+        return there == endpoint and time.monotonic() - since < SURE_SECONDS
+
+    def doubt(self, endpoint: str = "") -> None:
+        self._sure = "", 0.0
+        if endpoint:
+            self._proven.discard(endpoint)
+        else:
+            self._proven.clear()
+
+    def condition(self) -> rpc.Compare:
+        """Return a comparison that holds in the cluster as it was last seen, and almost certainly nowhere else.
+
+        It uses the newest known change, because a copy of the cluster also has the older changes.
+        """
+        with self._lock:
+            key, revision = self.known.newest()
+        change = rpc.Compare(result=rpc.Compare.EQUAL, target=rpc.Compare.MOD, key=key, mod_revision=revision)
+        if not key:  # the cluster is empty
+            change.key = change.range_end = b"\0"
+        return change
+
+    def refused(self) -> None:
+        """Choose a different guard for the next transaction, because another client may keep modifying this key."""
+        with self._lock:
+            self.known.retire(self.known.newest()[0])
+        self.doubt()
+
+    def wrote(self, operations: Sequence[rpc.RequestOp], revision: int) -> None:
+        self.foreign.wrote(self.source.only(self.source.endpoint), operations, revision)
+        with self._lock:
+            for operation in operations:
+                put = operation.request_put
+                self.known.add(put.key or operation.request_delete_range.key, revision if put.key else 0, put.lease)
+            self.revision = revision
+        self._sure = self.source.endpoint, time.monotonic()
+
+    def is_foreign(self, kv: Any) -> bool:
+        return kv in self.foreign
+
+    def owns(self, revision: int) -> None:
+        self.foreign = ForeignWrites(revision)
+
+    def saw(self, event: Any) -> None:
+        with self._lock:
+            deleted = event.type == DELETE
+            self.known.add(event.kv.key, 0 if deleted else event.kv.mod_revision, event.kv.lease)
+            self.revision = max(self.revision, event.kv.mod_revision)
+
+    def learn(self, changes: LastChanges) -> None:
+        with self._lock:
+            for key, revision in changes.items():
+                self.known.add(key, revision, 0)
+
+    # -- startup -----------------------------------------------------------------------------------------------------
+
+    def settle(self) -> None:
+        """Check that all responding endpoints belong to the known cluster. If none is known yet, adopt the first one.
+
+        Raises WrongCluster. Raises SourceLost or grpc.RpcError if no cluster is known and no endpoint responds.
+        """
+        if self.cluster_id is not None:
+            self.check_endpoints()
+            return
+        try:
+            try:
+                self._take_first()
+            except UnverifiedCluster:  # the cluster was empty a moment ago and now has a key
+                self._take_first()
+        except WrongCluster:
+            self.forget()
+            raise
+
+    def _take_first(self) -> None:
+        self.refresh()
+        self.owns(self.revision)
+        self.check_endpoints(strict=True)
+
+    def check_endpoints(self, *, strict: bool = False) -> None:
+        """Verify every endpoint that responds now. The other endpoints are verified when they are first used.
+
+        If ``strict`` is true, an endpoint whose identity cannot be verified is also rejected. Raises WrongCluster.
+        """
+        with ThreadPoolExecutor() as together:
+            list(together.map(lambda endpoint: self._check_endpoint(endpoint, strict), self.source.endpoints))
+
+    def _check_endpoint(self, endpoint: str, strict: bool) -> None:
+        try:
+            self.prove(endpoint)
+        except UnverifiedCluster:
+            if strict:
+                raise
+        except (grpc.RpcError, SourceLost):
+            return
+
+    # -- verification ------------------------------------------------------------------------------------------------
+
+    def make_sure(self, endpoint: str = "") -> None:
+        there = endpoint or self.source.endpoint
+        try:
+            if there not in self._proven or not self._is_as_known(self.source.only(there)):
+                with self._proving:
+                    self.prove(there)
+        except SourceError:
+            self.source.next_endpoint(there)
+            raise
+        self._sure = there, time.monotonic()
+
+    def _is_as_known(self, cluster: ClusterClient) -> bool:
+        for key, revision in self._latest_first():
+            found = has_change(cluster, key, revision)
+            if found is not None:
+                return found
+        return False
+
+    def prove(self, endpoint: str) -> None:
+        """Verify the cluster's ID, revision and history.
+
+        Raises WrongCluster for a different cluster, and Unproven if there is no evidence either way.
+        """
+        self.doubt(endpoint)
+        cluster, before = self.source.only(endpoint), self.revision
+        there = self._header(cluster, endpoint)
+        if there.revision < before:
+            raise self._wrong_cluster(endpoint, there, f"it is at revision {there.revision}, and was at {before}")
+        recognised = self._recognise(cluster, endpoint, there) or self._is_empty(cluster)
+        shares = self._shares(endpoint)
+        if shares is False:
+            raise self._wrong_cluster(endpoint, there, "its history is another one")
+        if not (recognised or shares):
+            raise UnverifiedCluster(f"nothing proves that {endpoint} is the cluster of {self.work}. {self.advice()}")
+        self.remember(cluster)
+        with suppress(OSError):  # the previously saved record also identifies this cluster
+            self.journal.note(**self.record())
+        self._proven.add(endpoint)
+
+    def _header(self, cluster: ClusterClient, endpoint: str) -> rpc.ResponseHeader:
+        """Return the cluster's response header.
+
+        A different cluster may reject the credentials but still report its ID.
+        """
+        try:
+            header = cluster.range(rpc.RangeRequest(key=b"\0", count_only=True)).header
+        except grpc.RpcError:
+            found = cluster.header_without_login()
+            if found is None or found.cluster_id == self.cluster_id:
+                raise
+            header = found
+        if self.cluster_id is not None and header.cluster_id != self.cluster_id:
+            raise self._wrong_cluster(endpoint, header, "the cluster ids differ")
+        return header
+
+    def _recognise(self, cluster: ClusterClient, endpoint: str, there: rpc.ResponseHeader) -> bool:
+        """Return whether the cluster has any known change. Raises WrongCluster if a known change is missing."""
+        recognised = False
+        for key, revision in self._latest_first():
+            found = has_change(cluster, key, revision)
+            if found is False:
+                text = key.decode("utf-8", "backslashreplace")
+                raise self._wrong_cluster(endpoint, there, f"revision {revision} did not change the key {text} there")
+            recognised = recognised or found is True
+        return recognised
+
+    def _is_empty(self, cluster: ClusterClient) -> bool:
+        """Return whether the cluster is empty, as expected. An empty cluster has no data that could be harmed."""
+        everything = rpc.RangeRequest(key=b"\0", range_end=b"\0", limit=1, keys_only=True)
+        return not (self.known or cluster.range(everything).kvs)
+
+    def _shares(self, endpoint: str) -> bool | None:
+        try:
+            return self.shares_history(self.source.only(endpoint, self.source.patience))
+        except SourceLost:  # hashing may time out, and the next request detects a lost connection anyway
+            return None
+
+    def _latest_first(self) -> list[tuple[bytes, int]]:
+        with self._lock:
+            return self.known.latest_first()
+
+    def _wrong_cluster(self, endpoint: str, there: rpc.ResponseHeader, found: str) -> WrongCluster:
+        ids = f"its cluster id is {there.cluster_id:x}, expected {self.cluster_id or 0:x}"
+        return WrongCluster(
+            f"{endpoint} is not the cluster of {self.work}: {found} ({ids}). Nothing was changed there. {self.advice()}"
+        )
+
+    # -- the saved identity ------------------------------------------------------------------------------------------
+
+    def remember(self, cluster: ClusterClient) -> None:
+        """Update the identifying changes from the cluster's first keys and from the keys that are already known.
+
+        Raises SourceLost if the connection switched to a different cluster during the update.
+        """
+        page = cluster.range(rpc.RangeRequest(key=b"\0", range_end=b"\0", limit=KEPT // 2, keys_only=True))
+        first = {kv.key: kv.mod_revision for kv in sorted(page.kvs, key=lambda kv: not kv.lease)}
+        others = {key: last_changed(cluster, key) for key in list(self.known.standing) if key not in first}
+        if any(has_change(cluster, *each) is False for each in self._latest_first()[:1]):
+            raise SourceLost(f"{cluster.endpoint} has become another cluster")
+        with self._lock:
+            standing = self.known.standing.items()
+            written = {key: revision for key, revision in standing if revision > page.header.revision}
+            self.known.replace({**first, **{key: revision for key, revision in others.items() if revision}, **written})
+            self.cluster_id, self.revision = page.header.cluster_id, max(page.header.revision, *written.values(), 0)
+
+    def refresh(self) -> None:
+        """Save the current identity in the state file, because old changes may have been overwritten and compacted."""
+        self.remember(self.source.only(self.source.endpoint))
+        self.journal.note(**self.record())
+
+    def record(self) -> dict[str, Any]:
+        with self._lock:
+            if self.cluster_id is None:
+                return {}
+            changes = [[key.hex(), revision] for key, revision in self.known.all().items()]
+            foreign = {"written": self.foreign.written, "strays": [key.hex() for key in list(self.foreign.keys)]}
+            known = {"id": f"{self.cluster_id:x}", "revision": self.revision, "changes": changes}
+            return {self.name: {**known, **foreign}}
+
+    def forget(self) -> None:
+        """Discard the known identity, so that a different cluster can be used."""
+        self.doubt()
+        self._read({})
+        self.journal.note(**{self.name: None})

@@ -1,0 +1,103 @@
+"""Supervised threads, which keep running until ``stop`` is called.
+
+A full disk, an unreachable cluster and an unexpected error are all handled the same way. The component is reported as
+stalled, and the step is retried. The supervisor cannot know whether a retry is safe, so every step must be safe to
+repeat.
+"""
+
+from __future__ import annotations
+
+import threading
+from collections.abc import Callable
+
+from .error_tracker import ErrorTracker
+
+AGAIN_SECONDS = 0.3
+
+
+def wait_a_little(_: Exception) -> float:
+    """Return the default retry delay, in seconds."""
+    return AGAIN_SECONDS
+
+
+class Supervised:
+    """Repeats ``step`` on its own thread, at an interval of ``every`` seconds, until ``stop`` is called.
+
+    ``on_failure`` receives the exception from a failed step and returns the retry delay in seconds. A long step should
+    call ``goes_on`` whenever it makes progress.
+    """
+
+    def __init__(
+        self,
+        name: str,
+        step: Callable[[], object],
+        troubles: ErrorTracker,
+        *,
+        every: float = 0.0,
+        on_failure: Callable[[Exception], float] = wait_a_little,
+    ) -> None:
+        self.name = name
+        self.stopped = threading.Event()
+        self._step = step
+        self._troubles = troubles
+        self._every = every
+        self._on_failure = on_failure
+        self._thread = threading.Thread(target=self.run, name=name, daemon=True)
+
+    def start(self) -> None:
+        self._thread.start()
+
+    def stop(self) -> None:
+        """Stop the thread after the current step."""
+        self.stopped.set()
+
+    def has_ended(self, seconds: float = 0.0) -> bool:
+        """Wait up to ``seconds`` for the thread to exit, and return whether it has exited."""
+        if self._thread.ident is not None:
+            self._thread.join(seconds)
+        return not self._thread.is_alive()
+
+    def goes_on(self) -> None:
+        self._troubles.goes_on(self.name)
+
+    @property
+    def stands_still(self) -> str:
+        """The reason why this component is stalled, or "" if it is not stalled."""
+        return self._troubles.why(self.name)
+
+    def run(self) -> None:
+        """Repeat the step on the caller's thread."""
+        while not self.stopped.is_set():
+            self.stopped.wait(self.turn())
+        self.goes_on()  # a stopped component is not stalled
+
+    def turn(self) -> float:
+        """Run one step, and return the seconds until the next step."""
+        try:
+            self._step()
+        except Exception as problem:
+            self._troubles.stands_still(self.name, problem)
+            return self._pause_after(problem)
+        self.goes_on()
+        return self._every
+
+    def _pause_after(self, problem: Exception) -> float:
+        try:
+            return self._on_failure(problem)
+        except Exception as another:
+            self._troubles.stands_still(self.name, another)
+            return AGAIN_SECONDS
+
+
+def until_done(name: str, action: Callable[[], object], troubles: ErrorTracker) -> bool:
+    """Run ``action`` now, and keep retrying on a thread if it fails. Return whether the first attempt succeeded."""
+
+    def step() -> None:
+        action()
+        attempt.stop()
+
+    attempt = Supervised(name, step, troubles)
+    attempt.turn()
+    if not attempt.stopped.is_set():
+        attempt.start()
+    return attempt.stopped.is_set()

@@ -1,0 +1,299 @@
+"""Imports the database and the WAL of an etcd data directory at startup, without modifying the original data.
+
+  DATA/member/           etcd's data, which is only read
+  DATA/pyetcd.partial/   an import in progress; an interrupted import is deleted and restarted
+  DATA/pyetcd/           the complete import, on which pyetcd runs; it has the same layout as member/
+    imported.json        what was imported, and the database's transaction ID at that time
+  WAL-DIR/pyetcd/        the WAL, if --wal-dir is set
+
+The database is copied as of its consistent index. The new WAL begins at that index. It contains the later entries, the
+hard state and the identity of the old WAL. The server then applies the entries as it does after any restart.
+
+If etcd has run on member/ since the import, pyetcd does not start, because either history could be the right one. A
+member of a multi-node cluster keeps its identity, and its old WAL is moved aside (retired_wal.py).
+"""
+
+from __future__ import annotations
+
+import json
+import os
+import shutil
+import time
+from collections.abc import Callable, Container
+from typing import Protocol
+
+from pyetcd.consensus.raft.records import ConfState, Entry, HardState, raise_term
+from pyetcd.go_compat.sizes import human_bytes
+from pyetcd.operations.config.initial_cluster import format_id
+from pyetcd.operations.logs.logger import Logger
+from pyetcd.pb import metadata_pb2 as metadata
+from pyetcd.server.datadir.contents import OURS, PARTIAL, DirKind, examine
+from pyetcd.server.datadir.etcd_directory import (
+    ImportedMemberInfo,
+    OfficialDirectory,
+    Unusable,
+    checked_rows,
+    database_of,
+)
+from pyetcd.server.datadir.force_new_cluster import members_after, standalone_changes
+from pyetcd.server.datadir.offline_wal import OfflineWal
+from pyetcd.server.datadir.retired_wal import must_have_engine, retire_wal
+from pyetcd.state.apply.v2_requests import modern
+from pyetcd.state.cluster.membership import MemberInfo, keep_members
+from pyetcd.state.mvcc.backend import Bucket
+from pyetcd.storage.bbolt.reader import BboltReader
+from pyetcd.storage.directory import DataDirectory
+from pyetcd.storage.directory_handle import HeldDirectory, leads_to, readable
+from pyetcd.storage.file_ops import Files
+from pyetcd.storage.rocks import RocksBackend
+from pyetcd.storage.wal import create_wal
+from pyetcd.storage.wal_reader import SnapshotRecord, read_wal
+
+RECORD = "imported.json"
+_BATCH_BYTES = 4 << 20
+_PROGRESS_SECONDS = 2.0
+
+
+def our_folder(data_dir: str) -> str:
+    """Return the path of the import in ``data_dir``, whether or not it exists."""
+    return os.path.join(data_dir, OURS)
+
+
+def open_directory(data_dir: str, wal_dir: str, log: Logger, *, force_new_cluster: bool = False) -> DataDirectory:
+    """Open the data directory. If it contains etcd's data, open the import of that data, importing it if necessary.
+
+    Raises InUse, Unusable, BrokenFile, CorruptWal, DirectoryInUse, DiskFailure or OSError.
+    """
+    ours = our_folder(data_dir)
+    found = examine(data_dir, wal_dir)
+    if found.kind is DirKind.UNCLEAR:
+        raise Unusable(found.why)
+    if found.is_plain:
+        return DataDirectory(data_dir, wal_dir)
+    if os.path.exists(database_of(data_dir)):
+        with OfficialDirectory(data_dir, wal_dir) as official:
+            if found.kind is DirKind.OFFICIAL:
+                _import(official, data_dir, wal_dir, log, force_new_cluster)
+            else:
+                _must_be_unchanged(official, ours)
+    return DataDirectory(data_dir, os.path.join(wal_dir, OURS) if wal_dir else "", member=ours)
+
+
+def _must_be_unchanged(official: OfficialDirectory, ours: str) -> None:
+    database = official.database
+    try:
+        with open(os.path.join(ours, RECORD), encoding="utf-8") as file:
+            record = json.load(file)
+        imported = record["transaction"]
+    except (OSError, ValueError, KeyError, TypeError) as error:
+        raise Unusable(f"{ours} does not say what was imported ({error}): remove it to import anew") from None
+    if record.get("has-others"):  # etcd cannot have applied more entries, but even a failed start changes the file
+        retire_wal(official.wal, Files())  # in case the import was interrupted before this step
+        return
+    with BboltReader(database) as reader:
+        txid = reader.meta.txid
+    if txid != imported:
+        raise Unusable(
+            f"{database} has changed since it was imported into {ours}: official etcd has run on it again. "
+            f"Remove {ours} to import it anew, or move {os.path.dirname(os.path.dirname(database))} away to go on "
+            "with what was imported"
+        )
+
+
+# -- the import -----------------------------------------------------------------------------------------------------
+
+
+def _import(official: OfficialDirectory, data_dir: str, wal_dir: str, log: Logger, force_new_cluster: bool) -> None:
+    started = time.monotonic()
+    root = HeldDirectory(data_dir)  # an import can take hours, and the path may refer to another directory by then
+    partial, ours = os.path.join(root.path, PARTIAL), our_folder(root.path)
+    ours_wal = os.path.abspath(os.path.join(wal_dir, OURS)) if wal_dir else ""
+    _make_room(partial, ours, ours_wal)
+    found = official.read()
+    entries, state = _tail(found, force_new_cluster, log)
+    me = metadata.Metadata.FromString(found.contents.metadata).NodeID
+    has_others = members_after(found.members, entries).keys() != {me}
+    if has_others:
+        must_have_engine(data_dir)
+    _announce(found, log)
+    target = DataDirectory(data_dir, ours_wal, member=partial)
+    files = Files()
+    record: dict[str, object] = {"log": ours_wal}  # identifies leftovers in that directory as belonging to this import
+    try:
+        files.write_file(os.path.join(partial, RECORD), json.dumps(record).encode())
+        copy_rows(found.database, target.state, _Progress(found.size, log), found.members)
+        _write_wal(target, found, entries, state, files)
+        record |= _record(found, state) | {"has-others": has_others}
+        files.write_file(os.path.join(partial, RECORD), json.dumps(record, indent=1).encode() + b"\n")
+        files.sync_directory(partial)
+        files.rename(partial, ours)
+        files.sync_directory(root.path)
+    except BaseException:
+        shutil.rmtree(partial, ignore_errors=True)
+        if ours_wal and leads_to(data_dir, root.descriptor):
+            shutil.rmtree(ours_wal, ignore_errors=True)
+        raise
+    finally:
+        target.close()
+    if has_others:
+        retire_wal(official.wal, files)
+    took = f"{time.monotonic() - started:.3f}s"
+    log.info("imported the data directory of official etcd", path=readable(ours), took=took)
+    root.close()  # After a failure it stays open, because the error message may name paths that go through it.
+
+
+def _make_room(partial: str, ours: str, ours_wal: str) -> None:
+    """Remove only the leftovers of an interrupted import. Raises Unusable if a target directory has other files."""
+    try:
+        with open(os.path.join(partial, RECORD), encoding="utf-8") as file:
+            begun = json.load(file)["log"]
+    except (OSError, ValueError, KeyError):
+        begun = ""  # the import had not started to write the WAL
+    for place in filter(None, (ours, ours_wal)):
+        if place != begun and os.path.isdir(place) and os.listdir(place):
+            raise Unusable(
+                f"{readable(place)}, where the import goes, is not empty: "
+                "remove it if it belongs to an import that is not wanted any more"
+            )
+    for leftover in filter(None, (partial, begun)):
+        shutil.rmtree(leftover, ignore_errors=True)
+
+
+def _announce(found: ImportedMemberInfo, log: Logger) -> None:
+    log.info(
+        "importing a data directory of official etcd; it is only read",
+        path=found.database,
+        size=human_bytes(found.size),
+        storage_version=found.version,
+    )
+    log.info("restore consistentIndex", index=found.applied)
+    if found.torn is not None:
+        log.warn(
+            "the end of the log, which a crash had cut off, is left out", path=found.torn.path, at=found.torn.offset
+        )
+
+
+def _tail(found: ImportedMemberInfo, force_new_cluster: bool, log: Logger) -> tuple[list[Entry], HardState]:
+    """Return the entries after the consistent index, and the matching hard state."""
+    identity = metadata.Metadata.FromString(found.contents.metadata)
+    old = found.contents.hard_state
+    state = raise_term(HardState(old.term, old.vote, found.commit), found.term)
+    entries = [modern(entry) for entry in found.contents.entries]
+    if not force_new_cluster:
+        return entries, state
+    entries = [entry for entry in entries if entry.index <= state.commit]
+    entries += standalone_changes(members_after(found.members, entries), identity.NodeID, state.term, state.commit)
+    if entries:
+        state = state._replace(commit=entries[-1].index)
+    log.info(
+        "forcing restart member",
+        {"cluster-id": format_id(identity.ClusterID), "local-member-id": format_id(identity.NodeID)},
+        wal_commit_index=old.commit,
+        commit_index=state.commit,
+    )
+    return entries, state
+
+
+class CopyProgress(Protocol):
+    """Reports the progress of a copy. Both arguments are in bytes."""
+
+    def checked(self, in_use: int) -> None: ...
+    def copied(self, size: int) -> None: ...
+
+
+def copy_rows(database: str, state: str, progress: CopyProgress, members: Container[int] | None = None) -> None:
+    """Verify every page of a bbolt file, and then copy every row of every bucket.
+
+    If ``members`` is given, member records with other IDs are dropped. Raises BrokenFile.
+    """
+    with BboltReader(database) as reader:
+        reader.check()
+        progress.checked(reader.pages_in_use * reader.meta.page_size)
+        backend = RocksBackend(state)
+        try:
+            for bucket in Bucket:
+                _copy_bucket(reader, backend, bucket, progress)
+            if members is not None:
+                keep_members(backend, members)
+                backend.commit()
+        finally:
+            backend.close()
+
+
+def _copy_bucket(reader: BboltReader, backend: RocksBackend, bucket: Bucket, progress: CopyProgress) -> None:
+    size = 0
+    for rows in checked_rows(reader, bucket):
+        for key, value in rows:
+            backend.put(bucket, key, value)
+            size += len(key) + len(value)
+        if size >= _BATCH_BYTES:
+            backend.commit()
+            progress.copied(size)
+            size = 0
+    backend.commit()
+    progress.copied(size)
+
+
+def _write_wal(
+    target: DataDirectory, found: ImportedMemberInfo, entries: list[Entry], state: HardState, files: Files
+) -> None:
+    create_wal(target.wal, found.contents.metadata, files, index=found.applied + 1 if found.applied else 0)
+    wal = OfflineWal(read_wal(target.wal, found.applied), files)
+    try:
+        if found.applied:
+            record = SnapshotRecord(found.applied, found.term, _conf_state(found.members))
+            wal.record_snapshot(record, target.snap)
+        if entries or state != HardState():
+            wal.append(entries, state)
+            wal.append((), state)  # the commit index is written after the entries it covers; see recovery.py
+    finally:
+        wal.close()
+
+
+def _conf_state(members: dict[int, MemberInfo]) -> ConfState:
+    ids = sorted(members)
+    return ConfState(tuple(i for i in ids if not members[i].is_learner), tuple(i for i in ids if members[i].is_learner))
+
+
+def _record(found: ImportedMemberInfo, state: HardState) -> dict[str, object]:
+    return {
+        "database": found.database,
+        "transaction": found.txid,
+        "consistent-index": found.applied,
+        "commit-index": state.commit,
+        "term": state.term,
+    }
+
+
+class _Progress:
+    """Logs the size of a long copy once, and then its progress periodically."""
+
+    def __init__(self, size: int, log: Logger, now: Callable[[], float] = time.monotonic) -> None:
+        self._size = size
+        self._log = log
+        self._now = now
+        self._logged_at = now()
+        self._in_use = size
+        self._copied = 0
+
+    def checked(self, in_use: int) -> None:
+        """Log the database size after every page has been read."""
+        self._in_use = in_use
+        self._log.info(
+            "recovered v3 backend",
+            {
+                "backend-size-bytes": self._size,
+                "backend-size": human_bytes(self._size),
+                "backend-size-in-use-bytes": in_use,
+                "backend-size-in-use": human_bytes(in_use),
+            },
+        )
+
+    def copied(self, size: int) -> None:
+        """Count another ``size`` bytes of keys and values."""
+        self._copied += size
+        now = self._now()
+        if now - self._logged_at >= _PROGRESS_SECONDS:
+            self._logged_at = now
+            share = min(99, 100 * self._copied // max(1, self._in_use))
+            self._log.info("importing", copied=human_bytes(self._copied), percent=share)

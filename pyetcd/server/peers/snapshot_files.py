@@ -1,0 +1,150 @@
+"""The files of snapshots from other members: receiving them, loading them, and removing those that Raft ignores."""
+
+from __future__ import annotations
+
+import os
+import shutil
+from contextlib import suppress
+from functools import partial
+
+from pyetcd.member.applier import CONSISTENT_INDEX
+from pyetcd.pb import raft_pb2
+from pyetcd.server.assembly import MemberParts
+from pyetcd.server.datadir.etcd_directory import number
+from pyetcd.server.peers.snapshot_installer import SnapshotInstaller, check_index, read_state, read_tables
+from pyetcd.server.peers.snapshot_logging import IncomingState
+from pyetcd.server.storage import DiskStorage
+from pyetcd.state.mvcc.backend import Bucket
+from pyetcd.state.mvcc.index import Index
+from pyetcd.storage.bbolt.reader import BboltReader, BrokenFile
+from pyetcd.storage.received_snapshot import database_name
+from pyetcd.storage.rocks import RocksBackend
+from pyetcd.storage.snap import write_snap
+from pyetcd.storage.sst_transfer import incoming_tables, move_tables
+from pyetcd.storage.state_directory import accept, current_state, remove_replaced
+from pyetcd.storage.wal_reader import SnapshotRecord
+from pyetcd.storage.worker import Done
+
+
+class ReceivedFiles:
+    """Stores the snapshots that arrive, and installs those that Raft accepts."""
+
+    def __init__(self, parts: MemberParts) -> None:
+        self._parts = parts
+        self._transfers: set[object] = set()  # in progress
+        self._stored: set[int] = set()  # indexes of the snapshots that may have files
+
+    @property
+    def _storage(self) -> DiskStorage:
+        """The storage, which is on disk.  An in-memory member founds its cluster, so it only sends snapshots."""
+        storage = self._parts.state.storage
+        assert isinstance(storage, DiskStorage), "an in-memory member cannot install a snapshot"
+        return storage
+
+    def begin(self, message: bytes) -> IncomingState:
+        """Return the sink for the database or the tables that follow this raftpb.Message."""
+        storage, transfer = self._storage, object()
+        index = raft_pb2.Message.FromString(message).snapshot.metadata.index
+        self._transfers.add(transfer)
+        self._stored.add(index)
+        return IncomingState(
+            message,
+            self._parts.log,
+            storage.directory.snap,
+            storage.files,
+            storage.background,
+            verify=partial(_verify, index),
+            ended=partial(self._transfers.discard, transfer),
+        )
+
+    def install(self, snapshot: bytes, done: Done) -> None:
+        """Install a raftpb.Snapshot whose files have arrived."""
+        parts, storage = self._parts, self._storage
+        SnapshotInstaller(
+            parts.member,
+            parts.compactor,
+            parts.compactions,
+            storage.wal,
+            storage.checkpoints,
+            storage.background,
+            parts.log,
+            partial(StateOnDisk, storage),
+        ).install(snapshot, done)
+
+    def remove_unused(self) -> None:
+        """Remove the files of snapshots that Raft has ignored.
+
+        Raft raises its commit index as soon as it accepts a snapshot.  So only a snapshot between the applied index and
+        the commit index can still be needed.
+        """
+        if not self._stored or self._transfers:
+            return
+        member = self._parts.member
+        for index in [index for index in self._stored if not member.applied_index < index <= member.commit_index]:
+            self._stored.remove(index)
+            self._storage.background.submit(partial(_remove, self._storage, index), _ignore)
+
+
+def _verify(index: int, path: str) -> None:
+    """Refuse a snapshot with the wrong index before Raft accepts the snapshot, so that the leader sends another."""
+    if os.path.isdir(path):
+        backend = RocksBackend(path, read_only=True)
+        try:
+            check_index(int.from_bytes(backend.get(Bucket.META, CONSISTENT_INDEX) or b""), index)
+        finally:
+            backend.abandon()
+    else:
+        with suppress(BrokenFile), BboltReader(path) as reader:  # as in etcd, a corrupt file fails the installation
+            check_index(number(reader, CONSISTENT_INDEX), index)
+
+
+def _remove(storage: DiskStorage, index: int) -> None:
+    storage.files.remove(os.path.join(storage.directory.snap, database_name(index)))
+    shutil.rmtree(incoming_tables(storage.directory.snap, index), ignore_errors=True)
+
+
+class StateOnDisk:
+    """Implements received_state.NewState with RocksDB."""
+
+    _backend: RocksBackend
+
+    def __init__(self, storage: DiskStorage, record: SnapshotRecord) -> None:
+        self._storage = storage
+        self._record = record
+        self._snap = storage.directory.snap
+        self._database = os.path.join(self._snap, database_name(record.index))
+
+    def read(self) -> tuple[Index, int | None]:
+        storage = self._storage
+        path = storage.directory.new_state()
+        tables = incoming_tables(self._snap, self._record.index)
+        has_tables = os.path.isdir(tables)
+        if has_tables:
+            move_tables(tables, path, storage.files)
+        self._backend = RocksBackend(path, storage.damaged, may_change=storage.directory.must_be_ours)
+        index = Index(self._backend)
+        return index, read_tables(index) if has_tables else read_state(self._database, index)
+
+    def save(self) -> None:
+        self._backend.flush()
+        write_snap(self._snap, self._record, self._storage.files)
+        self._storage.files.remove(self._database)
+
+    def accept(self) -> None:
+        accept(self._snap, self._storage.files)
+
+    def activate(self) -> None:
+        storage = self._storage
+        previous = storage.backend.take_over(self._backend)
+        remove = partial(storage.background.submit, partial(self._remove_previous, storage.backend.path), _ignore)
+        storage.background.submit(partial(previous.retire, remove), _ignore)
+
+    def _remove_previous(self, path: str) -> None:
+        """Remove the previous state, unless a later snapshot is about to make this state the previous one."""
+        self._storage.files.may_change()
+        if os.path.samefile(path, current_state(self._snap)):
+            remove_replaced(self._snap)
+
+
+def _ignore(error: BaseException | None) -> None:
+    """Do nothing, because the next start removes whatever is left."""

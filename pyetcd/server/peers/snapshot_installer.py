@@ -1,0 +1,202 @@
+"""Installs a snapshot from the leader while the member keeps serving from its previous state.
+
+The order of the steps makes a crash at any point safe:
+
+1. The new state is loaded and verified beside the previous state, on the background thread.
+2. The WAL gets the snapshot record.
+3. The new state replaces the previous state on disk, on the background thread.
+4. All parts of the member switch to the new state in one event loop iteration.
+
+snapshot_files.py does the file operations for the server.  The simulation runs the same steps on a state in memory.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Iterator
+from dataclasses import dataclass
+from functools import partial
+from typing import NamedTuple, Protocol
+
+from pyetcd.consensus.raft.records import decode_conf_state
+from pyetcd.log_interface import LineLog
+from pyetcd.member.applier import CONSISTENT_INDEX
+from pyetcd.member.compactor import Compactor
+from pyetcd.member.member import Member
+from pyetcd.member.parts import CompactionQueue
+from pyetcd.pb import raft_pb2
+from pyetcd.server.bootstrap import attachments
+from pyetcd.server.datadir.etcd_directory import check_revisions, checked_rows
+from pyetcd.state.cluster.membership import keep_members
+from pyetcd.state.mvcc.backend import Backend, Bucket, Rows
+from pyetcd.state.mvcc.index import Index
+from pyetcd.state.mvcc.rebuild import BATCH, load
+from pyetcd.storage.bbolt.reader import BboltReader
+from pyetcd.storage.checkpoint import Checkpointer
+from pyetcd.storage.wal import WriteAheadLog
+from pyetcd.storage.wal_reader import SnapshotRecord
+from pyetcd.storage.worker import Done, Worker
+
+
+class Loaded(NamedTuple):
+    """A received state that is loaded beside the previous state."""
+
+    index: Index  # type: ignore[assignment]  # shadows tuple.index
+    unfinished: int | None  # revision of an unfinished compaction
+    attached: list[tuple[bytes, int]]  # keys and their leases
+
+
+class NewState(Protocol):
+    """The storage of one received state.  All methods except ``activate`` run on the background thread."""
+
+    def read(self) -> tuple[Index, int | None]:
+        """Load the state, and return its index and the revision of an unfinished compaction."""
+
+    def save(self) -> None:
+        """Return when the state is on disk."""
+
+    def accept(self) -> None:
+        """Make this the state that a restart opens."""
+
+    def activate(self) -> None:
+        """Have the member's backend serve this state."""
+
+
+@dataclass(frozen=True, slots=True)
+class SnapshotInstaller:
+    """Installs the snapshots that Raft accepts, one at a time.  ``new_state`` finds the data of a snapshot."""
+
+    member: Member
+    compactor: Compactor
+    compactions: CompactionQueue
+    wal: WriteAheadLog
+    checkpoints: Checkpointer
+    background: Worker
+    log: LineLog
+    new_state: Callable[[SnapshotRecord], NewState]
+
+    def install(self, snapshot: bytes, done: Done) -> None:
+        """Install a raftpb.Snapshot.  ``done`` receives None, or the error of the step that failed."""
+        metadata = raft_pb2.Snapshot.FromString(snapshot).metadata
+        members = decode_conf_state(metadata.conf_state.SerializeToString())
+        record = SnapshotRecord(metadata.index, metadata.term, members)
+        state, loaded = self.new_state(record), list[Loaded]()
+
+        def then(step: Callable[[], object]) -> Done:
+            return lambda error: step() if error is None else done(error)
+
+        def write_record() -> None:
+            self.wal.save_snapshot(record, None, then(accept))
+
+        def accept() -> None:
+            self.log.info("applied incoming Raft snapshot", {"snapshot-index": record.index})
+            self.background.submit(state.accept, then(partial(self._activate, record, state, loaded[0], done)))
+
+        self._log_position("applying snapshot", record)
+        self.background.submit(lambda: loaded.append(_load(record, state)), then(write_record))
+
+    def _activate(self, record: SnapshotRecord, state: NewState, loaded: Loaded, done: Done) -> None:
+        self.log.info("applySnapshot: opened snapshot backend")
+        state.activate()
+        replace_state(self.member, self.compactor, self.compactions, *loaded)
+        self.log.info("restored mvcc store", {"consistent-index": record.index})
+        self.checkpoints.restart(record.index)
+        done(None)
+        self._log_position("applied snapshot", record)
+
+    def _log_position(self, text: str, record: SnapshotRecord) -> None:
+        fields = {
+            "current-snapshot-index": self.checkpoints.last_index,
+            "current-applied-index": self.member.applied_index,
+            "incoming-leader-snapshot-index": record.index,
+            "incoming-leader-snapshot-term": record.term,
+        }
+        self.log.info(text, fields)
+
+
+def _load(record: SnapshotRecord, state: NewState) -> Loaded:
+    index, unfinished = state.read()
+    backend = index.backend
+    check_index(int.from_bytes(backend.get(Bucket.META, CONSISTENT_INDEX) or b""), record.index)
+    if record.conf_state is not None:
+        keep_members(backend, {*record.conf_state.voters, *record.conf_state.learners})
+        backend.commit()
+    state.save()
+    return Loaded(index, unfinished, list(attachments(index)) if backend.scan(Bucket.LEASE, b"", None, 1) else [])
+
+
+def check_index(consistent_index: int, snapshot_index: int) -> None:
+    """Raise ValueError if a received state is not at the index of its snapshot, because entries would apply twice."""
+    if consistent_index != snapshot_index:
+        raise ValueError(
+            f"the received state is at entry {consistent_index}, but its snapshot message says {snapshot_index}"
+        )
+
+
+def read_state(database: str, index: Index) -> int | None:
+    """Fill a new index and its empty backend in one pass over the file. See rebuild.load.
+
+    Raises BrokenFile or ValueError if the file is corrupt. The rows that were read until then must be discarded.
+    """
+    backend = index.backend
+    with BboltReader(database) as reader:
+        for bucket in Bucket:
+            if bucket is not Bucket.KEY:
+                for _ in _stored(reader, backend, bucket):
+                    pass
+        return load(index, (0, _stored(reader, backend, Bucket.KEY)))
+
+
+def read_tables(index: Index) -> int | None:
+    """Fill a new index from the tables of another member. See rebuild.load.
+
+    All tables are read, which also verifies them. Raises DamagedState, BrokenFile or ValueError, as read_state does.
+    """
+    backend = index.backend
+    for bucket in Bucket:
+        if bucket is not Bucket.KEY:
+            backend.scan(bucket, b"", None)
+    skip, batches = backend.columns(Bucket.KEY, BATCH)
+    return load(index, (skip, _checked(batches, skip)))
+
+
+def _checked(batches: Iterator[Rows], skip: int) -> Iterator[Rows]:
+    for keys, values in batches:
+        check_revisions("tables", keys, values, skip)
+        yield keys, values
+
+
+def _stored(reader: BboltReader, backend: Backend, bucket: Bucket) -> Iterator[Rows]:
+    """Store the rows of a bucket in batches, and yield each once it is in the backend."""
+    for batch in checked_rows(reader, bucket):
+        keys, values = zip(*batch, strict=True)
+        backend.put_all(bucket, keys, values)
+        backend.commit()
+        yield keys, values
+
+
+def replace_state(
+    member: Member,
+    compactor: Compactor,
+    compactions: CompactionQueue,
+    index: Index,
+    unfinished: int | None,
+    attached: Iterable[tuple[bytes, int]],
+) -> None:
+    """Reload every part of the member from its backend, which now has a later state of the same history.
+
+    The last three arguments are those of Loaded.  They are computed beforehand, because a pass over a million keys
+    takes a second.
+    """
+    store = member.store
+    known = store.revision
+    compactor.forget()
+    store.take_over(index)
+    if unfinished is not None:
+        compactions.add(store.compact(unfinished))
+    member.lessor.load(attached)
+    member.alarms.load()
+    member.membership.load()
+    member.auth.load()
+    member.machine.quota.refresh()
+    member.hub.replaced(known)
+    member.peers.follow_members()

@@ -1,0 +1,113 @@
+"""Logs snapshot transfers between members (docs/protocol/logs-and-metrics.md)."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Callable
+from functools import partial
+
+from pyetcd.go_compat.flag_values import format_duration
+from pyetcd.go_compat.sizes import human_bytes
+from pyetcd.log_interface import LineLog
+from pyetcd.pb import raft_pb2
+from pyetcd.storage.file_ops import Files
+from pyetcd.storage.received_snapshot import ReceivedSnapshot
+from pyetcd.storage.sst_transfer import FORMAT, TableFolder
+from pyetcd.storage.worker import Done, Worker
+
+
+class SentStates:
+    """Logs outgoing snapshots. Each peer receives at most one snapshot at a time."""
+
+    def __init__(self, log: LineLog, own_id: int) -> None:
+        self._log = log
+        self._own_id = own_id
+        self._fields: dict[int, dict[str, object]] = {}
+
+    def begins(self, to: int, index: int) -> None:
+        """Record the start of a transfer, whose size is not known yet."""
+        self._fields[to] = {"snapshot-index": index, "remote-peer-id": f"{to:x}"}
+
+    def measured(self, to: int, size: int) -> None:
+        """Log that ``size`` bytes are about to be sent."""
+        sizes = {"bytes": size, "size": human_bytes(size)}
+        fields = self._fields.setdefault(to, {})
+        fields |= sizes
+        self._log.info("sending merged snapshot", {"from": f"{self._own_id:x}", "to": f"{to:x}", **sizes})
+        self._log.info("sending database snapshot", fields)
+
+    def ended(self, to: int, arrived: bool) -> None:
+        """Log the result of a transfer. If no connection could be made, the size is unknown."""
+        fields = self._fields.pop(to, {})
+        if arrived:
+            self._log.info("sent database snapshot to writer", {name: fields.get(name) for name in ("bytes", "size")})
+            self._log.info("sent database snapshot", fields)
+        else:
+            self._log.warn("failed to send database snapshot", fields)
+
+
+class IncomingState(ReceivedSnapshot):
+    """Receives the database or the tables that follow a raftpb.Message, and logs the transfer.
+
+    verify  runs on the worker with the path of the stored snapshot, and raises an error to refuse the snapshot
+    ended   is called when the transfer has succeeded or failed, and can be called twice
+    """
+
+    def __init__(
+        self,
+        message: bytes,
+        log: LineLog,
+        directory: str,
+        files: Files,
+        worker: Worker,
+        *,
+        verify: Callable[[str], object],
+        ended: Callable[[], object],
+    ) -> None:
+        decoded = raft_pb2.Message.FromString(message)
+        index = decoded.snapshot.metadata.index
+        is_ours = decoded.snapshot.data == FORMAT.encode()
+        super().__init__(directory, index, files, worker, TableFolder(directory, index, files) if is_ours else None)
+        self._log = log
+        self._verify = verify
+        self._ended = ended
+        self._began = time.monotonic()
+        self._fields = {
+            "local-member-id": f"{decoded.to:x}",
+            "remote-snapshot-sender-id": f"{getattr(decoded, 'from'):x}",
+            "incoming-snapshot-index": index,
+        }
+        size = len(message)
+        sizes = {"message-size-bytes": size, "message-size": human_bytes(size)}
+        log.info("receiving database snapshot", self._fields | _incoming(sizes))
+
+    def finish(self, done: Done) -> None:
+        super().finish(partial(self._stored, done))
+
+    def abort(self) -> None:
+        super().abort()
+        self._ended()
+
+    def _stored(self, done: Done, error: BaseException | None) -> None:
+        if error is None:
+            self._worker.submit(partial(self._verify, self.path), partial(self._verified, done))
+        else:
+            self._verified(done, error)
+
+    def _verified(self, done: Done, error: BaseException | None) -> None:
+        self._tell(error)
+        done(error)
+        self._ended()
+
+    def _tell(self, error: BaseException | None) -> None:
+        if error is not None:
+            self._log.warn("failed to save incoming database snapshot", {**self._fields, "error": str(error)})
+            return
+        took, size = format_duration(time.monotonic() - self._began), human_bytes(self.size)
+        self._log.info("saved database snapshot to disk", {"path": self.path, "bytes": self.size, "size": size})
+        sizes = _incoming({"size-bytes": self.size, "size": size})
+        self._log.info("received and saved database snapshot", {**self._fields, **sizes, "download-took": took})
+
+
+def _incoming(sizes: dict[str, object]) -> dict[str, object]:
+    return {f"incoming-snapshot-{name}": value for name, value in sizes.items()}

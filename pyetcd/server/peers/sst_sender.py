@@ -1,0 +1,73 @@
+"""Prepares a snapshot for another pyetcd member: the RocksDB tables, and the message that gives their index."""
+
+from __future__ import annotations
+
+import json
+import os
+import shutil
+from collections.abc import AsyncIterator
+from typing import NamedTuple
+
+from twisted.internet.threads import deferToThreadPool
+
+from pyetcd.member.applier import CONF_STATE, CONSISTENT_INDEX, TERM
+from pyetcd.pb import raft_pb2
+from pyetcd.state.mvcc.backend import Bucket
+from pyetcd.storage.rocks import RocksBackend
+from pyetcd.storage.sst_transfer import FORMAT, SentTables
+from pyetcd.transport.net.reactor_loop import Reactor
+
+PIECE_BYTES = 512 << 10
+
+
+class Copied(NamedTuple):
+    """Tables that are ready to be sent, and the raftpb.Message that precedes them."""
+
+    message: bytes
+    tables: SentTables
+
+
+def copy_state(backend: RocksBackend, folder: str, message: bytes) -> Copied:
+    """Copy the state into a new directory.  This blocks, and may run on any thread.
+
+    Entries are applied in the meantime, so the returned message can have a higher index than ``message``.  Raises
+    DiskFailure, or LookupError if the membership has changed.
+    """
+    shutil.rmtree(folder, ignore_errors=True)
+    try:
+        backend.checkpoint(folder)
+        return Copied(_with_position(message, folder), SentTables(folder))
+    except BaseException:
+        shutil.rmtree(folder, ignore_errors=True)
+        raise
+
+
+def _with_position(message: bytes, folder: str) -> bytes:
+    """Return the message with the index and term of the copy in ``folder``, and remove the copy's unused tables."""
+    state = RocksBackend(folder, read_only=True)
+    try:
+        index, term, members = (state.get(Bucket.META, key) or b"" for key in (CONSISTENT_INDEX, TERM, CONF_STATE))
+        used = state.table_names()
+    finally:
+        state.abandon()
+    for name in os.listdir(folder):
+        if name.endswith(".sst") and name not in used:
+            os.unlink(os.path.join(folder, name))
+    decoded = raft_pb2.Message.FromString(message)
+    metadata = decoded.snapshot.metadata
+    found = json.loads(members or b"{}")
+    if (found.get("voters"), found.get("learners", [])) != (
+        sorted(metadata.conf_state.voters),
+        sorted(metadata.conf_state.learners),
+    ):
+        raise LookupError("the members have changed")
+    metadata.index, metadata.term = int.from_bytes(index), int.from_bytes(term)
+    decoded.snapshot.data = FORMAT.encode()
+    return decoded.SerializeToString()
+
+
+async def pieces(tables: SentTables, reactor: Reactor) -> AsyncIterator[bytes]:
+    """Yield the tables in chunks. They are read on a thread, so a slow disk does not block the event loop."""
+    pool = reactor.getThreadPool()
+    while piece := await deferToThreadPool(reactor, pool, tables.read, PIECE_BYTES):
+        yield piece

@@ -1,0 +1,67 @@
+"""An in-memory member that starts from a past state. It accepts writes, which are lost when it stops."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+
+from twisted.internet.defer import Deferred
+
+from pyetcd.operations.config.config import Config
+from pyetcd.operations.logs.logger import Logger
+from pyetcd.server.bootstrap import LoadedState, first_members, initialise, load_state
+from pyetcd.server.datadir.state_at_revision import PastState
+from pyetcd.server.memory import MemoryState, MemoryStorage
+from pyetcd.server.peers.engines import first_engine
+from pyetcd.server.server import Load, Server
+from pyetcd.server.server_loop import ServerLoop
+from pyetcd.state.lease.lease import MAX_TTL, Lease, from_record
+from pyetcd.state.mvcc.backend import Bucket
+from pyetcd.state.mvcc.compaction import FINISHED, SCHEDULED
+
+
+def in_memory(state: PastState) -> MemoryState:
+    """Return a backend with the keys and leases of ``state``. The leases do not expire.
+
+    Members are omitted because their names would conflict. Users are omitted so that old passwords are not needed.
+    Exceptions from ``rows`` are propagated.
+    """
+    backend = MemoryState()
+    for key, value in state.rows(Bucket.META):
+        if key in (SCHEDULED, FINISHED):
+            backend.put(Bucket.META, key, value)
+    for key, value in state.rows(Bucket.KEY):
+        backend.put(Bucket.KEY, key, value)
+    for key, value in state.rows(Bucket.LEASE):
+        backend.put(Bucket.LEASE, key, Lease(from_record(value, 0).id, MAX_TTL).record())
+    return backend
+
+
+def load_from(backend: MemoryState) -> Load:
+    """Return the ``Load`` function with which ``build`` creates a server on this backend."""
+
+    def load(config: Config, _log: Logger, loop: ServerLoop) -> LoadedState:
+        own_id, cluster_id, members = first_members(config)
+        storage = MemoryStorage(loop.soon)
+        storage.backend = backend
+        initialise(backend)
+        return load_state(config, own_id, cluster_id, storage, first_engine(config, own_id, members), is_new=True)
+
+    return load
+
+
+class PastServer:
+    """A server that calls ``serving`` when it begins to accept clients."""
+
+    def __init__(self, server: Server, serving: Callable[[], object]) -> None:
+        self.server = server
+        self.serving = serving
+
+    def start(self) -> Deferred[None]:
+        return self.server.start()
+
+    def serve(self) -> None:
+        self.server.serve()
+        self.serving()
+
+    def stop(self) -> Deferred[None]:
+        return self.server.stop()

@@ -1,0 +1,120 @@
+"""Applies requests that affect very many keys in slices of a few milliseconds. See SlicedWork in result.py.
+
+Each function has the same effect as its counterpart in kv.py, but works on a draft of the next revision.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Generator, Iterator, Sequence
+from functools import partial
+from typing import TYPE_CHECKING, Any, Final
+
+from pyetcd.pb import rpc_pb2 as rpc
+from pyetcd.pb.varint import varint
+from pyetcd.state.apply.result import ApplyResult, LongApplyResult, SlicedWork
+from pyetcd.state.mvcc import bulk_delete
+from pyetcd.state.mvcc.bulk_delete import Deletions
+from pyetcd.state.mvcc.pending_revision import RevisionDraft, free_tree
+from pyetcd.state.mvcc.range import exclusive_end
+
+if TYPE_CHECKING:
+    from pyetcd.state.apply.kv import KVApplier
+
+AT_ONCE: Final = 1000
+"""The maximum number of keys that are deleted without slicing."""
+DETACHED: Final = 2000
+"""The number of keys that one slice detaches from leases or frees."""
+SHOWN: Final = 16
+"""The number of previous values in one piece of a response. The values may be large."""
+
+
+def delete_range(writes: KVApplier, r: rpc.DeleteRangeRequest) -> SlicedWork | None:
+    """Return the work of a DeleteRange of more than AT_ONCE keys, None for any other."""
+    store = writes.store
+    if not r.range_end or store.live.count_between(r.key, exclusive_end(r.key, r.range_end)) <= AT_ONCE:
+        return None
+    return SlicedWork(partial(_delete_range, writes, r))
+
+
+def _delete_range(writes: KVApplier, r: rpc.DeleteRangeRequest, work: SlicedWork) -> Iterator[ApplyResult | None]:
+    draft = RevisionDraft(writes.store)
+    changes = Deletions(draft.store.revision + 1)
+    yield from paced(draft, bulk_delete.erase_steps(draft.store, r.key, r.range_end, 0, changes))
+    yield from detach(writes, changes.keys)
+    writes.operations.deletes += 1
+    body = b"\x10" + varint(len(changes))
+    if not r.prev_kv:
+        yield _accepted(draft, changes, body, work)
+        return
+    size = yield from size_of(changes.prevs)
+    applied = _accepted(draft, changes, body, work, with_prev=True)
+    yield LongApplyResult(applied.revision, body, changes, size, shown(changes.prevs))
+
+
+def size_of(entries: list[bytes]) -> Generator[None, None, int]:
+    """Return the total size of the entries in bytes, yielding between slices."""
+    size = 0
+    for at in range(0, len(entries), DETACHED):
+        size += sum(map(len, entries[at : at + DETACHED]))
+        yield
+    return size
+
+
+def shown(prevs: list[bytes]) -> Iterator[bytes]:
+    """Yield the field prev_kvs of a DeleteRangeResponse in pieces; each value is freed once it was yielded."""
+    for at in range(0, len(prevs), SHOWN):
+        part = prevs[at : at + SHOWN]
+        prevs[at : at + SHOWN] = [b""] * len(part)
+        yield b"".join([b"\x1a" + prev[1:] for prev in part])
+
+
+def revoke(writes: KVApplier, lease_id: int) -> SlicedWork | None:
+    """Return the work of revoking a lease with more than AT_ONCE keys, or None for a smaller lease."""
+    keys = writes.lessor.keys_of(lease_id)
+    if len(keys) <= AT_ONCE:
+        return None
+    return SlicedWork(partial(_revoke, writes, lease_id))
+
+
+def _revoke(writes: KVApplier, lease_id: int, work: SlicedWork) -> Iterator[ApplyResult | None]:
+    draft = RevisionDraft(writes.store)
+    changes = Deletions(draft.store.revision + 1)
+    keys = writes.lessor.keys_of(lease_id)
+    yield from paced(draft, bulk_delete.erase_keys_steps(draft.store, keys, changes))
+    yield from detach(writes, changes.keys)
+    writes.lessor.revoke(lease_id)
+    writes.count_revoked(len(changes))
+    yield _accepted(draft, changes, b"", work)
+
+
+def paced(draft: RevisionDraft, steps: Iterator[None]) -> Iterator[None]:
+    """Write each slice's rows to the backend, and delay the next slice until the backend accepts them."""
+    for _ in steps:
+        yield
+        while not draft.early.write():
+            yield
+
+
+def detach(writes: KVApplier, keys: Sequence[bytes]) -> Iterator[None]:
+    """Detach deleted keys from their leases. As in etcd, this happens shortly before the deletion is visible."""
+    for at in range(0, len(keys), DETACHED):
+        writes.detach(keys[at : at + DETACHED])
+        yield
+
+
+def _accepted(
+    draft: RevisionDraft, changes: Deletions, body: bytes, work: SlicedWork, *, with_prev: bool = False
+) -> ApplyResult:
+    """Make the draft the current revision. Set ``with_prev`` if the response still needs the previous values."""
+    draft.store.revision += 1
+    work.rest += (free_tree(draft.accept()), free_list(changes.keys))
+    if not with_prev:
+        work.rest.append(free_list(changes.prevs))
+    return ApplyResult(draft.base.revision, body, changes)
+
+
+def free_list(entries: list[Any]) -> Iterator[None]:
+    """Free the entries of a list, in slices."""
+    while entries:
+        del entries[-DETACHED:]
+        yield

@@ -1,0 +1,141 @@
+"""Deletes an interval or the keys of a lease in bulk, leaf by leaf. One request may delete a million keys.
+
+For 2,000 keys, a put and a bulk delete together take 4 µs per key, compared with 11 µs for individual deletes
+(`make micro`). The functions named ``..._steps`` yield between slices, and must run on a store that has no readers
+(pending_revision.py).
+"""
+
+from __future__ import annotations
+
+from bisect import bisect_right
+from collections import defaultdict
+from collections.abc import Iterable, Iterator, Sequence
+from itertools import compress
+from typing import Any, Final
+
+from pyetcd.state.mvcc.backend import Bucket
+from pyetcd.state.mvcc.index import Index
+from pyetcd.state.mvcc.query import Change
+from pyetcd.state.mvcc.record import encode_deleted, encode_tombstones, frame
+from pyetcd.state.mvcc.revision import MAIN_SHIFT, TOMBSTONE, tombstone_keys
+
+SLICE: Final = 500
+"""The number of keys deleted per slice, which takes about 2 ms."""
+SORTED: Final = 3000
+"""The number of keys assigned to leaves per slice."""
+
+
+class Deletions(Sequence[Change]):
+    """The changes of one delete. Each Change is created on demand, because few of the keys may be watched.
+
+    ``keys`` is sorted, and ``prevs`` has the previous framed KeyValue of each key.
+    """
+
+    __slots__ = ("keys", "main", "prevs")
+
+    def __init__(self, main: int) -> None:
+        self.main = main
+        self.keys: list[bytes] = []
+        self.prevs: list[bytes] = []
+
+    def __len__(self) -> int:
+        return len(self.keys)
+
+    def __getitem__(self, at: Any) -> Any:
+        if isinstance(at, slice):
+            return [self._change(*pair) for pair in zip(self.keys[at], self.prevs[at], strict=True)]
+        return self._change(self.keys[at], self.prevs[at])
+
+    def __iter__(self) -> Iterator[Change]:
+        return map(self._change, self.keys, self.prevs)
+
+    def _change(self, key: bytes, prev: bytes) -> Change:
+        return Change(True, key, frame(encode_deleted(key, self.main)), prev, False)
+
+
+def keys_of(changes: Sequence[Change]) -> Sequence[bytes]:
+    """Return the key of each change, without creating the Change objects of a Deletions."""
+    return changes.keys if type(changes) is Deletions else [change.key for change in changes]
+
+
+def erase(index: Index, key: bytes, end: bytes, main: int, sub: int) -> Deletions:
+    """Delete the live keys of an interval as changes ``sub``, ``sub`` + 1, … of revision ``main``."""
+    deleted = Deletions(main)
+    for _ in erase_steps(index, key, end, sub, deleted):
+        pass
+    return deleted
+
+
+def erase_steps(index: Index, key: bytes, end: bytes, sub: int, deleted: Deletions) -> Iterator[None]:
+    """The sliced form of ``erase``. It appends to ``deleted``."""
+    live = index.live
+    start, stop = live.bounds(key, end or key + b"\0")
+    mark = SLICE
+    for n in range(start[0], stop[0] + 1):
+        leaf = live.leaves[n]
+        part = slice(start[1] if n == start[0] else 0, stop[1] if n == stop[0] else None)
+        if names := leaf.keys[part]:
+            _bury(index, names, leaf.revs[part], leaf.framed[part], sub, deleted)
+        if len(deleted) >= mark:
+            mark = len(deleted) + SLICE
+            yield
+    if deleted:
+        live.cut(start, stop)
+
+
+def erase_keys(index: Index, keys: Iterable[bytes], main: int) -> Deletions:
+    """Delete live keys, given in any order, as one revision; the result is ascending."""
+    deleted = Deletions(main)
+    for _ in erase_keys_steps(index, keys, deleted):
+        pass
+    return deleted
+
+
+def erase_keys_steps(index: Index, keys: Iterable[bytes], deleted: Deletions) -> Iterator[None]:
+    """The sliced form of ``erase_keys``.
+
+    The keys are sorted leaf by leaf, because sorting a million keys in one step would block the event loop.
+    """
+    firsts = index.live.firsts
+    by_leaf: defaultdict[int, list[bytes]] = defaultdict(list)
+    for at, key in enumerate(keys, start=1):
+        by_leaf[bisect_right(firsts, key)].append(key)
+        if not at % SORTED:
+            yield
+    mark = SLICE
+    for place in sorted(by_leaf):
+        _erase_names(index, sorted(by_leaf.pop(place)), deleted)
+        if len(deleted) >= mark:
+            mark = len(deleted) + SLICE
+            yield
+
+
+def _erase_names(index: Index, names: list[bytes], deleted: Deletions) -> None:
+    """Delete ascending keys of one leaf."""
+    live = index.live
+    i, a = live.position(names[0])
+    leaf, b = live.leaves[i], a + len(names)
+    if leaf.keys[a:b] == names:
+        _bury(index, leaf.keys[a:b], leaf.revs[a:b], leaf.framed[a:b], 0, deleted)
+        live.cut((i, a), (i, b))
+        return
+    chosen = set(names)
+    gone = [key in chosen for key in leaf.keys]
+    revs, prevs = list(compress(leaf.revs, gone)), list(compress(leaf.framed, gone))
+    _bury(index, list(compress(leaf.keys, gone)), revs, prevs, 0, deleted)
+    live.thin(i, gone)
+
+
+def _bury(index: Index, keys: list[bytes], revs: list[int], prevs: list[bytes], sub: int, deleted: Deletions) -> None:
+    """Write the tombstones for ``keys`` of one leaf, whose live revisions were ``revs``."""
+    history, count, main = index.history, len(keys), deleted.main
+    sub += len(deleted)
+    first = main << MAIN_SHIFT | sub << 1 | TOMBSTONE
+    tombstones = range(first, first + 2 * count, 2)
+    history.add_tombstones(keys, revs, tombstones)
+    history.dead.add_all(keys)
+    history.changed_revs += tombstones
+    history.changed_keys += keys
+    index.backend.put_all(Bucket.KEY, tombstone_keys(main, sub, count), encode_tombstones(keys))
+    deleted.keys += keys
+    deleted.prevs += prevs

@@ -1,0 +1,78 @@
+"""Delivers a revision with very many changes in slices. Each watcher still receives one response.
+
+Between slices, the same streams may send requests, and watchers may be added or canceled. A new synced watcher wants
+only later revisions.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from typing import Final
+
+from pyetcd.state.mvcc.bulk_delete import Deletions
+from pyetcd.state.mvcc.query import Change
+from pyetcd.state.watch.registry import Registry
+from pyetcd.state.watch.responses import SharedEvent
+from pyetcd.state.watch.watcher import LargeResponse, Watcher, WatcherState
+
+SLICE_WORK: Final = 1000
+"""The work budget of one slice, about 2 ms. One unit is a key lookup, an event for a watcher, or 512 bytes."""
+
+
+def notify_in_slices(registry: Registry, revision: int, changes: Sequence[Change]) -> Iterator[None]:
+    """Implement WatchHub.notify_steps for a hub that has watchers."""
+    large: dict[Watcher, LargeResponse] = {}
+    for wanted in _wanted(registry, changes):
+        for watcher, events in wanted.items():
+            if revision >= watcher.next_revision and watcher.state is WatcherState.SYNCED:
+                large.setdefault(watcher, LargeResponse()).add(watcher, events)
+        yield
+    head = registry.header(revision)
+    sent = 0
+    while large:
+        watcher, response = large.popitem()
+        if revision >= watcher.next_revision and watcher.state is WatcherState.SYNCED:
+            _hand_over(registry, watcher, revision, head, response)
+        sent += 1 + response.count // 100
+        if sent > SLICE_WORK:
+            sent = 0
+            yield
+
+
+def _hand_over(registry: Registry, watcher: Watcher, revision: int, head: bytes, response: LargeResponse) -> None:
+    """Send a response that was put together in slices to one watcher, as WatchHub._offer does."""
+    watcher.fast_path = not watcher.has_options
+    watcher.next_revision = revision + 1  # so that WatchHub.replaced does not repeat the revision
+    stream = watcher.stream
+    if not response.count:
+        return
+    if stream.full:
+        registry.synced.remove(watcher)
+        registry.mark_victim(watcher, revision)
+        return
+    try:
+        registry.event_count += response.count
+        stream.send_large(watcher, head, response)
+    except Exception as error:
+        registry.failed([stream], error)
+
+
+def _wanted(registry: Registry, changes: Sequence[Change]) -> Iterator[dict[Watcher, list[SharedEvent]]]:
+    """Yield each watcher's events, slice by slice."""
+    wanted: dict[Watcher, list[SharedEvent]] = {}
+    watching, work = registry.synced.watching, 0
+    keys: Sequence[bytes] | None = changes.keys if type(changes) is Deletions else None
+    for at in range(len(changes)):
+        work += 1
+        sets = watching(changes[at].key if keys is None else keys[at])
+        if sets:
+            event = SharedEvent(changes[at])
+            work += (len(event.change.kv) + len(event.change.prev or b"")) // 512
+            for members in sets:
+                work += len(members)
+                for watcher in members:
+                    wanted.setdefault(watcher, []).append(event)
+        if work > SLICE_WORK:
+            yield wanted
+            wanted, work = {}, 0
+    yield wanted

@@ -1,0 +1,111 @@
+"""The state of one connection, which its frames and timers update."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from math import inf
+from typing import Final
+
+from pyetcd.transport.http2.frames import MAX_WINDOW
+from pyetcd.transport.http2.head_cache import HeadCache
+from pyetcd.transport.http2.header_assembly import BlockAssembly
+from pyetcd.transport.http2.limits import CONTROL, LASTING, RESETS, ConnectionSettings, PingPolicy, TokenBucket
+from pyetcd.transport.http2.output import Output, Stream
+from pyetcd.transport.http2.resolver import RequestResolver
+
+NEVER: Final = inf
+
+
+class ConnectionState:
+    """The fields of a connection, except for the sending half in ``output``.
+
+    These invariants hold between frames:
+
+    - ``streams`` has exactly the open and half-closed streams. ``last_stream`` is the highest stream ID that the client
+      has opened. A lower ID that is not in ``streams`` was reset by the server (``output.recently_reset``), was skipped
+      (``skipped``), or is closed.
+    - While ``assembly`` is set, only CONTINUATION frames may arrive.
+    - ``window`` is between half and all of the connection's receive window.
+    - ``wake_at`` is no later than ``preface_at``, ``drain_at``, ``ping_at`` or any call's deadline. While PING
+      acknowledgments are pending, it is also no later than ``acks_due``.
+    - ``draining`` implies ``refusing``. ``closing`` implies that no stream remains and no more frames are read.
+
+    The class uses slots, because this many attributes in a dict would add 0.1 µs per call.
+    """
+
+    __slots__ = (
+        "acks_due", "aging_at", "assembly", "closing", "complete_calls", "control", "drain_at", "draining", "greeted",
+        "heads", "heavy", "last_read", "last_stream", "lasting", "lengths", "max_streams", "now", "on_error", "output",
+        "ping_at", "pinged", "pings", "preface_at", "recent", "refusing", "resets", "resolver", "rest", "settings",
+        "silent_since", "skipped", "streams", "wake_at", "window",
+    )  # fmt: skip
+
+    def __init__(
+        self,
+        settings: ConnectionSettings,
+        resolver: RequestResolver,
+        now: float,
+        output: Output,
+        on_error: Callable[[Exception], None],
+    ) -> None:
+        self.settings = settings
+        self.resolver = resolver
+        self.output = output
+        self.on_error = on_error
+
+        # input
+        self.rest = b""
+        """The beginning of a frame whose end has not arrived."""
+        self.greeted = False
+        """The client's preface is complete."""
+        self.window = settings.connection_window
+        """Bytes of DATA the client may send before it gets a WINDOW_UPDATE."""
+        self.assembly: BlockAssembly | None = None
+        self.heads = HeadCache(resolver)
+
+        # streams
+        self.streams: dict[int, Stream] = output.streams
+        self.last_stream = -1
+        """The highest stream the client opened; -1 before the first."""
+        self.skipped: list[range] = []
+        self.complete_calls: list[Stream] = []
+        """The calls to start or reject once the current buffer has been parsed."""
+        self.lengths: dict[int, int] = {}
+        """The remaining bytes of each stream's content-length."""
+        self.heavy: dict[int, int] = {}
+        """The header size of each stream that has very large headers."""
+
+        # limits
+        self.refusing = False
+        """Whether new calls need a limit check, because of too many streams, too much buffered data, or draining."""
+        self.max_streams = min(settings.max_concurrent_streams, MAX_WINDOW)
+        self.lasting = self.recent = -1
+        """Open streams up to ``lasting`` are long-lived (limits.LASTING).
+
+        Streams up to ``recent`` will be at ``aging_at``.
+        """
+        self.aging_at = now + LASTING
+        self.resets = TokenBucket("resets", RESETS, now)
+        self.control = TokenBucket("frames", CONTROL, now)
+        self.pings = PingPolicy(settings)
+
+        # time
+        self.now = self.last_read = self.silent_since = now
+        """Times on the caller's clock. ``silent_since`` is the value of ``last_read`` at the last keepalive check."""
+        self.pinged = False
+        """The server has sent a PING, and nothing has come since."""
+        self.ping_at = now + settings.ping_idle
+        """The time at which to ping an idle client or, once ``pinged`` is set, to disconnect it."""
+        self.preface_at = now + settings.preface_timeout
+        """The deadline for the client's preface, or NEVER once the preface has arrived."""
+        self.drain_at = NEVER
+        """The time at which a graceful stop continues without the client's acknowledgment, or NEVER."""
+        self.acks_due = NEVER
+        """The latest time at which pending PING acknowledgments are sent."""
+        self.wake_at = min(self.preface_at, self.ping_at)
+        """The time at which ``lifetime.tick`` is due."""
+
+        # termination
+        self.draining = False
+        """The last GOAWAY of a graceful stop has been sent, and only in-flight calls continue."""
+        self.closing = False

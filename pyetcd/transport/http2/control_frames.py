@@ -1,0 +1,191 @@
+"""Handles the control frames SETTINGS, PING, WINDOW_UPDATE, RST_STREAM, PRIORITY and GOAWAY (RFC 9113 §6.3–§6.9).
+
+Each handler validates its frame, charges it to the flood budget if it makes no progress, and applies it.
+"""
+
+from __future__ import annotations
+
+import struct
+from typing import Final
+
+from pyetcd.transport.http2.connection_state import ConnectionState
+from pyetcd.transport.http2.frames import (
+    ACK,
+    ENABLE_PUSH,
+    FRAME,
+    INITIAL_WINDOW_SIZE,
+    MAX_FRAME_SIZE,
+    MAX_MAX_FRAME,
+    MAX_WINDOW,
+    MIN_MAX_FRAME,
+    PING,
+    PING_ACK,
+    SETTING,
+    SETTINGS_ACK,
+    STREAM_MASK,
+    WINDOW_UPDATE,
+    ConnectionFault,
+    ErrorCode,
+    read_u32,
+)
+from pyetcd.transport.http2.lifetime import DRAIN_PING, drain_acknowledged
+from pyetcd.transport.http2.limits import ACK_PATIENCE, MOST_FOR_WOKEN, TINY_WINDOW, WOKEN
+from pyetcd.transport.http2.stream_states import StreamInput, StreamState
+from pyetcd.transport.http2.streams import charge, judge, stream_error
+
+_MOST_ACKS: Final = 1024
+"""The maximum bytes of PING acknowledgments in one buffer. Each new acknowledgment copies the buffer."""
+
+_PROBE: Final = struct.Struct(">9sI9s8s")
+PROBE_SIZE: Final = _PROBE.size
+_WINDOW_HEAD: Final = FRAME.pack(4 << 8 | WINDOW_UPDATE, 0, 0)
+_PING_HEAD: Final = FRAME.pack(8 << 8 | PING, 0, 0)
+
+
+def on_probe(state: ConnectionState, buffer: bytes, at: int) -> bool:
+    """Handle a WINDOW_UPDATE followed by a PING in one step. Return False if the buffer contains other frames.
+
+    The effect is that of ``on_window_update`` and ``on_ping``. Go's client sends this pair with the request after each
+    response, to measure the bandwidth. This path applies only after the server has sent data. That data pays for both
+    frames, however small the window increment is (limits.py).
+    """
+    output = state.output
+    if not output.wrote or len(buffer) - at < PROBE_SIZE:
+        return False
+    window_head, increment, ping_head, data = _PROBE.unpack_from(buffer, at)
+    if ping_head != _PING_HEAD or window_head != _WINDOW_HEAD or not 0 < increment <= MAX_WINDOW:
+        return False
+    output.window_update(increment)
+    output.wrote = False
+    state.pings.allows(state.now, 0, True)
+    if not output.acks:
+        state.acks_due = state.now + ACK_PATIENCE
+    output.acks += PING_ACK + data
+    return True
+
+
+def on_unknown(state: ConnectionState, _stream: int, _flags: int, _payload: bytes) -> None:
+    """Ignore a frame of an unknown type (RFC 9113 §5.5)."""
+    charge(state)
+
+
+def on_priority(state: ConnectionState, stream: int, _flags: int, payload: bytes) -> None:
+    """Reset a stream that depends on itself; priorities are ignored."""
+    charge(state)
+    if not stream:
+        raise ConnectionFault(ErrorCode.PROTOCOL_ERROR, "PRIORITY on stream 0")
+    if len(payload) != 5:
+        raise ConnectionFault(ErrorCode.FRAME_SIZE_ERROR, "PRIORITY payload is not five bytes")
+    if read_u32(payload, 0)[0] & STREAM_MASK != stream:
+        return
+    call = state.streams.get(stream)
+    if call is not None:
+        stream_error(state, call, ErrorCode.PROTOCOL_ERROR)
+    else:
+        state.output.reset_stream(stream, ErrorCode.PROTOCOL_ERROR)
+
+
+def on_reset(state: ConnectionState, stream: int, _flags: int, payload: bytes) -> None:
+    if not stream:
+        raise ConnectionFault(ErrorCode.PROTOCOL_ERROR, "RST_STREAM on stream 0")
+    if len(payload) != 4:
+        raise ConnectionFault(ErrorCode.FRAME_SIZE_ERROR, "RST_STREAM payload is not four bytes")
+    call = state.streams.get(stream)
+    if call is None and stream & 1 and stream <= state.last_stream:
+        # A Go client resets every finished stream. The state table ignores the frame in all final states.
+        charge(state)
+        return
+    if not judge(state, stream, StreamInput.RECV_RESET) or call is None:
+        return
+    state.output.drop(call, StreamState.CLOSED)
+    state.output.cancel(call)
+    state.lengths.pop(stream, None)
+    if stream > state.lasting:
+        state.resets.spend(state.now)
+
+
+def on_settings(state: ConnectionState, stream: int, flags: int, payload: bytes) -> None:
+    charge(state)
+    if stream:
+        raise ConnectionFault(ErrorCode.PROTOCOL_ERROR, "SETTINGS on a stream")
+    if flags & ACK:
+        if payload:
+            raise ConnectionFault(ErrorCode.FRAME_SIZE_ERROR, "SETTINGS acknowledgement with a payload")
+        return
+    output = state.output
+    for name, value in _parameters(payload):
+        if name == INITIAL_WINDOW_SIZE and value != output.initial_window:
+            woken = output.initial_window_changed(value)
+            charge(state, min(woken // WOKEN, MOST_FOR_WOKEN))
+        elif name == MAX_FRAME_SIZE:
+            output.max_frame = value
+    output.put(SETTINGS_ACK)
+
+
+def _parameters(payload: bytes) -> list[tuple[int, int]]:
+    """Validate all parameters of a SETTINGS frame, and return them in order."""
+    if len(payload) % 6:
+        raise ConnectionFault(ErrorCode.FRAME_SIZE_ERROR, "SETTINGS payload is not a multiple of six")
+    parameters = list(SETTING.iter_unpack(payload))
+    for name, value in parameters:
+        if name == ENABLE_PUSH and value > 1:
+            raise ConnectionFault(ErrorCode.PROTOCOL_ERROR, "ENABLE_PUSH is neither 0 nor 1")
+        if name == INITIAL_WINDOW_SIZE and value > MAX_WINDOW:
+            raise ConnectionFault(ErrorCode.FLOW_CONTROL_ERROR, "INITIAL_WINDOW_SIZE above 2^31-1")
+        if name == MAX_FRAME_SIZE and not MIN_MAX_FRAME <= value <= MAX_MAX_FRAME:
+            raise ConnectionFault(ErrorCode.PROTOCOL_ERROR, "MAX_FRAME_SIZE out of range")
+    return parameters
+
+
+def on_push_promise(_state: ConnectionState, _stream: int, _flags: int, _payload: bytes) -> None:
+    raise ConnectionFault(ErrorCode.PROTOCOL_ERROR, "a client may not push")
+
+
+def on_ping(state: ConnectionState, stream: int, flags: int, payload: bytes) -> None:
+    if stream:
+        raise ConnectionFault(ErrorCode.PROTOCOL_ERROR, "PING on a stream")
+    if len(payload) != 8:
+        raise ConnectionFault(ErrorCode.FRAME_SIZE_ERROR, "PING payload is not eight bytes")
+    if flags & ACK:
+        charge(state)
+        if payload == DRAIN_PING:
+            drain_acknowledged(state)
+        return
+    output = state.output
+    if not output.acks:
+        state.acks_due = state.now + ACK_PATIENCE
+    output.acks += PING_ACK + payload
+    if len(output.acks) > _MOST_ACKS:
+        output.acknowledge()
+    wrote, output.wrote = output.wrote, False
+    if not state.pings.allows(state.now, len(state.streams), wrote):
+        raise ConnectionFault(ErrorCode.ENHANCE_YOUR_CALM, "too_many_pings")
+
+
+def on_goaway(state: ConnectionState, stream: int, _flags: int, payload: bytes) -> None:
+    """Let the in-flight streams continue. The client opens no new streams. gRPC-Go also ignores this frame."""
+    charge(state)
+    if stream:
+        raise ConnectionFault(ErrorCode.PROTOCOL_ERROR, "GOAWAY on a stream")
+    if len(payload) < 8:
+        raise ConnectionFault(ErrorCode.FRAME_SIZE_ERROR, "GOAWAY payload is too short")
+
+
+def on_window_update(state: ConnectionState, stream: int, _flags: int, payload: bytes) -> None:
+    if len(payload) != 4:
+        raise ConnectionFault(ErrorCode.FRAME_SIZE_ERROR, "WINDOW_UPDATE payload is not four bytes")
+    increment = read_u32(payload, 0)[0] & MAX_WINDOW
+    if increment < TINY_WINDOW:
+        charge(state)
+    if not stream:
+        if not increment:
+            raise ConnectionFault(ErrorCode.PROTOCOL_ERROR, "WINDOW_UPDATE of zero")
+        state.output.window_update(increment)
+        return
+    if not judge(state, stream, StreamInput.RECV_WINDOW):
+        return
+    call = state.streams[stream]
+    if not increment:
+        stream_error(state, call, ErrorCode.PROTOCOL_ERROR)
+    elif not state.output.stream_window_update(call, increment):
+        stream_error(state, call, ErrorCode.FLOW_CONTROL_ERROR)

@@ -1,0 +1,116 @@
+"""Handles request DATA frames: padding, the stream window, content-length and message boundaries."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from pyetcd.transport.http2.connection_state import ConnectionState
+from pyetcd.transport.http2.frames import END_STREAM, ConnectionFault, ErrorCode, read_prefix, unpadded, window_frame
+from pyetcd.transport.http2.messages import StatusFault
+from pyetcd.transport.http2.method import Code, Kind
+from pyetcd.transport.http2.output import Stream
+from pyetcd.transport.http2.request_head import CallPhase
+from pyetcd.transport.http2.stream_states import StreamInput, StreamState
+from pyetcd.transport.http2.streams import charge, end_of_requests, handler_failed, judge, overloaded, stream_error
+
+_TWO_MESSAGES: Final = "cardinality violation: received multiple request messages for non-client-streaming RPC"
+
+
+def on_data(state: ConnectionState, stream: int, flags: int, payload: bytes) -> None:
+    """Handle any DATA frame. The caller has already charged it to the connection window."""
+    if not stream:
+        raise ConnectionFault(ErrorCode.PROTOCOL_ERROR, "DATA on stream 0")
+    data = unpadded(flags, payload)
+    ended = bool(flags & END_STREAM)
+    if not data and not ended:
+        charge(state)
+    if not judge(state, stream, StreamInput.RECV_DATA_END if ended else StreamInput.RECV_DATA):
+        return
+    call = state.streams[stream]
+    if not _book(state, call, len(payload), len(data), ended):
+        return
+    if data and call.open and not (call.message is not None and call.method.kind is Kind.UNARY):
+        _read(state, call, data)
+    if ended:
+        end_of_requests(state, call)
+
+
+def on_stream_data(state: ConnectionState, call: Stream, flags: int, payload: bytes) -> None:
+    """Handle DATA for a STREAM_IDLE call, with fast paths for exactly one message and for an empty END_STREAM."""
+    size = len(payload)
+    if flags == END_STREAM and not size:
+        call.state = StreamState.HALF_CLOSED
+        end_of_requests(state, call)
+    elif (
+        flags
+        or size < 5
+        or read_prefix(payload, 0) != (0, size - 5)
+        or call.received + size > state.settings.stream_window // 2
+    ):
+        on_data(state, call.stream, flags, payload)
+    else:
+        call.received += size
+        _on_message(state, call, payload[5:])
+
+
+def _book(state: ConnectionState, call: Stream, size: int, data_size: int, ended: bool) -> bool:
+    """Charge a frame to the stream's window and content-length. Return False if the stream had to be reset."""
+    call.received += size
+    window = state.settings.stream_window
+    if call.received > window:
+        stream_error(state, call, ErrorCode.FLOW_CONTROL_ERROR)
+        return False
+    if not ended and call.received > window // 2:
+        state.output.put(window_frame(call.stream, call.received))
+        call.received = 0
+    owed = state.lengths.get(call.stream)
+    if owed is not None:
+        state.lengths[call.stream] = owed = owed - data_size
+        if owed < 0:
+            stream_error(state, call, ErrorCode.PROTOCOL_ERROR)
+            return False
+    return True
+
+
+def _read(state: ConnectionState, call: Stream, data: bytes) -> None:
+    """Split data into messages and deliver them."""
+    reader = call.reader
+    if reader is None:
+        reader = call.reader = call.head.new_reader()
+        call.phase = CallPhase.GENERAL
+    output = state.output
+    reader.feed(data)
+    output.held += len(data)
+    try:
+        while call.open:
+            before = reader.held
+            try:
+                message = reader.next()
+            finally:
+                output.held -= before - reader.held
+            if message is None:
+                break
+            _on_message(state, call, message)
+    except StatusFault as fault:
+        call.abandon(fault.code, fault.text)
+    if output.held > state.settings.max_held:
+        overloaded(state)
+
+
+def _on_message(state: ConnectionState, call: Stream, message: bytes) -> None:
+    """Deliver one request message, or keep it until its call can start. Raises StatusFault for an extra message."""
+    kind = call.method.kind
+    if kind is Kind.BIDI:
+        call.method.received += 1
+        state.output.traffic.received += len(message)
+        if call.inbound is not None:
+            try:
+                call.inbound.message(message)
+            except Exception as problem:
+                handler_failed(state, call, problem)
+    elif call.message is None:
+        call.message = message
+        if kind is Kind.UNARY:
+            state.complete_calls.append(call)
+    elif kind is Kind.SERVER_STREAM:
+        raise StatusFault(Code.INTERNAL, _TWO_MESSAGES)

@@ -1,0 +1,160 @@
+"""The general path for request headers, which assembles and validates header blocks and opens calls."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from pyetcd.transport.http2.connection_state import ConnectionState
+from pyetcd.transport.http2.frames import (
+    CONTINUATION,
+    END_HEADERS,
+    END_STREAM,
+    STREAM_MASK,
+    ConnectionFault,
+    ErrorCode,
+    header_fragment,
+)
+from pyetcd.transport.http2.grpc_call import GrpcCall
+from pyetcd.transport.http2.header_assembly import BlockAssembly
+from pyetcd.transport.http2.lifetime import deadline
+from pyetcd.transport.http2.method import Code, Kind
+from pyetcd.transport.http2.request_head import CallPhase, RequestHead
+from pyetcd.transport.http2.resolver import Malformed, check_trailers
+from pyetcd.transport.http2.status import trailer_block
+from pyetcd.transport.http2.stream_states import StreamInput, StreamState
+from pyetcd.transport.http2.streams import end_of_requests, judge, open_stream, stream_error
+
+_MAX_GAPS: Final = 64
+_HEAVY: Final = 64 * 1024
+_DEADLINE: Final = trailer_block(Code.DEADLINE_EXCEEDED, "context deadline exceeded")
+
+
+def on_headers(state: ConnectionState, stream: int, flags: int, payload: bytes) -> None:
+    if not stream:
+        raise ConnectionFault(ErrorCode.PROTOCOL_ERROR, "HEADERS on stream 0")
+    if flags & ~END_STREAM == END_HEADERS:
+        _on_block(state, stream, flags, payload, False)
+        return
+    fragment, self_dependent = header_fragment(stream, flags, payload)
+    if flags & END_HEADERS:
+        _on_block(state, stream, flags, fragment, self_dependent)
+        return
+    limit = state.settings.max_header_list
+    state.assembly = BlockAssembly(stream, flags, fragment, limit, self_dependent)
+
+
+def on_continuation(
+    state: ConnectionState, assembly: BlockAssembly, kind: int, stream: int, flags: int, payload: bytes
+) -> None:
+    """Handle any frame that arrives while a header block is being assembled."""
+    if kind != CONTINUATION:
+        raise ConnectionFault(ErrorCode.PROTOCOL_ERROR, "header block interrupted by another frame")
+    block = assembly.add(stream & STREAM_MASK, flags, payload)
+    if block is not None:
+        state.assembly = None
+        _on_block(state, stream & STREAM_MASK, assembly.flags, block, assembly.self_dependent)
+
+
+def on_stray_continuation(_state: ConnectionState, _stream: int, _flags: int, _payload: bytes) -> None:
+    raise ConnectionFault(ErrorCode.PROTOCOL_ERROR, "CONTINUATION without HEADERS")
+
+
+def _on_block(state: ConnectionState, stream: int, flags: int, block: bytes, self_dependent: bool) -> None:
+    """Handle a complete header block, which opens a stream, contains trailers, or is an error."""
+    ended = bool(flags & END_STREAM)
+    if not stream & 1:
+        raise ConnectionFault(ErrorCode.PROTOCOL_ERROR, "a client opened an even stream")
+    if stream <= state.last_stream:
+        _on_late_block(state, stream, ended, block)
+        return
+    head, timeout = state.heads.judge(block)
+    _remember(state, stream)
+    output = state.output
+    if self_dependent:
+        output.reset_stream(stream, ErrorCode.PROTOCOL_ERROR)
+    elif head.reset is not None:
+        output.reset_stream(stream, head.reset)
+    elif head.abort is not None:
+        output.abort(stream, head.abort, ended)
+    elif state.draining:
+        # Above the GOAWAY's last stream ID, so the client knows that it was not processed.
+        output.remember_reset(stream)
+    elif (state.refusing and _must_refuse(state)) or not _bears(state, stream, len(block)):
+        output.reset_stream(stream, ErrorCode.REFUSED_STREAM)
+    elif timeout is not None and timeout <= 0:
+        output.abort(stream, head.only_block + _DEADLINE, ended)
+    else:
+        _open(state, stream, head, timeout, ended)
+
+
+def _remember(state: ConnectionState, stream: int) -> None:
+    """Record the highest stream ID. IDs only increase, so skipped IDs can never be used (RFC 9113 §5.1.1)."""
+    expected = state.last_stream + 2
+    if stream > expected:
+        gaps = state.skipped
+        gaps.append(range(expected, stream, 2))
+        if len(gaps) > _MAX_GAPS:
+            del gaps[0]
+    state.last_stream = stream
+
+
+def _must_refuse(state: ConnectionState) -> bool:
+    """Recheck the limits after ``refusing`` was set, and return whether to refuse the stream."""
+    state.refusing = len(state.streams) >= state.max_streams or state.output.held > state.settings.max_held
+    return state.refusing
+
+
+def _bears(state: ConnectionState, stream: int, size: int) -> bool:
+    """Return whether these headers fit in the memory limit. They stay in memory until their call ends."""
+    if size <= _HEAVY:
+        return True
+    heavy = {known: held for known, held in state.heavy.items() if known in state.streams}
+    state.heavy = heavy
+    if sum(heavy.values()) + size > state.settings.max_held:
+        return False
+    heavy[stream] = size
+    return True
+
+
+def _open(state: ConnectionState, stream: int, head: RequestHead, timeout: float | None, ended: bool) -> None:
+    call = GrpcCall(state.output, stream, head, None if timeout is None else deadline(state, timeout))
+    state.streams[stream] = call
+    if len(state.streams) >= state.max_streams:
+        state.refusing = True
+    if head.expected is not None:
+        _owe(state, stream, head.expected)
+    if ended:
+        call.state = StreamState.HALF_CLOSED
+        call.phase = CallPhase.GENERAL
+        if head.expected:
+            stream_error(state, call, ErrorCode.PROTOCOL_ERROR)
+            return
+    if head.refusal is not None:
+        call.message = b""  # the request body is ignored
+        state.complete_calls.append(call)
+    elif head.method.kind is Kind.BIDI:
+        open_stream(state, call)
+    if ended:
+        state.resolver.ended_with_headers(call)
+
+
+def _owe(state: ConnectionState, stream: int, length: int) -> None:
+    """Record a stream's content-length. Entries of streams that ended early are removed periodically."""
+    lengths = state.lengths
+    lengths[stream] = length
+    if len(lengths) > 64 + 2 * len(state.streams):
+        state.lengths = {known: owed for known, owed in lengths.items() if known in state.streams}
+
+
+def _on_late_block(state: ConnectionState, stream: int, ended: bool, block: bytes) -> None:
+    """Handle a header block on an existing stream: as trailers if it is open, or else by the state table."""
+    fields = state.heads.decode(block)
+    if not judge(state, stream, StreamInput.RECV_HEADERS_END if ended else StreamInput.RECV_HEADERS):
+        return
+    call = state.streams[stream]
+    try:
+        check_trailers(fields, state.settings.max_header_list)
+    except Malformed as problem:
+        stream_error(state, call, problem.code)
+        return
+    end_of_requests(state, call)

@@ -1,0 +1,36 @@
+"""The listen address and the access control of a web UI.
+
+A web UI shows no data without its access token. Every user of the machine can connect to the port, but the data is only
+for the user who ran the command.
+"""
+
+from __future__ import annotations
+
+import socket
+
+from pyetcd.webui.origin_check import LocalPort
+
+LOOPBACK = "127.0.0.1"
+
+
+class PageError(Exception):
+    """The web UI cannot listen on this address. The message is meant for the user."""
+
+
+def parse(text: str) -> tuple[str, int]:
+    """Parse ``[HOST]:PORT``. The host defaults to the loopback interface. Raises PageError."""
+    host, colon, port = text.rpartition(":")
+    if not colon or not port.isdecimal() or int(port) > 0xFFFF:
+        raise PageError(f"--ui wants [HOST]:PORT, not {text!r}")
+    return host.strip("[]") or LOOPBACK, int(port)
+
+
+def page_url(host: str, port: int, key: str) -> str:
+    """Return the URL of a web UI, including its access token."""
+    name = socket.gethostname() if host in ("0.0.0.0", "::") else host
+    return f"http://{f'[{name}]' if ':' in name else name}:{port}/#{key}"
+
+
+def access(host: str, key: str) -> LocalPort:
+    """Return the access check for a web UI that listens on ``host``, which is a name or an IP address."""
+    return LocalPort((socket.gethostname(), host), key)

@@ -1,0 +1,125 @@
+"""The threaded HTTP server of a web UI, with a limit on concurrent connections."""
+
+from __future__ import annotations
+
+import json
+import socket
+import sys
+import threading
+from collections.abc import Callable, Mapping
+from http import HTTPStatus
+from http.server import BaseHTTPRequestHandler
+from socketserver import TCPServer, ThreadingMixIn
+from typing import Any, ClassVar
+
+from pyetcd.webui.origin_check import LocalPort
+
+from .address import PageError, parse
+from .page import Page
+
+CONNECTIONS = 64  # maximum number of concurrent connections; additional connections are closed immediately
+STUCK_SECONDS = 10.0  # a connection that neither reads nor writes for this long is closed
+POLL_SECONDS = 0.5  # ``handle_request`` returns after this long without a request
+JSON = "application/json"
+PROTECTION = {
+    "Cache-Control": "no-store",
+    "Referrer-Policy": "no-referrer",
+    "X-Content-Type-Options": "nosniff",
+}
+
+
+class PageServer(ThreadingMixIn, TCPServer):
+    """Listens on ``[HOST]:PORT`` and serves up to CONNECTIONS connections, each on its own thread.
+
+    ``tell`` receives the errors that the browser did not cause. Raises PageError.
+    """
+
+    allow_reuse_address = True
+    daemon_threads = True
+    timeout = POLL_SECONDS
+    request_queue_size = 32
+
+    def __init__(self, address: str, handler: Any, tell: Callable[[BaseException | None], object]) -> None:
+        self._tell = tell
+        self._room = threading.BoundedSemaphore(CONNECTIONS)
+        self.host, port = parse(address)
+        try:
+            found = socket.getaddrinfo(self.host, port, type=socket.SOCK_STREAM, flags=socket.AI_PASSIVE)[0]
+            self.address_family = found[0]
+            super().__init__(found[4][:2], handler)  # type: ignore[arg-type]
+        except OSError as error:
+            raise PageError(f"--ui {address}: {error.strerror or error}") from None
+
+    @property
+    def port(self) -> int:
+        return int(self.server_address[1])
+
+    def process_request(self, request: Any, client_address: Any) -> None:
+        if self._room.acquire(blocking=False):
+            super().process_request(request, client_address)
+        else:
+            self.shutdown_request(request)
+
+    def process_request_thread(self, request: Any, client_address: Any) -> None:
+        try:
+            super().process_request_thread(request, client_address)
+        finally:
+            self._room.release()
+
+    def handle_error(self, request: Any, client_address: Any) -> None:
+        """Report an error from a request handler, unless the browser just disconnected."""
+        problem = sys.exception()
+        if not isinstance(problem, OSError):
+            self._tell(problem)
+
+
+class PageHandler(BaseHTTPRequestHandler):
+    """Handles one request per connection.
+
+    For the exception types in ``refusals``, the browser receives the exception's message with status 409.
+    """
+
+    timeout = STUCK_SECONDS
+    refusals: ClassVar[tuple[type[Exception], ...]] = ()
+
+    def __init__(self, page: Page, access: LocalPort, *arguments: Any) -> None:
+        self.page = page
+        self.access = access
+        super().__init__(*arguments)
+
+    def log_message(self, format: str, *args: Any) -> None:
+        """Keep requests out of the log."""
+
+    def if_allowed(self, answer: Callable[[], object], content_type: str = "") -> None:
+        """Call ``answer`` if the request has the access token, and otherwise reject the request."""
+        if refusal := self.access.refusal(self.headers, content_type):
+            self.refuse(*refusal)
+            return
+        try:
+            answer()
+        except self.refusals as error:
+            self.refuse(HTTPStatus.CONFLICT, str(error))
+
+    def answer_page(self) -> None:
+        """Send the HTML document, which contains no data."""
+        self.answer(HTTPStatus.OK, self.page.text.encode(), "text/html; charset=utf-8")
+
+    def answer_json(self, shown: Mapping[str, Any]) -> None:
+        self.answer(HTTPStatus.OK, json.dumps(shown).encode(), JSON)
+
+    def refuse(self, status: HTTPStatus, reason: str) -> None:
+        """Send an error response with the body ``{"error": reason}``."""
+        self.answer(status, json.dumps({"error": reason}).encode(), JSON)
+
+    def answer(self, status: HTTPStatus, body: bytes, kind: str) -> None:
+        """Send a complete response. ``kind`` is the content type."""
+        self.send_head(status, kind, {"Content-Length": str(len(body))})
+        self.wfile.write(body)
+
+    def send_head(self, status: HTTPStatus, kind: str, more: Mapping[str, str] | None = None) -> None:
+        """Send the status line and the headers, including the security headers."""
+        self.send_response_only(status)
+        policy = {"Content-Security-Policy": self.page.policy}
+        for name, value in {"Content-Type": kind, **policy, **PROTECTION, **(more or {})}.items():
+            self.send_header(name, value)
+        self.end_headers()
