@@ -160,7 +160,7 @@ bench: $(VENV)/.installed-test bytecode $(PEERS)/.built bench-tools
 
 .PHONY: bench-before bench-cluster
 bench-before: $(VENV)/.installed-test bytecode $(PEERS)/.built bench-tools
-	$(BIN)/python -m tests.bench.before $(BENCH)
+	$(BIN)/python -m tests.bench.regression $(BENCH)
 
 bench-cluster: $(VENV)/.installed-test bytecode $(PEERS)/.built bench-tools
 	@mkdir -p build

@@ -15,7 +15,7 @@ import time
 from pathlib import Path
 from typing import Any
 
-from tests.peers import missing
+from tests.upstream_tools import missing
 
 QUIET = (
     "--headless",

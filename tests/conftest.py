@@ -12,7 +12,7 @@ from zlib import crc32
 import pytest
 
 from pyetcd.launch.proxies import exceptions
-from tests import quick_starts
+from tests import fast_start
 from tests.examples import load_profiles
 from tests.offline import Offline
 from tests.servers import FEWER_COLLECTIONS
@@ -66,7 +66,7 @@ def place(file: Path) -> float:
 
 def pytest_collection_finish(session: pytest.Session) -> None:
     if not session.config.getoption("--offline") and not session.config.getoption("--collect-only"):
-        quick_starts.install()
+        fast_start.install()
     gc.freeze()  # The garbage collector need not scan the tests and their modules again.
 
 

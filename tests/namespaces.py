@@ -4,7 +4,7 @@ import os
 
 from pyetcd.conformance.hunt.sandbox import namespaces
 
-from tests.peers import ROOT
+from tests.upstream_tools import ROOT
 
 
 def enter(module, arguments, *, network):

@@ -18,7 +18,7 @@ from pathlib import Path
 from pyetcd.launch.etcd_process import PYETCD, Advertised, EtcdProcess
 from pyetcd.launch.ports import free_port
 from pyetcd.launch.program import NotReady
-from tests.peers import FOLDER, ROOT, need
+from tests.upstream_tools import FOLDER, ROOT, need
 
 __all__ = ["ADVERTISED_PEER", "OFFICIAL", "NotReady", "Server", "etcdctl", "free_ports", "our_command"]
 

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from tests.peers import FOLDER, missing, need
 from tests.servers import our_command
+from tests.upstream_tools import FOLDER, missing, need
 
 
 def from_conda(name: str) -> Path:

@@ -18,7 +18,7 @@ from pyetcd.launch.kube_apiserver import KubeAPIServer
 from tests.backup.archiver import PATIENCE, Archiver, backup
 from tests.backup.programs import from_conda
 from tests.migrate.workload import Client, until
-from tests.peers import need
+from tests.upstream_tools import need
 
 pytestmark = pytest.mark.all
 FLAGS = ["--etcd-compaction-interval=2s", "--service-cluster-ip-range=10.96.0.0/16"]

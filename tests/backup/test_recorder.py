@@ -20,7 +20,7 @@ from tests.backup.archiver import Archiver, backup, contents
 from tests.migrate.cluster_contents import furnish
 from tests.migrate.proxy import Proxy
 from tests.migrate.workload import Client, until
-from tests.peers import need
+from tests.upstream_tools import need
 
 AUTH = "/etcdserverpb.Auth/"
 

@@ -14,7 +14,7 @@ from pyetcd.launch.etcd_process import PYETCD, EtcdProcess
 from pyetcd.launch.ports import free_port
 from tests.backup.archiver import scraped
 from tests.migrate.workload import Client, until
-from tests.peers import need
+from tests.upstream_tools import need
 
 
 @pytest.mark.parametrize(

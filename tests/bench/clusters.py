@@ -23,8 +23,8 @@ from tests.bench.loads import HUNDRED, PUT
 from tests.bench.measure import Meter, machine, rss_bytes
 from tests.bench.tools import LOAD_CPU, benchmark, load
 from tests.clusters.cluster import Cluster, eventually
-from tests.pages import rewrite
-from tests.peers import FOLDER, ROOT
+from tests.doc_pages import rewrite
+from tests.upstream_tools import FOLDER, ROOT
 
 KINDS = {"official": "ooo", "ours": "ppp"}
 SERVER_CPU = 0

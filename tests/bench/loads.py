@@ -11,7 +11,7 @@ from collections.abc import Callable
 from dataclasses import dataclass
 
 from tests.bench import messages
-from tests.bench.secure import over_tls, with_tls
+from tests.bench.tls import over_tls, with_tls
 from tests.bench.tools import Load, benchmark, beside, h2load, load
 from tests.servers import Server, etcdctl
 

@@ -23,13 +23,13 @@ from importlib import metadata
 from pathlib import Path
 from typing import Any
 
-from tests.bench import million, table
+from tests.bench import million_keys, table
 from tests.bench.loads import MILLION_ROWS, SETTINGS, Row, Setting
 from tests.bench.measure import Meter, machine, rss_bytes, wait_for_calm
 from tests.bench.tools import Load, LoadFailed, h2load_program
-from tests.pages import rewrite
-from tests.peers import FOLDER, ROOT
+from tests.doc_pages import rewrite
 from tests.servers import OFFICIAL, NotReady, Server, our_command
+from tests.upstream_tools import FOLDER, ROOT
 from tools import compiled
 
 SERVER_CPU = 0
@@ -124,13 +124,13 @@ class Suite:
 
     def run_million(self, stalls: bool) -> None:
         """Size, restart, cheap questions; then, on the same servers, the stalls. One side at a time is loaded."""
-        servers = {side: self.server(side, "million", million.FLAGS) for side in self.commands}
-        keys = million.KEYS // self.scale
+        servers = {side: self.server(side, "million", million_keys.FLAGS) for side in self.commands}
+        keys = million_keys.KEYS // self.scale
         try:
             for side, server in list(servers.items()):
                 try:
                     server.start()
-                    self.results["sizes"][side] = asdict(million.measure_size(server, keys))
+                    self.results["sizes"][side] = asdict(million_keys.measure_size(server, keys))
                     print(f"  million {side} {self.results['sizes'][side]}", flush=True)
                 except (NotReady, LoadFailed) as problem:
                     self.failed("million", side, problem)
@@ -138,7 +138,7 @@ class Suite:
             for row in MILLION_ROWS:
                 self.run_row(row, servers)
             for side, server in servers.items() if stalls else ():
-                found = million.measure_stalls(server, keys, 10 / self.scale + 2, self.calm)
+                found = million_keys.measure_stalls(server, keys, 10 / self.scale + 2, self.calm)
                 self.results["stalls"][side] = {name: load_fields(load) for name, load in found.items()}
                 print(f"  stalls {side} {self.results['stalls'][side]}", flush=True)
         finally:
@@ -199,7 +199,7 @@ def report(results: dict[str, Any], commands: dict[str, tuple[str, ...]], runs: 
     if results["sizes"]:
         parts.append(table.size_table(results["sizes"]))
     if results["stalls"]:
-        titles = {name: title for name, title, _ in million.STALLS}
+        titles = {name: title for name, title, _ in million_keys.STALLS}
         parts += [STALLS, table.stall_table(titles, results["stalls"])]
     return "\n".join(parts)
 

@@ -21,8 +21,8 @@ from pathlib import Path
 
 from tests.bench import measure
 from tests.bench.tools import benchmark, load
-from tests.peers import FOLDER, ROOT
 from tests.servers import Server, our_command
+from tests.upstream_tools import FOLDER, ROOT
 
 GROWTH_MAX = 1.25
 """second half over first half, of the medians: caches may still fill a little, a leak does not stop there"""

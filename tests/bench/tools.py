@@ -13,7 +13,7 @@ from contextlib import contextmanager
 from dataclasses import dataclass
 from pathlib import Path
 
-from tests.peers import FOLDER
+from tests.upstream_tools import FOLDER
 
 LOAD_CPU = 1
 

@@ -28,10 +28,10 @@ from pyetcd.storage.rocks import RocksBackend
 from pyetcd.storage.wal import create_wal
 from pyetcd.storage.wal_reader import SnapshotRecord, read_wal
 from tests.cli.test_snapshot import restore, rows
-from tests.peers import need
 from tests.server.history import FLAGS, fill, fingerprint, without_reserve
 from tests.servers import Server, etcdctl, our_command
 from tests.state.mvcc.encoding import encode_kv
+from tests.upstream_tools import need
 
 Edit = Callable[[RocksBackend], object]
 

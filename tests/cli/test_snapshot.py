@@ -22,8 +22,8 @@ from pyetcd.storage.bbolt.writer import Image
 from pyetcd.storage.directory import lock_directory
 from pyetcd.storage.rocks import RocksBackend
 from pyetcd.storage.wal_reader import read_wal
-from tests.peers import need
 from tests.servers import NotReady, Server, our_command
+from tests.upstream_tools import need
 
 ME = ["--name=m1", "--initial-cluster=m1=http://10.0.0.1:2380", "--initial-advertise-peer-urls=http://10.0.0.1:2380"]
 

@@ -11,8 +11,8 @@ import pytest
 
 from pyetcd.client import Client
 from pyetcd.launch.etcd_process import EtcdProcess
-from tests.peers import FOLDER, need
 from tests.servers import our_command
+from tests.upstream_tools import FOLDER, need
 
 A = TypeVar("A")
 KINDS = (

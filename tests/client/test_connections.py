@@ -21,8 +21,8 @@ from pyetcd.launch.certificates import Authority
 from pyetcd.launch.etcd_process import EtcdProcess
 from pyetcd.launch.ports import free_port
 from tests.client.conftest import command_of
-from tests.peers import need
 from tests.servers import CHEAP_HASHES, Server, etcdctl, our_command
+from tests.upstream_tools import need
 
 NOWHERE = "127.0.0.1:1"
 TIMEOUT = 60

@@ -9,7 +9,7 @@ from io import StringIO
 from pyetcd import client
 from pyetcd.client.core.failures import KNOWN
 from pyetcd.launch.etcd_process import EtcdProcess
-from tests.pages import DOCS, blocks
+from tests.doc_pages import DOCS, blocks
 
 EXPECTED = re.compile(r"(?:print\(.*\)|if change\.deleted:)  # (.*)$", re.M)
 

@@ -14,8 +14,8 @@ import pytest
 from pyetcd.client import AsyncClient, Client, LeaseLost, NotAcquired, NotHeld
 from pyetcd.client.aio.bodies import Body
 from pyetcd.launch.etcd_process import EtcdProcess
-from tests.peers import need
 from tests.servers import etcdctl
+from tests.upstream_tools import need
 
 TIMEOUT = 60
 

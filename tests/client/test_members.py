@@ -11,7 +11,7 @@ import pytest
 
 from pyetcd.client import Client, Unanswered
 from tests.clusters.cluster import Cluster
-from tests.peers import need, need_engine
+from tests.upstream_tools import need, need_engine
 
 TIMEOUT = 60
 

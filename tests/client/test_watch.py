@@ -15,8 +15,8 @@ import pytest
 from pyetcd.client import AsyncClient, Client, ClientClosed, Compacted, PermissionDenied, put
 from pyetcd.launch.etcd_process import EtcdProcess
 from tests.client.conftest import command_of
-from tests.peers import need
 from tests.servers import CHEAP_HASHES, etcdctl
+from tests.upstream_tools import need
 
 TIMEOUT = 60
 

@@ -9,9 +9,9 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Any, TypeVar
 
-from tests.clusters.calls import put_all
-from tests.peers import need
+from tests.clusters.raw_requests import put_all
 from tests.servers import CHEAP_HASHES, OFFICIAL, Server, etcdctl, our_command
+from tests.upstream_tools import need
 
 T = TypeVar("T")
 RELEASES = {"o": OFFICIAL, "6": (f"{OFFICIAL[0]}-3.6",), "5": (f"{OFFICIAL[0]}-3.5",)}

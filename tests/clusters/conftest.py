@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from tests.clusters.cluster import RELEASES
-from tests.peers import need, need_engine
+from tests.upstream_tools import need, need_engine
 
 FOLDER = Path(__file__).parent
 

@@ -17,8 +17,8 @@ from pathlib import Path
 
 from pyetcd.launch.program import NotReady
 from tests.clusters.cluster import RELEASES, Cluster, eventually
-from tests.clusters.every_call import every_call, tool, write
-from tests.pages import rewrite
+from tests.clusters.smoke_checks import every_call, tool, write
+from tests.doc_pages import rewrite
 from tests.servers import Server, our_command
 
 OURS = "pyetcd"

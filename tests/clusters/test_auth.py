@@ -9,8 +9,8 @@ import pytest
 
 from pyetcd.launch.certificates import Authority
 from pyetcd.pb import rpc_pb2 as rpc
-from tests.clusters.calls import OK, call
 from tests.clusters.cluster import Cluster, eventually
+from tests.clusters.raw_requests import OK, call
 from tests.migrate.workload import Client
 from tests.servers import etcdctl
 

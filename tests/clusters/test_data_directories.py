@@ -10,8 +10,8 @@ from pathlib import Path
 import pytest
 
 from tests.clusters.cluster import Cluster, eventually
-from tests.peers import need
 from tests.servers import OFFICIAL, NotReady, our_command
+from tests.upstream_tools import need
 
 
 @pytest.mark.all

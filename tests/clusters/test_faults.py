@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 from pyetcd.conformance.hunt.sandbox.namespaces import possible
 
-from tests.peers import ROOT
+from tests.upstream_tools import ROOT
 
 
 @pytest.mark.all

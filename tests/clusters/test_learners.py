@@ -9,8 +9,8 @@ import pytest
 
 from pyetcd.pb import health_pb2 as health
 from pyetcd.pb import rpc_pb2 as rpc
-from tests.clusters.calls import OK, call, get, stream
 from tests.clusters.cluster import Cluster
+from tests.clusters.raw_requests import OK, call, get, stream
 
 REFUSED = ("FAILED_PRECONDITION", "etcdserver: rpc not supported for learner")
 ANSWERED: dict[str, Any] = {

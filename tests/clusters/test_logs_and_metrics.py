@@ -12,8 +12,8 @@ import grpc
 import pytest
 
 from pyetcd.pb import rpc_pb2 as rpc
-from tests.clusters.calls import OK, WITH_LEADER, call, get, stream
 from tests.clusters.cluster import Cluster, eventually
+from tests.clusters.raw_requests import OK, WITH_LEADER, call, get, stream
 
 LATE_HEARTBEAT = (
     "leader failed to send out heartbeat on time; took too long, leader is overloaded likely from slow disk"

@@ -12,8 +12,8 @@ from pathlib import Path
 import pytest
 
 from tests.clusters.cluster import eventually
-from tests.peers import ROOT
 from tests.servers import HIDE_ENGINE, etcdctl, free_ports
+from tests.upstream_tools import ROOT
 from tools.cluster import Member
 
 NAMES = ("infra1", "infra2", "infra3")

@@ -7,8 +7,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.clusters.calls import get
 from tests.clusters.cluster import Cluster, eventually
+from tests.clusters.raw_requests import get
 
 
 def told(cluster: Cluster, name: str, *wanted: str) -> list[float]:

@@ -10,8 +10,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.clusters.calls import get
 from tests.clusters.cluster import Cluster, eventually
+from tests.clusters.raw_requests import get
 from tests.migrate.migration_process import Mirror, official, verb
 from tests.servers import Server, etcdctl, our_command
 

@@ -8,7 +8,7 @@ import pytest
 
 from tests.clusters.cluster import Cluster, eventually
 from tests.clusters.mixed import KINDS, OURS, MixedCluster, command, snapshot
-from tests.peers import need
+from tests.upstream_tools import need
 
 
 @pytest.mark.parametrize(

@@ -12,8 +12,8 @@ import pytest
 
 from pyetcd.pb import health_pb2, lock_pb2
 from pyetcd.pb import rpc_pb2 as rpc
-from tests.clusters.calls import OK, WITH_LEADER, call, end_of, get, stream
 from tests.clusters.cluster import Cluster, eventually
+from tests.clusters.raw_requests import OK, WITH_LEADER, call, end_of, get, stream
 from tests.servers import free_ports
 
 LATE = ("UNAVAILABLE", "etcdserver: request timed out")

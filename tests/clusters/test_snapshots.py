@@ -12,10 +12,10 @@ from pathlib import Path
 
 import pytest
 
-from tests.clusters.calls import get
 from tests.clusters.cluster import Cluster, eventually
-from tests.peers import need
+from tests.clusters.raw_requests import get
 from tests.servers import Server
+from tests.upstream_tools import need
 
 SHORT_LOG = ("--snapshot-catchup-entries=20",)
 MANY = 1000

@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from tests.clusters.cluster import Cluster
-from tests.pages import blocks
+from tests.doc_pages import blocks
 from tests.servers import our_command
 from tests.upgrades import rolling
 

@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from tests import pages
+from tests import doc_pages
 from tests.clusters.cluster import Cluster, eventually
 from tools.wheel import build
 
@@ -61,7 +61,7 @@ def test_installed_wheel_runs_three_member_cluster(
 
 def test_testing_guide_examples_pass_with_installed_wheel(python: Path, tmp_path: Path) -> None:
     """Each Python block of the guide runs as a test file."""
-    blocks = pages.blocks(PAGE, "python")
+    blocks = doc_pages.blocks(PAGE, "python")
     for number, block in enumerate(blocks):
         (tmp_path / f"test_block_{number}.py").write_text(block)
     command = [str(python), "-m", "pytest", "-q", "-p", "no:cacheprovider"]

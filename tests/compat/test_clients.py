@@ -9,8 +9,8 @@ from pyetcd.compat.client_list import select
 from pyetcd.compat.model import Client, Verdict
 from pyetcd.compat.runner import Commands, run_client
 
-from tests.peers import are_tools_required, need
 from tests.servers import our_command
+from tests.upstream_tools import are_tools_required, need
 
 CLIENTS = [
     pytest.param(client, id=client.name, marks=[pytest.mark.all] if "etcdctl" in client.name else [])  # as tests/e2e

@@ -12,7 +12,7 @@ from pyetcd.compat.kubernetes.error_log import Section, kinds
 from pyetcd.compat.kubernetes.store import Store
 from pyetcd.compat.model import Cell, Row
 
-from tests.peers import need
+from tests.upstream_tools import need
 
 HEADER = "E1123 02:01:00.123456   12345"
 

@@ -20,7 +20,7 @@ from pyetcd.conformance.hunt.round_executor import RoundExecutor
 from pyetcd.conformance.hunt.sandbox.provisioning import Site
 
 from tests.namespaces import enter
-from tests.peers import FOLDER
+from tests.upstream_tools import FOLDER
 
 STORE = ("durable", "linearizable", "log", "consistent")
 GAP = ("reliable", "resumable")

@@ -18,7 +18,7 @@ from pyetcd.conformance.duel.side_by_side import parse_lines
 from pyetcd.launch.etcd_process import LOCALHOST, EtcdProcess
 from pyetcd.pb import rpc_pb2
 from tests.conformance.tampering_proxy import doctored
-from tests.peers import need
+from tests.upstream_tools import need
 
 
 def command() -> str:

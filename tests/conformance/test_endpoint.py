@@ -18,7 +18,7 @@ from pyetcd.conformance.wire.probe import ask
 
 from pyetcd.launch.etcd_process import LOCALHOST, EtcdProcess
 from pyetcd.pb import rpc_pb2 as rpc
-from tests.conformance.test_ours import ours
+from tests.conformance.test_pyetcd import ours
 from tests.servers import our_command
 
 PATIENCE = 120.0
@@ -56,7 +56,7 @@ def is_guarded(server: EtcdProcess) -> bool:
 def test_cases_pass_on_existing_server_and_leave_it_unchanged(
     one_in: int, server: EtcdProcess, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    """Revisions and IDs are shifted here. test_ours.py runs all cases on new members."""
+    """Revisions and IDs are shifted here. test_pyetcd.py runs all cases on new members."""
     before = standing(server)
     only = [word for case in load_all()[::one_in] for word in ("--only", case.name)]
     assert main(["run", "--endpoint", f"http://{server.endpoint}", *only]) == 0, capsys.readouterr().err

@@ -16,8 +16,8 @@ from pyetcd.conformance.hunt.sandbox.namespaces import MARK, has_own
 from pyetcd.conformance.hunt.sandbox.system import UnsupportedHost
 
 from tests.conformance.test_kubernetes import with_own_flags
-from tests.peers import need
 from tests.servers import our_command
+from tests.upstream_tools import need
 
 HUNT = [sys.executable, "-m", "pyetcd.cli.main", "conformance", "hunt"]
 

@@ -14,7 +14,7 @@ from pyetcd.conformance.hunt.sandbox.disk_stall import check_stalls, stalled_syn
 from pyetcd.conformance.hunt.sandbox.namespaces import enter, possible
 from pyetcd.conformance.hunt.sandbox.system import UnsupportedHost
 
-from tests.peers import ROOT
+from tests.upstream_tools import ROOT
 
 MEMBER = """
 import os, sys

@@ -29,7 +29,7 @@ from pyetcd.conformance.hunt.verdict import Verdict
 from pyetcd.conformance.wire.probe import CannotJudge
 
 from pyetcd.launch.program import NotReady
-from tests.peers import ROOT
+from tests.upstream_tools import ROOT
 
 PLAN = Plan(("my etcd",), 3, ("kill", "mute", "pause"), load="always")
 SMALL = Plan(("etcd",), 1, ("kill",), "never", clients=2, keys=2)

@@ -11,7 +11,7 @@ from pyetcd.conformance.cli import main
 from pyetcd.launch.etcd_process import LOCALHOST, EtcdProcess
 from pyetcd.pb import rpc_pb2
 from tests.conformance.tampering_proxy import doctored
-from tests.peers import need
+from tests.upstream_tools import need
 
 
 @pytest.fixture

@@ -13,9 +13,9 @@ from pathlib import Path
 
 from pyetcd.launch.etcd_process import PYETCD
 from tests.backup.recorded import NOON, Recording, Source
-from tests.backup.test_page import drag, press
+from tests.backup.test_ui import drag, press
 from tests.browser import Browser, need_chromium
-from tests.pages import DOCS
+from tests.doc_pages import DOCS
 
 SERVICES = ("cart", "checkout", "inventory", "payments", "search", "shipping")
 SECONDS = 1200

@@ -10,8 +10,8 @@ from collections import defaultdict
 from pathlib import Path
 
 from pyetcd.launch.ports import free_port
-from tests.pages import blocks
-from tests.peers import FOLDER
+from tests.doc_pages import blocks
+from tests.upstream_tools import FOLDER
 
 TIMEOUT = 240
 PATH = os.pathsep.join([str(Path(sys.executable).parent), str(FOLDER), os.environ["PATH"]])

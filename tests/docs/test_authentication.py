@@ -5,7 +5,7 @@ from __future__ import annotations
 from pathlib import Path
 
 from tests.docs.shell import START, commands, run_on_free_ports
-from tests.peers import need
+from tests.upstream_tools import need
 
 
 def test_tenant_can_write_only_under_its_prefix(tmp_path: Path) -> None:

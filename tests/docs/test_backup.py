@@ -16,10 +16,10 @@ from pyetcd.launch.ports import free_port
 from pyetcd.launch.program import Program
 from pyetcd.testing import Etcd
 from tests.backup.archiver import PATIENCE, contents
+from tests.doc_pages import blocks
 from tests.docs.shell import run_on_free_ports
 from tests.migrate.workload import Client, until
-from tests.pages import blocks
-from tests.peers import need
+from tests.upstream_tools import need
 
 SHOWN = "10:31:05"
 PATIENT = {"ETCDCTL_DIAL_TIMEOUT": "60s", "ETCDCTL_COMMAND_TIMEOUT": "60s"}

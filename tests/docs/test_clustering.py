@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from pathlib import Path
 
+from tests.doc_pages import blocks
 from tests.docs.shell import START_WITH_KEY, STOP, commands, run_on_free_ports
-from tests.pages import blocks
-from tests.peers import need
+from tests.upstream_tools import need
 
 PAGE = "guides/clustering.md"
 

@@ -17,8 +17,8 @@ import yaml
 
 from pyetcd.launch.ports import free_port
 from pyetcd.testing import Etcd
+from tests.doc_pages import DOCS, blocks
 from tests.docs.shell import PATH, TIMEOUT, url_flags
-from tests.pages import DOCS, blocks
 
 PAGE = "guides/deployment.md"
 

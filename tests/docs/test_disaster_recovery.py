@@ -11,7 +11,7 @@ from pyetcd.operations.config.initial_cluster import bootstrap_ids, parse_initia
 from pyetcd.server.bootstrap import identity
 from pyetcd.storage.wal_reader import read_wal
 from tests.docs.shell import START_WITH_KEY, commands, run, run_on_free_ports
-from tests.peers import need
+from tests.upstream_tools import need
 
 PAGE = "guides/disaster-recovery.md"
 

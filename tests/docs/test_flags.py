@@ -11,7 +11,7 @@ from itertools import takewhile
 
 from pyetcd.cli.main import main
 from pyetcd.operations.config.flags import FLAGS
-from tests.pages import blocks
+from tests.doc_pages import blocks
 from tests.repository.test_citations import FENCED
 from tests.repository.test_tracked_files import ROOT, tracked
 

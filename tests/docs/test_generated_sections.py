@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from tests.bench import table
-from tests.pages import DOCS, rewrite
+from tests.doc_pages import DOCS, rewrite
 
 WRITERS = {
     "make bench": "concepts/benchmarks.md",

@@ -11,8 +11,8 @@ from typing import Any
 import yaml
 
 from pyetcd.launch.ports import free_port
+from tests.doc_pages import blocks
 from tests.docs.shell import run
-from tests.pages import blocks
 
 INSTALLED = re.compile(r"^(pip|pipx) install .*vars\.PYETCD_SOURCE")
 

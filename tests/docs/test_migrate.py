@@ -13,10 +13,10 @@ import pytest
 
 from pyetcd.launch.etcd_process import EtcdProcess
 from pyetcd.launch.ports import free_port
+from tests.doc_pages import blocks
 from tests.docs.shell import commands, run, run_on_free_ports
-from tests.pages import blocks
-from tests.peers import need, need_engine
 from tests.servers import OFFICIAL
+from tests.upstream_tools import need, need_engine
 
 
 def test_replicated_member_accepts_writes_after_cutover_rollback_and_completion(tmp_path: Path) -> None:

@@ -12,11 +12,11 @@ import pytest
 
 from pyetcd.launch.etcd_process import LOCALHOST, EtcdProcess
 from pyetcd.testing import Etcd
+from tests.doc_pages import blocks
 from tests.docs.shell import commands, run_on_free_ports
 from tests.e2e.transcript import Background, Side
-from tests.pages import blocks
-from tests.peers import need
 from tests.servers import our_command
+from tests.upstream_tools import need
 
 PAGE = "getting-started/quickstart.md"
 PROMPTS = ("compares:", "success requests (get, put, del):", "failure requests (get, put, del):")

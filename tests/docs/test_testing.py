@@ -9,9 +9,9 @@ from pathlib import Path
 import pytest
 
 from pyetcd.launch.ports import free_port
+from tests.doc_pages import blocks
 from tests.docs.shell import commands, run
-from tests.pages import blocks
-from tests.peers import need_engine
+from tests.upstream_tools import need_engine
 
 need_engine()
 

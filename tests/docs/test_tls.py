@@ -6,9 +6,9 @@ import re
 from pathlib import Path
 
 from pyetcd.launch.ports import free_port
+from tests.doc_pages import section
 from tests.docs.shell import commands, run
-from tests.pages import section
-from tests.peers import need
+from tests.upstream_tools import need
 
 PAGE = "guides/tls.md"
 OTHERS = """

@@ -7,7 +7,7 @@ import re
 from functools import cache
 from pathlib import Path
 
-from tests.pages import DOCS
+from tests.doc_pages import DOCS
 
 PACKAGES = ("pyetcd", "backup", "migrate", "conformance")
 VARIABLE = "…"

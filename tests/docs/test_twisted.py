@@ -14,7 +14,7 @@ from pyetcd.client import Client
 from pyetcd.launch.ports import free_port
 from pyetcd.operations.logs import messages
 from tests.clusters.cluster import eventually
-from tests.pages import DOCS, blocks
+from tests.doc_pages import DOCS, blocks
 
 PAGE = "guides/twisted.md"
 TWISTD = str(Path(sys.executable).parent / "twistd")

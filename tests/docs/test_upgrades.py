@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from pathlib import Path
 
+from tests.doc_pages import blocks
 from tests.docs.shell import START_WITH_KEY, STOP, run_on_free_ports
-from tests.pages import blocks
-from tests.peers import need
+from tests.upstream_tools import need
 
 
 def test_upgraded_node_is_consistent_and_keeps_its_keys(tmp_path: Path) -> None:

@@ -6,8 +6,8 @@ from collections.abc import Iterator
 
 import pytest
 
-from tests.peers import need
 from tests.servers import OFFICIAL, Server, our_command
+from tests.upstream_tools import need
 
 
 @pytest.fixture(scope="module")

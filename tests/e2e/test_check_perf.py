@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from tests.peers import need
 from tests.servers import Server, etcdctl
+from tests.upstream_tools import need
 
 
 @pytest.mark.all

@@ -13,8 +13,8 @@ import pytest
 
 from pyetcd.api.http.response_writer import Request, Response
 from pyetcd.operations.debug.profiles import Profiler
-from tests.peers import need
 from tests.servers import Server, etcdctl, our_command
+from tests.upstream_tools import need
 
 FLAGS = ["--enable-pprof", "--bootstrap-defrag-threshold-megabytes=1000"]
 

@@ -10,8 +10,8 @@ import json
 import pytest
 
 from tests.e2e.transcript import Background, Pair, Side
-from tests.peers import need
 from tests.servers import OFFICIAL, Server, our_command
+from tests.upstream_tools import need
 
 
 @pytest.fixture(scope="module")

@@ -10,8 +10,8 @@ import grpc
 import pytest
 
 from pyetcd.pb import rpc_pb2 as rpc
-from tests.peers import need
 from tests.servers import OFFICIAL, Server, our_command
+from tests.upstream_tools import need
 
 Hashes = dict[int, tuple[int, ...] | str]
 

@@ -9,8 +9,8 @@ from pathlib import Path
 import pytest
 
 from pyetcd.pb import rpc_pb2 as rpc
-from tests.clusters.calls import OK, call, get, stream
 from tests.clusters.cluster import eventually
+from tests.clusters.raw_requests import OK, call, get, stream
 from tests.servers import OFFICIAL, Server, free_ports, our_command
 
 EXPECTED = {

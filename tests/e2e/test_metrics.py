@@ -16,8 +16,8 @@ from typing import Any, NamedTuple
 import pytest
 
 from pyetcd.client import Client
-from tests.peers import FOLDER
 from tests.servers import OFFICIAL, Server, etcdctl, our_command
+from tests.upstream_tools import FOLDER
 
 # Of another process, another storage, another moment; or of how busy the machine is.
 DIFFERENT_VALUES = re.compile(

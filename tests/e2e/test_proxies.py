@@ -10,8 +10,8 @@ from pathlib import Path
 import pytest
 
 from tests.e2e.transcript import Background, Pair, Side
-from tests.peers import need
 from tests.servers import OFFICIAL, Server
+from tests.upstream_tools import need
 
 OWN_FLAGS = {"gateway": [], "grpc-proxy": ["--advertise-client-url=127.0.0.1:23790"]}
 

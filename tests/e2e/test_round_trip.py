@@ -15,9 +15,9 @@ import pytest
 
 from pyetcd.cli.check import CONSISTENT
 from pyetcd.cli.check import main as check
-from tests.peers import need
 from tests.server.history import FLAGS, Client, answers, fill
 from tests.servers import ADVERTISED_PEER, OFFICIAL, Server, our_command
+from tests.upstream_tools import need
 
 KEYS = int(os.environ.get("PYETCD_ROUND_TRIP_KEYS", "20000"))
 IDENTITY = (

@@ -21,7 +21,7 @@ pytest.importorskip("opentelemetry.exporter.otlp.proto.grpc.trace_exporter")
 
 from opentelemetry.proto.collector.trace.v1 import trace_service_pb2 as service
 
-from tests.peers import need
+from tests.upstream_tools import need
 
 OF_OPERATIONS = {"range", "put", "delete_range", "txn", "compact", "lease_grant", "lease_revoke"}
 TRACE, PARENT = "0af7651916cd43dd8448eb211c80319c", "b7ad6b7169203331"

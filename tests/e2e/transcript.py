@@ -17,8 +17,8 @@ from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, field
 from typing import TypeVar
 
-from tests.peers import FOLDER
 from tests.servers import Server, etcdctl
+from tests.upstream_tools import FOLDER
 
 T = TypeVar("T")
 

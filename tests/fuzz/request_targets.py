@@ -14,7 +14,7 @@ from pyetcd.operations.logs.logger import Logger, LogOutput
 from pyetcd.operations.request_telemetry.request_log import ApplyLines
 from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.transport.http2.method import Kind
-from tests.api.rpc.auth_world import AuthCall, AuthWorld
+from tests.api.rpc.auth_setup import AuthCall, AuthWorld
 from tests.fuzz.target import Target
 
 CALLS_PER_MEMBER = 300

@@ -22,7 +22,7 @@ from pyetcd.server.peers.calls import FINAL
 from pyetcd.state.mvcc.memory import MemoryBackend
 from pyetcd.state.watch.hub import WatchHub
 from tests.api.rpc.recorded_call import RecordedCall
-from tests.consensus.raft.compiled import ClusterEngine
+from tests.consensus.raft.extension import ClusterEngine
 from tests.member.stepped import HeldLog, SteppedLoop, ignore
 from tests.simulation.machine import load_machine
 

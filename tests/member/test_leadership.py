@@ -14,7 +14,7 @@ from pyetcd.pb import raft_pb2
 from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.server.corruption.checks import CorruptionChecks
 from pyetcd.server.leader_tasks import LeaderDuties
-from tests.consensus.raft.compiled import message, snapshot
+from tests.consensus.raft.extension import message, snapshot
 from tests.consensus.rafthttp.follower import Lines
 from tests.member.stepped_cluster import TICK, Node, SteppedCluster, ttls
 

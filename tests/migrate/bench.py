@@ -13,8 +13,8 @@ from pathlib import Path
 
 from tests.migrate.migration_process import Mirror, official, verb
 from tests.migrate.workload import Client, Writer, until
-from tests.peers import FOLDER
 from tests.servers import Server
+from tests.upstream_tools import FOLDER
 
 TXN = 120  # keys written at a time
 MAKE_MIRROR_SECONDS = 10

@@ -11,8 +11,8 @@ import pytest
 from tests.browser import Browser, need_chromium
 from tests.migrate.migration_process import Mirror, official
 from tests.migrate.workload import Watcher, Writer
-from tests.peers import need
 from tests.servers import Server
+from tests.upstream_tools import need
 
 
 @pytest.fixture(autouse=True)

@@ -8,9 +8,9 @@ import time
 import pytest
 from pyetcd.migrate.errors import MigrateError
 
-from tests.migrate.bystanders import Bystanders
-from tests.migrate.life import PATIENT, Life, has_ended
+from tests.migrate.lifecycle import PATIENT, Life, has_ended
 from tests.migrate.migration_process import verb
+from tests.migrate.unrelated_clusters import Bystanders
 from tests.migrate.workload import until
 from tests.servers import NotReady
 

@@ -25,14 +25,14 @@ from typing import Any
 import grpc
 from pyetcd.migrate.control_socket import NotRunning
 
-from tests.migrate.bystanders import go_its_own_way
 from tests.migrate.migration_process import Mirror, verb
 from tests.migrate.proxy import Proxy
 from tests.migrate.small_disk import SmallDisk
 from tests.migrate.test_three_members import cluster
+from tests.migrate.unrelated_clusters import go_its_own_way
 from tests.migrate.workload import Client, Watcher, Writer, until
-from tests.peers import FOLDER
 from tests.servers import NotReady, Server
+from tests.upstream_tools import FOLDER
 
 FAULTS = 4  # in each phase
 DISK_MEGABYTES = 400  # two logs of 61 MB while the source is copied anew, and the states

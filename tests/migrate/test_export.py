@@ -9,8 +9,8 @@ import pytest
 from pyetcd.migrate.control_socket import NotRunning, ask
 
 from tests.migrate.workload import Client, Writer, until
-from tests.peers import FOLDER, need
 from tests.servers import ADVERTISED_PEER, OFFICIAL, Server, etcdctl, our_command
+from tests.upstream_tools import FOLDER, need
 
 
 @pytest.mark.all

@@ -15,8 +15,8 @@ import pytest
 from pyetcd.pb import rpc_pb2 as rpc
 from tests.migrate.migration_process import Mirror, verb
 from tests.migrate.workload import KV, Client, Watcher, Writer, until
-from tests.peers import need
 from tests.servers import Server
+from tests.upstream_tools import need
 
 
 @pytest.fixture

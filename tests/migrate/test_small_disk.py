@@ -65,7 +65,7 @@ def is_full(problem: dict[str, Any], name: str) -> bool:
     return problem["exit_status"] == 1 and "No space left on device" in problem["stderr"] and name in problem["stderr"]
 
 
-@pytest.mark.all  # test_life.py has the same states on a disk that is made to fail
+@pytest.mark.all  # test_lifecycle.py has the same states on a disk that is made to fail
 def test_migration_recovers_from_full_disk_in_every_state(source: Server, mirror: Mirror, disk: SmallDisk) -> None:
     there, here = Client(source.endpoint), Client(mirror.endpoint)
 

@@ -10,8 +10,8 @@ import pytest
 
 from tests.migrate.migration_process import Mirror
 from tests.migrate.workload import Client, Watcher, Writer, until
-from tests.peers import need
 from tests.servers import Server
+from tests.upstream_tools import need
 
 
 def cluster(program: Path, folder: Path) -> list[Server]:

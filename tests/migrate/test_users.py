@@ -13,8 +13,8 @@ from pyetcd.pb import auth_pb2 as authpb
 from pyetcd.pb import rpc_pb2 as rpc
 from tests.migrate.migration_process import Mirror, official, verb
 from tests.migrate.workload import PATIENCE, Client, until
-from tests.peers import need
 from tests.servers import Server
+from tests.upstream_tools import need
 
 AUTH = "/etcdserverpb.Auth/"
 READWRITE = authpb.Permission.READWRITE

@@ -23,7 +23,7 @@ from pyetcd.pb.varint import without_header
 from pyetcd.remote_cluster.error_tracker import ErrorTracker
 from tests.migrate.migration_process import Mirror, official, verb
 from tests.migrate.workload import Client, Writer, until
-from tests.peers import need
+from tests.upstream_tools import need
 
 pages = st.dictionaries(st.binary(min_size=1, max_size=3), st.integers(1, 3), max_size=12)
 

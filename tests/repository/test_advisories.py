@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 
-from tests.peers import ROOT
+from tests.upstream_tools import ROOT
 
 
 def test_every_test_named_for_an_advisory_exists() -> None:

@@ -4,7 +4,7 @@ import re
 import subprocess
 
 from pyetcd.launch.etcd_process import PYETCD
-from tests.peers import ROOT
+from tests.upstream_tools import ROOT
 
 PACKAGES = ("pyetcd", "backup", "migrate", "conformance", "compat")
 UNSAFE_COMMAND = re.compile(r"""(sys\.executable|python\d*\}?"\)?|python),\s*"-[a-zA-OQ-Z]*[mc]\"""")
@@ -25,6 +25,6 @@ def test_unsafe_commands_are_recognized():
 def test_child_process_ignores_modules_in_current_directory(tmp_path):
     (tmp_path / "pyetcd").mkdir()
     (tmp_path / "pyetcd" / "__init__.py").write_text("raise SystemExit('imported from the current directory')")
-    # The explicit umask keeps this an ordinary start; see tests/quick_starts.py.
+    # The explicit umask keeps this an ordinary start; see tests/fast_start.py.
     done = subprocess.run([*PYETCD, "--version"], cwd=tmp_path, capture_output=True, text=True, umask=0o022)
     assert (done.returncode, done.stderr) == (0, "")

@@ -11,7 +11,7 @@ from unittest.mock import Mock
 
 import pytest
 
-from tests.peers import ROOT
+from tests.upstream_tools import ROOT
 from tools import compiled
 
 OLD_PYTHON = "exit 1"

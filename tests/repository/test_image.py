@@ -21,7 +21,7 @@ from pyetcd.client import Client
 from pyetcd.launch.etcd_process import EtcdProcess
 from pyetcd.launch.ports import free_port
 from tests.backup.archiver import Archiver
-from tests.peers import ROOT
+from tests.upstream_tools import ROOT
 from tools.wheel import build_wheel
 
 DOCKERFILE = (ROOT / "Dockerfile").read_text()

@@ -7,7 +7,7 @@ from xml.etree import ElementTree
 import psutil
 import pytest
 
-from tests.peers import ROOT
+from tests.upstream_tools import ROOT
 
 PREAMBLE = """
 import os, pathlib, subprocess, threading, pytest

@@ -17,9 +17,9 @@ from pyetcd.member.parts import Limits
 from pyetcd.server.corruption.checks import CorruptionChecks
 from pyetcd.state.cluster.alarms import CORRUPT
 from pyetcd.state.mvcc.hashes import HashResult
-from tests.peers import need
 from tests.server.history import Client
 from tests.servers import Server, our_command
+from tests.upstream_tools import need
 
 FLAGS = (
     "--feature-gates=InitialCorruptCheck=true,CompactHashCheck=true",

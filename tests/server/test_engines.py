@@ -18,7 +18,7 @@ from pyetcd.server.peers.engines import next_engine
 from pyetcd.state.cluster.changes import addition, promotion, removal
 from pyetcd.state.cluster.membership import MemberInfo, Membership
 from pyetcd.state.mvcc.memory import MemoryBackend
-from tests.clusters.calls import OK, call
+from tests.clusters.raw_requests import OK, call
 from tests.servers import ADVERTISED_PEER, WITHOUT_ENGINE, Server, free_ports
 
 OWN, OTHER = (MemberInfo(id, (f"http://m{id}:2380",)) for id in (1, 2))

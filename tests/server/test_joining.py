@@ -14,8 +14,8 @@ from pyetcd.operations.logs.logger import Logger, LogOutput
 from pyetcd.server.joining import running_cluster
 from pyetcd.storage.directory import DataDirectory
 from pyetcd.storage.wal import create_wal
-from tests.peers import need
 from tests.servers import OFFICIAL, NotReady, Server, our_command
+from tests.upstream_tools import need
 
 
 def blank_log(data_dir: Path) -> None:

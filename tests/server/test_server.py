@@ -19,9 +19,9 @@ from pyetcd.server.server import Server
 from pyetcd.transport.http2.method import Metadata
 from pyetcd.transport.net.reactor.reactor import LoopReactor
 from tests.api.rpc.recorded_call import RecordedCall
-from tests.peers import need_engine
-from tests.server.many import new_server, open_files
+from tests.server.many_servers import new_server, open_files
 from tests.transport.net.on_reactor import run
+from tests.upstream_tools import need_engine
 
 
 def is_free(address: str) -> bool:

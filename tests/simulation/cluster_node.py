@@ -20,9 +20,9 @@ from pyetcd.state.mvcc.rebuild import load
 from pyetcd.storage.snap import write_snap
 from pyetcd.storage.wal_reader import SnapshotRecord
 from pyetcd.storage.worker import Done
-from tests.simulation.neighbours import Neighbours
 from tests.simulation.network import Network
 from tests.simulation.node import Node
+from tests.simulation.other_members import Neighbours
 from tests.simulation.read_contexts import RawReadContexts
 
 

@@ -22,7 +22,7 @@ from tests.model import KV, Answer, DeleteRange, Event, Model, Op, Put, Range, R
 from tests.simulation.durability import Durability
 from tests.simulation.lease_rules import LeaseRules
 from tests.simulation.raft_rules import RaftRules
-from tests.simulation.refusals import OLD_REVISION, Refusals, Users
+from tests.simulation.rejections import OLD_REVISION, Refusals, Users
 from tests.state.apply import translate
 
 if TYPE_CHECKING:

@@ -13,9 +13,9 @@ from pyetcd.state.mvcc.backend import Bucket
 from tests.datadriven import Command
 from tests.model import Put
 from tests.simulation import traffic
-from tests.simulation.calls import CALLS
 from tests.simulation.changes import CHANGES
 from tests.simulation.client import Client
+from tests.simulation.client_requests import CALLS
 from tests.simulation.history import History
 from tests.simulation.network import STEPS, Network
 from tests.simulation.node import Node

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-import tests.consensus.raft.compiled  # noqa: F401  skips this file where the engine is not there
+import tests.consensus.raft.extension  # noqa: F401  skips this file where the engine is not there
 from tests.simulation.mutation_report import first_detection
 from tests.simulation.mutations import MUTATIONS, planted
 

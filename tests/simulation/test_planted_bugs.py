@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import pytest
 
-import tests.consensus.raft.compiled  # noqa: F401  skips this file where the engine is not there
+import tests.consensus.raft.extension  # noqa: F401  skips this file where the engine is not there
 from pyetcd.state.cluster.alarms import Alarms
 from pyetcd.state.watch.hub import WatchHub
 from tests.simulation.member_seeds import guarded_script
-from tests.simulation.planted import first_violation
+from tests.simulation.planted_bugs import first_violation
 from tests.simulation.seeds import violation
 
 

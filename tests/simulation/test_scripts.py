@@ -7,9 +7,9 @@ from pathlib import Path
 import pytest
 
 from tests.datadriven import parse
-from tests.peers import need_engine
 from tests.simulation.members import Members
 from tests.simulation.script import play, take
+from tests.upstream_tools import need_engine
 
 
 @pytest.mark.parametrize("seed", range(1, 8))

@@ -14,7 +14,7 @@ from pyetcd.storage.segment_writer import SegmentWriter
 from tests.simulation import seeds
 from tests.simulation.disk import Disk
 from tests.simulation.node import WitnessedLog
-from tests.simulation.planted import answer_before_the_write, first_violation
+from tests.simulation.planted_bugs import answer_before_the_write, first_violation
 from tests.simulation.script import play
 from tests.simulation.seeds import first_failure, script, shrink
 

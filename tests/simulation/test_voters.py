@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-import tests.consensus.raft.compiled  # noqa: F401  skips this file where the engine is not there
+import tests.consensus.raft.extension  # noqa: F401  skips this file where the engine is not there
 from pyetcd.consensus.raft import Ready
 from tests.simulation.seeds import first_failure, violation
 from tests.simulation.voter import Voter, WriteAheadLog

@@ -18,8 +18,8 @@ from pathlib import Path
 from pyetcd.compat.environment import prepare
 from pyetcd.compat.kubernetes import build
 
-from tests.peers import ROOT
 from tests.servers import our_command
+from tests.upstream_tools import ROOT
 
 HERE = Path(__file__).parent
 PAGE = ROOT / "docs" / "guides/testing/kubernetes-operators.md"

@@ -7,8 +7,8 @@ import pytest
 from pyetcd import errors
 from pyetcd.client import Client, ClientClosed, Tls
 from pyetcd.testing import EtcdCluster, NotReady, embedded_member
-from tests.peers import need_engine
-from tests.testing.raw import HAS_LEADER, Raw, error_of
+from tests.testing.raw_grpc import HAS_LEADER, Raw, error_of
+from tests.upstream_tools import need_engine
 
 need_engine()
 HOUR = 3600

@@ -18,7 +18,7 @@ from pyetcd.client import Client, Unavailable
 from pyetcd.client import put as put_in_txn
 from pyetcd.errors import ConfigError, TooManyOps, UserEmpty
 from pyetcd.testing import Etcd, NotReady
-from tests.testing.asking import ask
+from tests.testing.raw_http import ask
 
 
 def put(etcd: Etcd, key: str, value: str) -> int:

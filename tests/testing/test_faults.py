@@ -11,7 +11,7 @@ import pytest
 from pyetcd import errors
 from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.testing import Etcd
-from tests.testing.raw import HAS_LEADER, Raw, error_of
+from tests.testing.raw_grpc import HAS_LEADER, Raw, error_of
 
 HOUR = 3600
 

@@ -19,7 +19,7 @@ from pyetcd.client import Client
 from pyetcd.launch.ports import free_port
 from pyetcd.testing import Etcd, EtcdCluster, EtcdProcess
 from pyetcd.testing.existing import ExistingEtcd
-from tests.peers import need_engine
+from tests.upstream_tools import need_engine
 
 pytestmark = pytest.mark.filterwarnings("ignore:.*fork.*:DeprecationWarning")
 

@@ -11,7 +11,7 @@ import pytest
 
 from pyetcd.launch.ports import free_port
 from pyetcd.testing import Etcd
-from tests.peers import need_engine
+from tests.upstream_tools import need_engine
 
 TEST = """
 def test_colour(etcd):

@@ -7,7 +7,7 @@ from typing import Any
 from google.protobuf.json_format import MessageToDict
 
 from pyetcd.pb import rpc_pb2 as rpc
-from tests.clusters.calls import OK, call
+from tests.clusters.raw_requests import OK, call
 
 ALL = {"key": b"\0", "range_end": b"\0"}
 LEASE, LEASE_SECONDS = 7001, 9_000_000_000  # the longest there is

@@ -14,8 +14,8 @@ from pathlib import Path
 from pyetcd.launch.etcd_process import LOCALHOST, EtcdProcess
 from tests.backup.archiver import KEY, Archiver
 from tests.migrate.workload import Client
-from tests.peers import need
 from tests.upgrades.record import RECORDED
+from tests.upstream_tools import need
 
 ARCHIVES = RECORDED / "archives"
 STATES = {

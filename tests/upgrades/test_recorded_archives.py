@@ -12,9 +12,9 @@ from pyetcd.launch.etcd_process import LOCALHOST, EtcdProcess
 from tests.backup.archiver import Archiver, backup, key_flags
 from tests.backup.test_recorder import restore, values_in
 from tests.migrate.workload import Client
-from tests.peers import need
 from tests.unpacking import unpack
 from tests.upgrades.record_archive import ARCHIVES, STATES, key_of
+from tests.upstream_tools import need
 
 VERSIONS = sorted(path.name.removesuffix(".tar.xz") for path in ARCHIVES.glob("*.tar.xz"))
 

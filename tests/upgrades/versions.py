@@ -11,8 +11,8 @@ import tarfile
 import tempfile
 from pathlib import Path
 
-from tests.peers import ROOT
 from tests.unpacking import unpack
+from tests.upstream_tools import ROOT
 
 FOLDER = ROOT / "build" / "versions"
 ENGINE = ROOT / "pyetcd" / "consensus" / "raft" / "raftcore.abi3.so"

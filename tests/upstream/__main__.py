@@ -10,13 +10,13 @@ from collections import ChainMap
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace
 
-from tests.pages import rewrite
-from tests.peers import ROOT
+from tests.doc_pages import rewrite
 from tests.servers import OFFICIAL, our_command
 from tests.upstream import lists, report, robustness
 from tests.upstream.checkout import Suite, suites
 from tests.upstream.lists import Line
 from tests.upstream.run import Outcome, own_network, run
+from tests.upstream_tools import ROOT
 
 LOGS = ROOT / "build" / "upstream"
 SKIPPED = "skipped by upstream itself"

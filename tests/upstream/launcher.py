@@ -8,7 +8,7 @@ from __future__ import annotations
 import shlex
 from pathlib import Path
 
-from tests.peers import FOLDER
+from tests.upstream_tools import FOLDER
 
 TOOLS = ("etcdctl", "etcdutl")
 SCRIPT = """#!/bin/sh

@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Iterable, Mapping
 
-from tests.peers import ROOT
 from tests.upstream.checkout import RELEASE, SUITES
 from tests.upstream.lists import Line, by_test, reason
+from tests.upstream_tools import ROOT
 
 PAGE = ROOT / "docs" / "concepts/verification.md"
 UNASKED = "unasked"

@@ -14,7 +14,7 @@ import tempfile
 import time
 from pathlib import Path
 
-from tests.peers import need
+from tests.upstream_tools import need
 
 RECORDED = Path(__file__).parents[2] / "testdata" / "gateway" / "exchanges.json"
 _DATE = re.compile(rb"Date: [^\r]+")

@@ -3,7 +3,7 @@
 import re
 
 from pyetcd.api.http.response_writer import REASONS
-from tests.peers import ROOT
+from tests.upstream_tools import ROOT
 
 
 def test_every_status_of_the_peer_port_has_a_reason_phrase():

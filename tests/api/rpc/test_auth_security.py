@@ -10,7 +10,7 @@ from pyetcd.pb import election_pb2 as election
 from pyetcd.pb import lock_pb2 as lock
 from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.transport.http2.method import Code
-from tests.api.rpc.auth_world import AuthWorld
+from tests.api.rpc.auth_setup import AuthWorld
 
 EMPTY = (Code.INVALID_ARGUMENT, "etcdserver: user name is empty")
 DENIED = (Code.PERMISSION_DENIED, "etcdserver: permission denied")

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.state.apply.result import ApplyResult
-from tests.api.rpc.auth_world import AuthWorld
+from tests.api.rpc.auth_setup import AuthWorld
 
 
 def test_large_read_only_txn_runs_incrementally_at_one_revision() -> None:

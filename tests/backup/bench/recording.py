@@ -18,8 +18,8 @@ from tests.backup.archiver import KEY, Archiver
 from tests.backup.storage.object_store import ObjectStore
 from tests.bench.measure import cpu_seconds
 from tests.migrate.workload import Client
-from tests.peers import need
 from tests.servers import OFFICIAL
+from tests.upstream_tools import need
 
 POLL_SECONDS = 0.05
 ROUNDS = 4

@@ -2,7 +2,7 @@
 
 usage: python -m tests.backup.faults [--seeds 20] [--first 1]
 
-A seed chooses the release, the kind of archive and the events; judge.py has what must hold.  One that fails leaves its
+A seed chooses the release, the kind of archive and the events; invariants.py has what must hold.  One that fails leaves its
 folder, with the archive in it.
 """
 
@@ -17,9 +17,9 @@ import traceback
 from contextlib import ExitStack
 from pathlib import Path
 
+from tests.backup.faults.environment import World
 from tests.backup.faults.events import ANYWHERE, OF_BUCKETS
-from tests.backup.faults.judge import judge
-from tests.backup.faults.world import World
+from tests.backup.faults.invariants import judge
 from tests.backup.storage.object_store import ObjectStore
 
 EVENTS = 4

@@ -10,7 +10,7 @@ from contextlib import suppress
 import grpc
 
 from tests.backup.archiver import PATIENCE
-from tests.backup.faults.world import World
+from tests.backup.faults.environment import World
 from tests.backup.storage.bad_gateway import DOWN, FLAKY, GOOD
 
 

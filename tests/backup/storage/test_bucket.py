@@ -21,9 +21,9 @@ from pyetcd.launch.etcd_process import EtcdProcess
 from tests.backup.archiver import KEY, PATIENCE, Archiver, backup
 from tests.backup.storage.bad_gateway import DOWN, FLAKY, GOOD, BadGateway
 from tests.backup.storage.object_store import ObjectStore
-from tests.backup.test_any_history import restored
+from tests.backup.test_random_histories import restored
 from tests.migrate.workload import Client, until
-from tests.peers import need
+from tests.upstream_tools import need
 
 pytestmark = pytest.mark.all
 

@@ -16,7 +16,7 @@ import pytest
 
 from pyetcd.consensus.raft import SoloEngine, bootstrap_entries
 from pyetcd.consensus.raft.engine import Engine
-from tests.consensus.raft.compiled import ClusterEngine
+from tests.consensus.raft.extension import ClusterEngine
 
 ENTRIES = 6400
 KEPT = 5000

@@ -23,7 +23,7 @@ from pyetcd.consensus.raft import (
 )
 from pyetcd.consensus.raft.conf_change import ConfChange, ConfChangeType, encode_conf_change
 from pyetcd.consensus.raft.records import decode_conf_state
-from tests.consensus.raft.compiled import ClusterEngine, raftpb
+from tests.consensus.raft.extension import ClusterEngine, raftpb
 
 ROUNDS = 10_000
 

@@ -12,7 +12,7 @@ from pyetcd.consensus.raft.engine import Engine
 from pyetcd.consensus.raft.ready import Ready
 from pyetcd.errors import NoLeader
 from tests.consensus.raft.cluster import Cluster, Member
-from tests.consensus.raft.compiled import ClusterEngine, message, raftpb, snapshot
+from tests.consensus.raft.extension import ClusterEngine, message, raftpb, snapshot
 
 NEW = HardState()
 

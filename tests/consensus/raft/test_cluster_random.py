@@ -15,8 +15,8 @@ import pytest
 from pyetcd.consensus.raft.conf_change import ConfChange, ConfChangeType, encode_conf_change
 from pyetcd.errors import NoLeader
 from tests.consensus.raft.cluster import Cluster, Member
-from tests.consensus.raft.official import Library, library
-from tests.consensus.raft.official_member import OfficialMember
+from tests.consensus.raft.etcd_raft import Library, library
+from tests.consensus.raft.etcd_raft_member import OfficialMember
 
 __all__ = ["library"]  # the fixture
 

@@ -8,8 +8,8 @@ import sys
 import pytest
 
 from pyetcd.consensus.raft.extension import REQUIRED_VERSION
-from tests.peers import ROOT
 from tests.servers import free_ports
+from tests.upstream_tools import ROOT
 
 VERSION_AND_SOURCES = (2, "d1404734a126052b")
 """The version of the extension, and the checksum of the sources from which that version is compiled."""

@@ -9,7 +9,7 @@ import pytest
 from pyetcd.consensus.raft import ConfState, HardState, Role
 from pyetcd.errors import NoLeader
 from tests.consensus.raft.cluster import Cluster
-from tests.consensus.raft.compiled import ClusterEngine, message, raftpb
+from tests.consensus.raft.extension import ClusterEngine, message, raftpb
 
 
 def ticks_until(condition: Callable[[], bool], tick: Callable[[], object]) -> int:

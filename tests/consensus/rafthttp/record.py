@@ -14,8 +14,8 @@ from collections.abc import Iterator
 from contextlib import suppress
 from pathlib import Path
 
-from tests.peers import need
 from tests.servers import Server, etcdctl, free_ports
+from tests.upstream_tools import need
 
 TESTDATA = Path(__file__).parent / "testdata"
 STREAMS = (b"GET /raft/stream/message/", b"GET /raft/stream/msgapp/")

@@ -20,8 +20,8 @@ from pyetcd.consensus.rafthttp.headers import (
     supports_streams,
 )
 from tests.consensus.rafthttp.recorded import recorded
-from tests.peers import need
 from tests.servers import Server, etcdctl
+from tests.upstream_tools import need
 
 SELF, PEER, REMOVED, STRANGER, CLUSTER = 0xA, 0xB, 0xC, 0xD, 0xE
 HUNG_UP = Refusal(0, "the connection was closed")

@@ -17,8 +17,8 @@ from pyetcd.storage import received_snapshot
 from pyetcd.storage.file_ops import Files
 from pyetcd.storage.received_snapshot import ReceivedSnapshot
 from pyetcd.storage.worker import SteppedWorker
-from tests.peers import need
 from tests.servers import Server
+from tests.upstream_tools import need
 
 
 def snapshot_message(index: int = 7) -> bytes:

@@ -20,12 +20,12 @@ from pyetcd.compat.kubernetes import build
 from pyetcd.compat.kubernetes.processes import wait_until
 from pyetcd.compat.model import NotRun
 
-from tests.migrate.kubernetes.judge import complaints
-from tests.migrate.kubernetes.mirrored import Mirrored
+from tests.migrate.kubernetes.by_mirroring import Mirrored
+from tests.migrate.kubernetes.by_replacement import Replaced
+from tests.migrate.kubernetes.environment import EVENTS, World
+from tests.migrate.kubernetes.invariants import complaints
 from tests.migrate.kubernetes.phases import Phase, Phases
-from tests.migrate.kubernetes.replaced import Replaced
 from tests.migrate.kubernetes.report import report
-from tests.migrate.kubernetes.world import EVENTS, World
 
 
 def main() -> int:

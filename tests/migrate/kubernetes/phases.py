@@ -10,7 +10,7 @@ from pyetcd.compat.kubernetes.error_log import Section
 from pyetcd.compat.kubernetes.processes import wait_until
 
 from tests.migrate.kubernetes.apiserver import Counters, counters
-from tests.migrate.kubernetes.world import World
+from tests.migrate.kubernetes.environment import World
 
 PATIENCE = 120.0
 

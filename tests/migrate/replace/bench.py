@@ -24,10 +24,10 @@ from tests.bench.measure import Meter
 from tests.bench.tools import benchmark
 from tests.clusters.cluster import Cluster
 from tests.migrate.bench import fill
-from tests.migrate.replace.replacing import Load, Replacing
+from tests.migrate.replace.harness import Load, Replacing
 from tests.migrate.workload import Client
-from tests.peers import ROOT
 from tests.servers import OFFICIAL
+from tests.upstream_tools import ROOT
 
 WRITERS, PAUSE = 12, 0.02
 PUTS = 20_000

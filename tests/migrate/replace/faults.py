@@ -32,8 +32,8 @@ from pyetcd.conformance.hunt.sandbox.provisioning import NAMES, MemberSandbox
 from pyetcd.migrate.replace.state_file import NAME
 
 from tests.clusters.cluster import eventually
-from tests.migrate.bystanders import go_its_own_way
-from tests.migrate.replace.replacing import PATIENCE, Load
+from tests.migrate.replace.harness import PATIENCE, Load
+from tests.migrate.unrelated_clusters import go_its_own_way
 from tests.migrate.workload import Client, until
 from tests.namespaces import enter
 from tests.servers import OFFICIAL, Server, our_command

@@ -11,7 +11,7 @@ from pyetcd.conformance.hunt.sandbox.namespaces import possible
 
 from tests.clusters.conftest import programs
 from tests.migrate.replace.faults import MODULE
-from tests.peers import ROOT
+from tests.upstream_tools import ROOT
 
 __all__ = ["programs"]
 

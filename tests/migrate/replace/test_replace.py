@@ -11,7 +11,7 @@ import pytest
 
 from tests.clusters.cluster import RELEASES, Cluster, eventually
 from tests.clusters.conftest import programs
-from tests.migrate.replace.replacing import Load, Replacing
+from tests.migrate.replace.harness import Load, Replacing
 from tests.servers import etcdctl, free_ports
 
 __all__ = ["programs"]

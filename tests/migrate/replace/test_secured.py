@@ -10,8 +10,8 @@ import pytest
 from pyetcd.launch.certificates import Authority
 from tests.clusters.cluster import Cluster
 from tests.clusters.conftest import programs
-from tests.migrate.replace.replacing import Load, Replacing
-from tests.peers import need
+from tests.migrate.replace.harness import Load, Replacing
+from tests.upstream_tools import need
 
 __all__ = ["programs"]
 

@@ -13,7 +13,7 @@ import tempfile
 from pathlib import Path
 from typing import Any, NamedTuple
 
-from tests.peers import need
+from tests.upstream_tools import need
 
 FOLDER = Path(__file__).parents[2] / "testdata" / "server"
 RECORDED = FOLDER / "refused.json"

@@ -11,8 +11,8 @@ from typing import Any
 
 from pyetcd.api.http.response_writer import Request, Response
 from pyetcd.operations.debug.vars import variables_handler
-from tests.peers import need
 from tests.servers import Server, our_command
+from tests.upstream_tools import need
 
 
 class Raft:

@@ -14,9 +14,9 @@ from pyetcd.errors import Compacted, FutureRevision
 from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.pb.varint import varint
 from pyetcd.state.mvcc import MemoryBackend, Query, RangeResult, Store
-from tests.peers import need
 from tests.servers import OFFICIAL, Server
 from tests.state.mvcc.helpers import run_compaction
+from tests.upstream_tools import need
 
 KEYS = [b"a", b"a\x00", b"aa", b"ab", b"b", b"b/1", b"b/2", b"c", b"d\xff", b"e", b"\xff"] + [
     b"n%02d" % n for n in range(20)

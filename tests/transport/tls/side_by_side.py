@@ -13,8 +13,8 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import Any, TypeVar
 
-from tests.peers import FOLDER, need
 from tests.servers import OFFICIAL, Server, free_ports, our_command
+from tests.upstream_tools import FOLDER, need
 
 Result = TypeVar("Result")
 

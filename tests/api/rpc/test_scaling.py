@@ -1,0 +1,277 @@
+"""The cost of every RPC must grow at most linearly, which is tested at one size and at four times that size.
+
+The test measures the CPU time of a member in one process, with the WAL and database in memory. Four times the size may
+take five times as long, whereas quadratic growth would take sixteen times as long. The two sizes are measured
+alternately, and the minimum time is used. Other load can only add time, so a failing measurement is repeated for more
+rounds.
+"""
+
+from __future__ import annotations
+
+import gc
+from collections.abc import Callable, Iterable
+from time import process_time
+from typing import Any, NamedTuple
+
+import pytest
+
+from pyetcd.pb import auth_pb2 as authpb
+from pyetcd.pb import election_pb2 as election
+from pyetcd.pb import lock_pb2 as lock
+from pyetcd.pb import rpc_pb2 as rpc
+from tests.api.rpc.auth_setup import AuthWorld
+
+TIMES, MOST = 4, 5
+ROUNDS = 3, 15
+
+TTL = 100_000
+USER, ROLE = "user", "role"
+READWRITE: Any = 2
+ALL = {"key": b"k", "range_end": b"l"}
+
+
+# -- what grows -------------------------------------------------------------------------------------------------------
+
+
+def nothing(world: AuthWorld, size: int) -> None:
+    """For calls that ask for nothing of any size: all they could depend on is how much is stored."""
+    keys(world, size)
+
+
+def keys(world: AuthWorld, size: int) -> None:
+    for number in range(size):
+        world.member.store.put(b"k%06d" % number, b"value %d" % (number % 7))
+
+
+def updates(world: AuthWorld, size: int) -> None:
+    """Of one key since the last compaction."""
+    store = world.member.store
+    for _ in range(3):
+        store.put(b"k", b"v")
+    world.must("KV/Compact", rpc.CompactionRequest(revision=store.revision, physical=True))
+    for _ in range(size):
+        store.put(b"k", b"v")
+
+
+def overwritten(world: AuthWorld, size: int) -> None:
+    """Keys that had other values at the first revisions."""
+    keys(world, size)
+    keys(world, size)
+
+
+def leases(world: AuthWorld, size: int) -> None:
+    calls(world, "Lease/LeaseGrant", (rpc.LeaseGrantRequest(ID=id, TTL=TTL) for id in range(1, size + 1)))
+
+
+def leased(world: AuthWorld, size: int) -> None:
+    """Keys of each of a few leases."""
+    leases(world, 2 * ROUNDS[1])
+    for id in range(1, ROUNDS[1] + 1):
+        puts = (rpc.PutRequest(key=b"k%d/%06d" % (id, number), lease=id) for number in range(size // 10))
+        calls(world, "KV/Put", puts)
+
+
+def watchers(world: AuthWorld, size: int) -> None:
+    create = rpc.WatchRequest(create_request=rpc.WatchCreateRequest(key=b"k"))
+    calls(world, "Watch/Watch", [create] * size)
+
+
+def permissions(world: AuthWorld, size: int) -> None:
+    """Of one role, which a user has; and as many users and other roles."""
+    world.allow(USER, READWRITE, b"k")
+    auth = world.auth
+    for number in range(size):
+        auth.add_role(f"role {number}")
+        auth.add_user(rpc.AuthUserAddRequest(name=f"user {number}", options={"no_password": True}))
+    # Together: each grant goes through all that are there.
+    perms = [authpb.Permission(key=b"k%06d" % number, permType=READWRITE) for number in range(size)]
+    auth.roles[USER].keyPermission.extend(perms[:-1])
+    auth.grant_permission(rpc.AuthRoleGrantPermissionRequest(name=USER, perm=perms[-1]))
+
+
+def in_lock(world: AuthWorld, size: int) -> None:
+    calls(world, "Lock/Lock", (lock.LockRequest(name=b"l", lease=id) for id in waiting(world, size)))
+
+
+def candidates(world: AuthWorld, size: int) -> None:
+    calls(world, "Election/Campaign", (election.CampaignRequest(name=b"e", lease=id) for id in waiting(world, size)))
+
+
+def waiting(world: AuthWorld, size: int) -> range:
+    """Leases of those who wait; the ones before are for the calls."""
+    ids = range(2 * ROUNDS[1], 2 * ROUNDS[1] + size)
+    leases(world, ids.stop)
+    return ids
+
+
+def calls(world: AuthWorld, method: str, requests: Iterable[Any]) -> None:
+    """All at once."""
+    for request in requests:
+        world.start(method, request)
+    world.settle()
+
+
+# -- what is asked ----------------------------------------------------------------------------------------------------
+
+
+def txn(size: int) -> Any:
+    """Puts, gets and compares; max_txn_ops is no limit here."""
+    ops = [rpc.RequestOp(request_put=rpc.PutRequest(key=b"k%d" % number)) for number in range(size // 100)]
+    compares = [rpc.Compare(key=b"k%d" % number) for number in range(size // 100)]
+    return rpc.TxnRequest(compare=compares, success=ops, failure=ops)
+
+
+def watch(revision: int) -> Any:
+    return rpc.WatchRequest(create_request=rpc.WatchCreateRequest(start_revision=revision, **ALL))
+
+
+def leader(world: AuthWorld) -> Any:
+    return world.call("Election/Leader", election.LeaderRequest(name=b"e")).kv
+
+
+def leader_key(world: AuthWorld) -> Any:
+    kv = leader(world)
+    return election.LeaderKey(name=b"e", key=kv.key, rev=kv.create_revision, lease=kv.lease)
+
+
+class Row(NamedTuple):
+    """``request`` makes the one of a round (1, 2, …); it may look at the world and the size."""
+
+    method: str
+    grows: Callable[[AuthWorld, int], None]
+    request: Callable[[AuthWorld, int, int], Any]
+    user: str | None = None
+    size: int = 1000
+
+
+def same(request: Any) -> Callable[[AuthWorld, int, int], Any]:
+    return lambda world, size, round: request
+
+
+def numbered(make: Callable[[int], Any]) -> Callable[[AuthWorld, int, int], Any]:
+    return lambda world, size, round: make(round)
+
+
+def in_line(method: str, request: Callable[[AuthWorld, int, int], Any]) -> Row:
+    """Every waiter looks at the whole line, so the line is short."""
+    return Row(method, in_lock if method.startswith("Lock") else candidates, request, size=100)
+
+
+def permission(round: int) -> Any:
+    return rpc.AuthRoleGrantPermissionRequest(name=USER, perm={"key": b"new %d" % round, "permType": READWRITE})
+
+
+TABLE = [
+    Row("KV/Range", keys, same(rpc.RangeRequest(**ALL))),
+    Row("KV/Range", keys, same(rpc.RangeRequest(sort_order=2, sort_target=4, **ALL))),  # type: ignore[arg-type]
+    Row("KV/Range", keys, same(rpc.RangeRequest(sort_order=1, sort_target=2, limit=1, **ALL))),  # type: ignore[arg-type]
+    Row("KV/Range", overwritten, lambda world, size, round: rpc.RangeRequest(revision=size + 1, **ALL)),
+    Row("KV/Range", updates, same(rpc.RangeRequest(key=b"k"))),
+    Row("KV/RangeStream", keys, same(rpc.RangeRequest(**ALL))),
+    Row("KV/Put", updates, same(rpc.PutRequest(key=b"k", prev_kv=True))),
+    Row("KV/Put", watchers, same(rpc.PutRequest(key=b"k"))),
+    Row("KV/Put", permissions, same(rpc.PutRequest(key=b"k")), USER, 500),
+    Row("KV/DeleteRange", leased, numbered(lambda n: rpc.DeleteRangeRequest(key=b"k%d/" % n, range_end=b"k%d0" % n))),
+    Row("KV/Txn", nothing, lambda world, size, round: txn(size)),
+    Row("KV/Compact", updates, lambda world, size, round: rpc.CompactionRequest(revision=3 + size * round // 16)),
+    Row("Watch/Watch", keys, same(watch(1))),
+    Row("Watch/Watch", watchers, same(watch(0))),
+    Row("Lease/LeaseGrant", leases, same(rpc.LeaseGrantRequest(TTL=TTL))),
+    Row("Lease/LeaseRevoke", leased, numbered(lambda n: rpc.LeaseRevokeRequest(ID=n))),
+    Row("Lease/LeaseKeepAlive", leases, numbered(lambda n: rpc.LeaseKeepAliveRequest(ID=n))),
+    Row("Lease/LeaseTimeToLive", leased, numbered(lambda n: rpc.LeaseTimeToLiveRequest(ID=n, keys=True))),
+    Row("Lease/LeaseLeases", leases, same(rpc.LeaseLeasesRequest())),
+    Row("Cluster/MemberList", nothing, same(rpc.MemberListRequest())),
+    Row("Cluster/MemberAdd", nothing, numbered(lambda n: rpc.MemberAddRequest(peerURLs=[f"http://h{n}:1"]))),
+    Row("Cluster/MemberRemove", nothing, same(rpc.MemberRemoveRequest(ID=1))),
+    Row("Cluster/MemberUpdate", nothing, same(rpc.MemberUpdateRequest(ID=1))),
+    Row("Cluster/MemberPromote", nothing, same(rpc.MemberPromoteRequest(ID=1))),
+    Row("Maintenance/Alarm", nothing, same(rpc.AlarmRequest())),
+    Row("Maintenance/Status", nothing, same(rpc.StatusRequest())),
+    Row("Maintenance/Defragment", nothing, same(rpc.DefragmentRequest())),
+    Row("Maintenance/Hash", keys, same(rpc.HashRequest())),
+    Row("Maintenance/HashKV", updates, same(rpc.HashKVRequest())),
+    Row("Maintenance/HashKV", overwritten, same(rpc.HashKVRequest())),
+    Row("Maintenance/Snapshot", keys, same(rpc.SnapshotRequest())),
+    Row("Maintenance/MoveLeader", nothing, same(rpc.MoveLeaderRequest(targetID=1))),
+    Row("Maintenance/Downgrade", nothing, same(rpc.DowngradeRequest(version="3.6"))),
+    Row("Auth/AuthEnable", permissions, same(rpc.AuthEnableRequest()), None, 500),
+    Row("Auth/AuthDisable", permissions, same(rpc.AuthDisableRequest()), None, 500),
+    Row("Auth/AuthStatus", permissions, same(rpc.AuthStatusRequest()), None, 500),
+    Row("Auth/Authenticate", permissions, same(rpc.AuthenticateRequest(name=USER, password="p")), USER, 500),
+    Row("Auth/UserAdd", permissions, numbered(lambda n: rpc.AuthUserAddRequest(name=f"new {n}")), None, 500),
+    Row("Auth/UserGet", permissions, same(rpc.AuthUserGetRequest(name=USER)), None, 500),
+    Row("Auth/UserList", permissions, same(rpc.AuthUserListRequest()), None, 500),
+    Row("Auth/UserDelete", permissions, numbered(lambda n: rpc.AuthUserDeleteRequest(name=f"user {n}")), None, 500),
+    Row("Auth/UserChangePassword", permissions, same(rpc.AuthUserChangePasswordRequest(name=USER)), None, 500),
+    Row("Auth/UserGrantRole", permissions, numbered(
+        lambda n: rpc.AuthUserGrantRoleRequest(user=USER, role=f"role {n}")), None, 500),
+    Row("Auth/UserRevokeRole", permissions, same(rpc.AuthUserRevokeRoleRequest(name=USER, role="none")), None, 500),
+    Row("Auth/RoleAdd", permissions, numbered(lambda n: rpc.AuthRoleAddRequest(name=f"new {n}")), None, 500),
+    Row("Auth/RoleGet", permissions, same(rpc.AuthRoleGetRequest(role=USER)), None, 500),
+    Row("Auth/RoleList", permissions, same(rpc.AuthRoleListRequest()), None, 500),
+    Row("Auth/RoleDelete", permissions, numbered(lambda n: rpc.AuthRoleDeleteRequest(role=f"role {n}")), None, 500),
+    Row("Auth/RoleGrantPermission", permissions, numbered(permission), None, 500),
+    Row("Auth/RoleRevokePermission", permissions, numbered(
+        lambda n: rpc.AuthRoleRevokePermissionRequest(role=USER, key=b"k%06d" % n)), None, 500),
+    in_line("Lock/Lock", numbered(lambda n: lock.LockRequest(name=b"l", lease=n))),
+    in_line("Lock/Unlock", numbered(lambda n: lock.UnlockRequest(key=b"l/%x" % (2 * ROUNDS[1] + n - 1)))),
+    in_line("Election/Campaign", numbered(lambda n: election.CampaignRequest(name=b"e", lease=n))),
+    in_line("Election/Leader", same(election.LeaderRequest(name=b"e"))),
+    in_line("Election/Observe", same(election.LeaderRequest(name=b"e"))),
+    in_line("Election/Proclaim", lambda world, size, n: election.ProclaimRequest(leader=leader_key(world))),
+    in_line("Election/Resign", lambda world, size, n: election.ResignRequest(leader=leader_key(world))),
+]  # fmt: skip
+
+
+def log_in(world: AuthWorld, user: str) -> None:
+    """Authentication is on, and one user is known."""
+    world.must("Auth/UserAdd", rpc.AuthUserAddRequest(name="root", password="r"))
+    world.must("Auth/UserGrantRole", rpc.AuthUserGrantRoleRequest(user="root", role="root"))
+    world.must("Auth/AuthEnable")
+    world.log_in(user)
+
+
+class Measured:
+    """One size: a world of its own, and the least that a call has taken so far."""
+
+    def __init__(self, row: Row, size: int) -> None:
+        self.row = row
+        self.size = size
+        self.least = float("inf")
+        self.world = world = AuthWorld()
+        row.grows(world, size)
+        if row.user is not None:
+            log_in(world, row.user)
+        self._round = 0
+
+    def call(self) -> None:
+        self._round += 1
+        row, world = self.row, self.world
+        request = row.request(world, self.size, self._round)
+        began = process_time()
+        world.start(row.method, request, user=row.user)
+        world.settle()
+        self.least = min(self.least, process_time() - began)
+
+
+@pytest.mark.all
+@pytest.mark.parametrize("row", TABLE, ids=lambda row: f"{row.method}-{row.grows.__name__}")
+def test_request_four_times_as_large_takes_at_most_five_times_as_long(row: Row) -> None:
+    small, large = Measured(row, row.size), Measured(row, TIMES * row.size)
+    gc.collect()
+    gc.disable()
+    try:
+        for number in range(ROUNDS[1]):
+            small.call()
+            large.call()
+            if number + 1 >= ROUNDS[0] and large.least <= MOST * small.least:
+                return
+    finally:
+        gc.enable()
+    pytest.fail(f"{row.grows.__name__}: {small.least * 1000:.2f} ms, {TIMES} times: {large.least * 1000:.2f} ms")
+
+
+def test_every_rpc_is_in_the_table() -> None:
+    known = {path.rpartition(".")[2] for path in AuthWorld().methods}
+    assert {row.method for row in TABLE} == known

@@ -1,0 +1,81 @@
+"""What must hold after any faults."""
+
+from __future__ import annotations
+
+from contextlib import suppress
+
+from pyetcd.backup.archive import Archive
+from pyetcd.backup.errors import NotArchived
+from pyetcd.backup.recording.polling import PROMPT_MILLISECONDS
+from pyetcd.backup.time_to_revision import SURE_MILLISECONDS, revision_at
+
+from pyetcd.cli.backup.check.archive import hash_of, is_comparable
+from pyetcd.pb import rpc_pb2 as rpc
+from tests.backup.archiver import backup
+from tests.backup.faults.environment import World
+from tests.backup.storage.bad_gateway import GOOD
+from tests.backup.test_random_histories import restored
+
+SAMPLES = 8
+
+
+def judge(world: World) -> str:
+    """End load and recording, and return what was proven.  Raises AssertionError."""
+    end = _ended(world)
+    archive = world.archiver.read()
+    assert restored(archive, end.header.revision) == {kv.key: kv for kv in end.kvs}, "the last states differ"
+    checked = backup("check", *world.archiver.words)
+    assert checked.returncode == 0, checked.stdout + checked.stderr
+    _bystanders(world, archive)
+    proven = f"{_hashes(world, archive)} hashes, {_moments(world, archive)} moments"
+    return f"{end.header.revision} revisions, {_lost(world, archive)} in gaps, {proven}"
+
+
+def _ended(world: World) -> rpc.RangeResponse:
+    world.gateway.faults = GOOD
+    world.catch_up()
+    world.load.write_more(60)
+    assert world.load.is_alive()
+    world.load.stop()
+    end = world.source.range(rpc.RangeRequest(key=b"\0", range_end=b"\0"))
+    world.catch_up()
+    assert world.archiver.stop() == 0, world.archiver.log_text()
+    return end
+
+
+def _bystanders(world: World, archive: Archive) -> None:
+    world.check_bystanders()
+    assert archive.timeline.history == 1, "the source was taken for a restored one"
+    for base in archive.timeline.bases:
+        assert b"/other/held" not in archive.storage.read(base.name), f"{base.name} is the bystander's"
+
+
+def _lost(world: World, archive: Archive) -> int:
+    """Return the number of lost revisions; all of them were provoked, and all are reported."""
+    told = {revision for gap in archive.timeline.gaps() for revision in range(gap.first, gap.last + 1)}
+    assert told <= world.may_be_lost, f"lost without a cause: {sorted(told - world.may_be_lost)}"
+    stretches = archive.timeline.stretches()
+    for revision in set(range(stretches[0].first if world.flags else 1, stretches[-1].last + 1)) - told:
+        archive.timeline.way_to(revision)
+    return len(told)
+
+
+def _hashes(world: World, archive: Archive) -> int:
+    noted = [each for each in world.load.hashes if is_comparable(archive, each.answer)]
+    chosen = world.random.sample(noted, min(SAMPLES, len(noted)))
+    wrong = [each for each in chosen if hash_of(archive, each.answer) != each.hash]
+    assert chosen and not wrong, f"of {len(chosen)} hashes these differ: {wrong}"
+    return len(chosen)
+
+
+def _moments(world: World, archive: Archive) -> int:
+    """Return how many moments were not refused; none gives a state more than a second later, or a much older one."""
+    known = 0
+    for seen in world.load.seen:
+        moment = seen.asked - PROMPT_MILLISECONDS - 1
+        earlier = [each.revision for each in world.load.seen if each.answered < moment - SURE_MILLISECONDS]
+        with suppress(NotArchived):
+            found = revision_at(archive, moment).revision
+            assert max(earlier, default=0) <= found <= seen.revision, f"revision {found} for {seen}"
+            known += 1
+    return known

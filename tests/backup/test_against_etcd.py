@@ -1,0 +1,100 @@
+"""An archive of upstream etcd restores the exact past state, even if the backup process is killed under load."""
+
+from __future__ import annotations
+
+import dataclasses
+import subprocess
+from pathlib import Path
+
+import pytest
+from pyetcd.backup.archive import Archive
+from pyetcd.backup.restore_point import past
+from pyetcd.backup.storage.directory import Folder
+
+from pyetcd.cli.backup.check.archive import hash_of
+from pyetcd.cli.backup.restore_point import state_of
+from pyetcd.launch.etcd_process import EtcdProcess
+from pyetcd.server.datadir.state_at_revision import write_past
+from tests.backup.archiver import Archiver, backup, contents
+from tests.backup.load import Hash, Load
+from tests.backup.programs import source_program
+from tests.migrate.workload import Client
+from tests.upstream_tools import need
+
+OTHERS = [pytest.param(name, marks=pytest.mark.all) for name in ("etcd-3.6", "etcd-3.5", "etcd-3.4", "pyetcd")]
+
+
+def hash_by_official(archive: Archive, noted: Hash, folder: Path) -> int:
+    """Return the hash that official etcd has on the restored file."""
+    snapshot = folder / f"{noted.revision}-{noted.compacted}.db"
+    with past(archive, archive.timeline.way_to(noted.revision)) as found:
+        write_past(state_of(dataclasses.replace(found, compacted=noted.compacted)), snapshot)
+    with restored(snapshot, snapshot.with_suffix("")) as etcd:
+        answer = Client(etcd.endpoint).hash_kv(noted.revision)
+        assert "failed to attach" not in etcd.log_text()  # a key without its lease would never end
+        return int(answer.hash)
+
+
+def restored(snapshot: Path, folder: Path) -> EtcdProcess:
+    """Return official etcd, not started yet, on what `etcdutl snapshot restore` makes of a file."""
+    etcd = EtcdProcess(str(need("etcd")), folder)
+    words = ["snapshot", "restore", str(snapshot), f"--data-dir={etcd.data_dir}"]
+    flags = [each for each in etcd.advertised.flags() if "client" not in each]
+    subprocess.run([need("etcdutl"), *words, *flags], check=True, capture_output=True)
+    return etcd
+
+
+def lost_in(archive: Path) -> list[tuple[int, int]]:
+    """Return the revisions that are missing, from first to last."""
+    gaps = contents(archive)["gaps"]  # others are of times only, where a process took long to start
+    return [(gap["first_revision"], gap["last_revision"]) for gap in gaps if "first_revision" in gap]
+
+
+@pytest.mark.parametrize("program", ["etcd", *OTHERS])
+def test_restored_hashes_match_source_after_backup_process_is_killed(program: str, tmp_path: Path) -> None:
+    archive = tmp_path / "archive"
+    quick = ["--unsafe-no-fsync"]
+    with EtcdProcess(str(source_program(program)), flags=quick) as source, Archiver(source.url, archive) as archiver:
+        load = Load(source.endpoint, seed=7, may_go=archiver.last_revision)
+        load.start()
+        for _ in range(2):
+            load.write_more(100)
+            archiver.kill()
+            archiver.start()
+            archiver.wait_for(Client(source.endpoint).revision())
+        load.stop()
+        archiver.wait_for(Client(source.endpoint).revision())
+        assert archiver.stop() == 0
+    known = Archive(Folder(archive))
+    assert not lost_in(archive)
+    comparable = sorted({each for each in load.hashes if each.compacted >= known.timeline.bases[0].compacted})
+    noted = comparable[:: max(1, len(comparable) // 8)]
+    assert len(noted) >= 8
+    assert [hash_of(known, each.answer) for each in noted] == [each.hash for each in noted]
+    assert hash_by_official(known, noted[-1], tmp_path) == noted[-1].hash
+    checked = backup("check", str(archive))
+    assert checked.returncode == 0 and "restored states have the hashes that the cluster gave" in checked.stdout
+
+
+def test_compaction_past_the_backup_leaves_a_reported_gap(tmp_path: Path) -> None:
+    archive = tmp_path / "archive"
+    with EtcdProcess(str(need("etcd"))) as source, Archiver(source.url, archive) as archiver:
+        client = Client(source.endpoint)
+        before = client.put(b"k", b"before")
+        archiver.wait_for(before)
+        archiver.kill()
+        for number in range(10):
+            client.put(b"k", b"%d" % number)
+        client.compact(client.revision())
+        archiver.start()
+        after = client.put(b"k", b"after")
+        archiver.wait_for(after)
+        assert archiver.metric("gaps") >= 1 and archiver.metric("written_bytes_total") > 0
+        archiver.stop()
+        assert f"revisions {before + 1} to {after - 2} are lost" in archiver.log_text()
+    assert lost_in(archive) == [(before + 1, after - 2)]
+    lost = backup("restore", str(archive), f"--revision={before + 3}", f"--output={tmp_path}/lost.db")
+    assert lost.returncode == 1 and "is not in the archive" in lost.stderr and not (tmp_path / "lost.db").exists()
+    for revision in (before, after - 1, after):
+        found = backup("restore", str(archive), f"--revision={revision}", f"--output={tmp_path}/{revision}.db")
+        assert found.returncode == 0, found.stderr

@@ -1,0 +1,160 @@
+"""The watch of the backup process never treats a partly compacted or partly received revision as complete."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Callable, Iterator, Sequence
+from pathlib import Path
+from typing import Any
+
+import grpc
+import pytest
+from pyetcd.backup.recording.buffer import Draft
+from pyetcd.backup.recording.change_stream import WatchCompacted, Watching
+from pyetcd.backup.time_to_revision import RevisionTimestamp
+
+from pyetcd.grpc_client.response_parser import CallEnded
+from pyetcd.launch.etcd_process import EtcdProcess
+from pyetcd.pb import rpc_pb2 as rpc
+from pyetcd.pb.kv_pb2 import Event, KeyValue
+from pyetcd.remote_cluster.error_tracker import ErrorTracker
+from tests.backup.archiver import Archiver, contents
+from tests.backup.load import delete, put
+from tests.migrate.workload import KV, Client
+from tests.upstream_tools import need
+
+CLUSTER = 7
+
+
+def event(revision: int, key: bytes = b"k") -> Event:
+    return Event(kv=KeyValue(key=key, mod_revision=revision))
+
+
+def answer(*events: Event, fragment: bool = False, compacted: int = 0) -> rpc.WatchResponse:
+    header = rpc.ResponseHeader(cluster_id=CLUSTER)
+    return rpc.WatchResponse(header=header, events=events, fragment=fragment, compact_revision=compacted)
+
+
+class Call:
+    """What one watch brings; then it waits."""
+
+    def __init__(self, *answers: rpc.WatchResponse) -> None:
+        self.bodies = [each.SerializeToString() for each in answers]
+        self.is_cancelled = False
+
+    def __iter__(self) -> Iterator[list[bytes]]:
+        yield self.bodies
+        while not self.is_cancelled:
+            time.sleep(0.01)
+
+    def cancel(self) -> None:
+        self.is_cancelled = True
+
+
+class Source:
+    """Has these calls, one after the other; its history is compacted up to ``compacted``."""
+
+    endpoint = "there"
+
+    def __init__(self, compacted: int, *calls: Call) -> None:
+        self.compacted = compacted
+        self.calls = iter(calls)
+
+    def bulk(self, _path: str, _request: Any) -> Call:
+        return next(self.calls)
+
+    def call(self, _path: str, request: Any, _answer: Callable[[bytes], Any], endpoint: str) -> None:
+        assert endpoint == self.endpoint
+        if request.revision < self.compacted:
+            text = "etcdserver: mvcc: required revision has been compacted"
+            raise CallEnded(grpc.StatusCode.OUT_OF_RANGE, text)
+
+    def next_endpoint(self, _failed: str) -> None: ...
+
+    def forget_login(self) -> None: ...
+
+
+class Silence:
+    """A log that nobody reads."""
+
+    def info(self, text: str, /, **fields: Any) -> None: ...
+
+    warn = error = info
+
+
+@pytest.fixture
+def watch() -> Iterator[Callable[[Source], Watching]]:
+    watching: list[Watching] = []
+
+    def begin(source: Source) -> Watching:
+        draft = Draft(1, 1, RevisionTimestamp(0, 1))
+        watching.append(Watching(source, CLUSTER, draft, lambda: 0, ErrorTracker(Silence())))  # type: ignore[arg-type]
+        return watching[-1]
+
+    yield begin
+    for each in watching:
+        each.stop()
+
+
+def changes_in(draft: Draft) -> Sequence[Event]:
+    found = draft.cut()
+    assert found is not None
+    return rpc.WatchResponse.FromString(found[1].changes).events
+
+
+def wait_for(is_true: Callable[[], object]) -> None:
+    give_up = time.monotonic() + 60
+    while not is_true():
+        assert time.monotonic() < give_up
+        time.sleep(0.01)
+
+
+def test_revisions_read_after_a_compaction_are_not_treated_as_complete(watch: Callable[[Source], Watching]) -> None:
+    behind = Call(answer(event(2)), answer(event(3), event(4)))
+    watching = watch(Source(3, behind, Call(answer(compacted=3))))
+    wait_for(lambda: watching.ending)
+    assert isinstance(watching.ending, WatchCompacted) and watching.draft.last == 2
+
+
+def test_revisions_read_late_are_accepted_if_nothing_was_compacted(watch: Callable[[Source], Watching]) -> None:
+    watching = watch(Source(2, Call(answer(event(2)), answer(event(3), event(4)))))
+    wait_for(lambda: watching.draft.last == 4)
+
+
+def test_fragments_are_accepted_up_to_their_last_complete_revision(watch: Callable[[Source], Watching]) -> None:
+    parts = [
+        answer(event(2), event(3, b"a"), fragment=True),
+        answer(event(3, b"b"), fragment=True),
+        answer(event(3, b"c"), event(4), fragment=True),
+    ]
+    watching = watch(Source(0, Call(*parts, answer(event(4, b"z"), event(5)))))
+    wait_for(lambda: watching.draft.last == 5)
+    events = changes_in(watching.draft)
+    assert [(each.kv.mod_revision, each.kv.key) for each in events] == [
+        (2, b"k"), (3, b"a"), (3, b"b"), (3, b"c"), (4, b"k"), (4, b"z"), (5, b"k"),
+    ]  # fmt: skip
+
+
+def test_reconnect_in_the_middle_of_a_revision_duplicates_no_events(
+    watch: Callable[[Source], Watching],
+) -> None:
+    cut = Call(answer(event(2), event(3, b"a"), fragment=True))
+    cut.is_cancelled = True  # the server ends it
+    watching = watch(Source(0, cut, Call(answer(event(2), event(3, b"a"), event(3, b"b")))))
+    wait_for(lambda: watching.draft.last == 3)
+    assert len(changes_in(watching.draft)) == 3
+
+
+def test_compaction_at_last_revision_does_not_start_a_new_timeline(tmp_path: Path) -> None:
+    with EtcdProcess(str(need("etcd"))) as source, Archiver(source.url, tmp_path / "archive") as archiver:
+        client = Client(source.endpoint)
+        client.put(b"z/again", b"first")
+        twice = rpc.TxnRequest(success=[delete("z", "\0"), put("z/again")])  # drops the delete, and not the birth
+        last = client.call(KV + "Txn", twice, rpc.TxnResponse).header.revision
+        archiver.wait_for(last)
+        archiver.kill()
+        client.compact(last)
+        archiver.start()
+        archiver.wait_for(client.put(b"k", b"after"))
+        assert "revisions begin anew" not in archiver.log_text()
+        assert len(contents(archiver.archive)["restorable"]) == 1

@@ -1,0 +1,81 @@
+"""Hold this version against an earlier one: CPU per call for each row of ``make bench``, both at the same time.
+
+Runs in turn differ by 15 % on a shared host.  Here both servers share CPU 0 and both loads CPU 1, so that whatever
+slows one slows the other.  The figures are higher than those of a server alone; only their ratio counts.
+
+usage: python -m tests.bench.regression COMMAND [--ours COMMAND] [--only NAME ...] [--runs N]
+"""
+
+from __future__ import annotations
+
+import argparse
+import shlex
+import sys
+import tempfile
+from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+from statistics import median
+
+from tests.bench import table
+from tests.bench.loads import SETTINGS, Row
+from tests.bench.side_by_side import FOLDER_OF_RESULTS, Suite, sample
+from tests.servers import Server, our_command
+
+WORST = 1.03
+
+
+class AtOnce(Suite):
+    """``ratios``: ours to before, of each run of each row."""
+
+    def __init__(self, commands: dict[str, tuple[str, ...]], runs: int, scratch: Path) -> None:
+        super().__init__(commands, runs, False, 0, scratch)
+        self.ratios: dict[str, list[float]] = {}
+
+    def run_row(self, row: Row, servers: dict[str, Server]) -> None:
+        self.ratios[row.name] = [ratio_of_a_run(row, servers, bool(turn % 2)) for turn in range(self.runs)]
+        print(row.name, *(f"{ratio:.3f}" for ratio in self.ratios[row.name]), flush=True)
+
+    def save(self) -> None:
+        """Keep nothing: these figures are not those of the pages."""
+
+    def lines(self) -> Iterator[list[str]]:
+        for name, ratios in self.ratios.items():
+            yield [name, f"{median(ratios):.3f}", f"{min(ratios):.3f} to {max(ratios):.3f}"]
+
+
+def ratio_of_a_run(row: Row, servers: dict[str, Server], ours_first: bool) -> float:
+    sides = sorted(servers, reverse=ours_first)
+    with ThreadPoolExecutor() as pool:
+        found = dict(zip(sides, pool.map(lambda side: sample(servers[side], row, row.total), sides), strict=True))
+    ours, before = found["ours"]["cpu_us"], found["before"]["cpu_us"]
+    assert ours and before
+    return ours / before
+
+
+def options() -> argparse.Namespace:
+    names = [setting.name for setting in SETTINGS] + ["million"]
+    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser.add_argument("before", type=shlex.split, help="the earlier server, such as ../earlier/.venv/bin/pyetcd")
+    parser.add_argument("--ours", type=shlex.split, default=our_command())
+    parser.add_argument("--only", nargs="+", choices=names, default=names, metavar="NAME", help=", ".join(names))
+    parser.add_argument("--runs", type=int, default=5)
+    return parser.parse_args()
+
+
+def main() -> int:
+    """Return 1 when a row did not run, or costs more than WORST times what it did."""
+    chosen = options()
+    FOLDER_OF_RESULTS.mkdir(parents=True, exist_ok=True)
+    with tempfile.TemporaryDirectory(dir=FOLDER_OF_RESULTS) as scratch:
+        suite = AtOnce({"before": tuple(chosen.before), "ours": tuple(chosen.ours)}, chosen.runs, Path(scratch))
+        for setting in (setting for setting in SETTINGS if setting.name in chosen.only):
+            suite.run_setting(setting)
+        if "million" in chosen.only:
+            suite.run_million(stalls=False)
+    print(table.grid(("row", "CPU, ours / before", "of single runs"), list(suite.lines())))
+    return int(bool(suite.failures) or any(median(ratios) > WORST for ratios in suite.ratios.values()))
+
+
+if __name__ == "__main__":
+    sys.exit(main())

@@ -1,0 +1,106 @@
+"""What clients call, each of it at one member, with official tools; whatever fails raises AssertionError."""
+
+from __future__ import annotations
+
+import subprocess
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+
+from pyetcd.conformance.wire.client import connect
+
+from pyetcd.pb import rpc_pb2 as rpc
+from tests.clusters.cluster import Cluster
+from tests.upstream_tools import need
+
+TXN = """value("{key}") = "1"
+
+put {key} 2
+
+get {key}
+
+"""
+
+
+def every_call(cluster: Cluster, name: str) -> None:
+    """Keys, transactions, leases, watches, users, alarms, members, a lock and a backup."""
+    _keys(cluster, name)
+    _lease(cluster, name)
+    _users(cluster, name)
+    assert not cluster.ask(name, "alarm", "disarm") and not cluster.ask(name, "alarm", "list")
+    assert len(cluster.ask(name, "member", "list").splitlines()) == len(cluster.members)
+    assert cluster.ask(name, "lock", "lock", "echo", "held") == "held"
+    _backup(cluster, name)
+
+
+def _keys(cluster: Cluster, name: str) -> None:
+    key = f"key/{name}"
+    cluster.ask(name, "put", key, "1")
+    assert "SUCCESS" in cluster.ask(name, "txn", stdin=TXN.format(key=key))
+    assert _watched(cluster, name, key) == ["PUT", key]
+    assert cluster.ask(name, "get", key, "--print-value-only") == "2"
+    assert cluster.ask(name, "del", key) == "1"
+    cluster.ask(name, "compact", str(cluster.status(name)["header"]["revision"]))
+    cluster.ask(name, "put", key, "last")
+
+
+def _watched(cluster: Cluster, name: str, key: str) -> list[str]:
+    """Kind and key of the last change, told by a watcher that starts there."""
+    revision = cluster.status(name)["header"]["revision"]
+    command = [str(need("etcdctl")), f"--endpoints={cluster.members[name].endpoint}", "watch", key, f"--rev={revision}"]
+    with subprocess.Popen(command, stdout=subprocess.PIPE, text=True) as watching:
+        assert watching.stdout is not None
+        try:
+            return [watching.stdout.readline().strip() for _ in range(2)]
+        finally:
+            watching.kill()
+
+
+def _lease(cluster: Cluster, name: str) -> None:
+    """Granted and revoked here; others renew it and know what hangs on it."""
+    lease = cluster.ask(name, "lease", "grant", "1000").split()[1]
+    cluster.ask(name, "put", "leased", name, f"--lease={lease}")
+    for other in cluster.members:
+        assert "keepalived" in cluster.ask(other, "lease", "keep-alive", "--once", lease)
+        assert "[leased]" in cluster.ask(other, "lease", "timetolive", "--keys", lease)
+    cluster.ask(name, "lease", "revoke", lease)
+    assert not cluster.ask(name, "get", "leased")
+
+
+def _users(cluster: Cluster, name: str) -> None:
+    """Permissions count at every member as soon as it has heard of them."""
+    for step in (
+        "user add root:root", "user grant-role root root", "role add some", "role grant-permission some readwrite k",
+        "user add one:one", "user grant-role one some", "auth enable",
+    ):  # fmt: skip
+        cluster.ask(name, *step.split())
+    try:
+        for other in cluster.members:
+            cluster.ask(other, "--user=one:one", "put", "k", other)
+            assert cluster.ask(other, "--user=root:root", "get", "k", "--print-value-only") == other
+    finally:
+        cluster.ask(name, "--user=root:root", "auth", "disable")
+    for step in ("user delete one", "role delete some", "user delete root"):
+        cluster.ask(name, *step.split())
+
+
+def _backup(cluster: Cluster, name: str) -> None:
+    """Official etcdutl takes what the member gives."""
+    path = cluster.folder / "backup"
+    cluster.ask(name, "snapshot", "save", str(path))
+    assert tool("snapshot", "status", str(path))
+    path.unlink()
+
+
+def tool(*arguments: str | Path) -> str:
+    """What etcdutl prints; it must succeed."""
+    done = subprocess.run([str(need("etcdutl")), *arguments], capture_output=True, text=True, check=False)
+    assert done.returncode == 0, done.stderr
+    return done.stdout.strip()
+
+
+def write(endpoint: str, count: int) -> None:
+    """Many small entries of the log."""
+    with connect(endpoint) as channel, ThreadPoolExecutor(20) as pool:
+        put = channel.unary_unary("/etcdserverpb.KV/Put")
+        requests = [rpc.PutRequest(key=b"many/%d" % (n % 50), value=b"%d" % n) for n in range(count)]
+        list(pool.map(lambda request: put(request.SerializeToString(), timeout=60), requests))

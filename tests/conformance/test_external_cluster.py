@@ -1,0 +1,300 @@
+"""The conformance suite tests existing clusters and leaves them unchanged."""
+
+from __future__ import annotations
+
+import json
+import shlex
+import subprocess
+from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import closing
+from pathlib import Path
+from types import SimpleNamespace
+from xml.etree import ElementTree
+
+import pytest
+from pyetcd.conformance.case_format.case import Case
+from pyetcd.conformance.case_format.parse import parse_step
+from pyetcd.conformance.case_format.schema import RPCS
+from pyetcd.conformance.cli import main
+from pyetcd.conformance.targets.external.safe_requests import TABLE, undecided
+from pyetcd.conformance.targets.target import RemoteTarget
+from pyetcd.conformance.wire.client import connect
+from pyetcd.conformance.wire.probe import CannotJudge, InUse, ask
+
+from pyetcd.pb import rpc_pb2 as rpc
+from tests.clusters.conftest import programs
+from tests.conformance.external_cluster import Living
+from tests.servers import our_command
+from tests.upstream_tools import need_engine
+
+__all__ = ["programs"]
+
+CASE = Case(Path("any"), "any", "", {}, [], [])
+
+RELIES_ON_REFUSALS = ("traps/25_error_texts", "traps/24_headers", "auth/order_of_checks", "maintenance/move_leader")
+"""Cases that ask for the removal of a member, new voters, another leader, and expect what a member alone answers."""
+
+
+def only(*names: str) -> list[str]:
+    return [word for name in names for word in ("--only", name)]
+
+
+@pytest.fixture(scope="module", params=[pytest.param("ooo", marks=pytest.mark.all), "ppp"])
+def three(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Living]:
+    need_engine()
+    with Living(request.param, tmp_path_factory.mktemp("three")) as cluster:
+        yield cluster
+
+
+def test_run_removes_no_member_of_three_member_cluster(
+    three: Living, tmp_path: Path, capsys: pytest.CaptureFixture[str]
+) -> None:
+    before, found, xml = three.standing(), tmp_path / "result.json", tmp_path / "units.xml"
+    reports = ["--json", str(found), "--junit", str(xml)]
+    code = main(["run", "--endpoint", three.url, *only(*RELIES_ON_REFUSALS), *reports])
+    said = capsys.readouterr().err
+    assert code == 0, said
+    assert three.standing() == before
+    assert "members, users, roles and alarms are as they were, the store holds nothing" in said
+    assert "left out, because it would change who belongs to the cluster: " in said
+    cases = {case["name"]: case for case in json.loads(found.read_text())["cases"]}
+    assert "lock others out" in cases["auth/order_of_checks"]["skipped"]
+    assert cases["traps/25_error_texts"]["left_out"]["it would change who belongs to the cluster"] == 2
+    skipped = ElementTree.parse(xml).getroot().findall("testcase/skipped")
+    assert any("lock others out" in each.attrib["message"] for each in skipped)
+
+
+@pytest.mark.all
+def test_duel_leaves_existing_clusters_unchanged(
+    three: Living, tmp_path: Path, capsys: pytest.CaptureFixture[str]
+) -> None:
+    """The selected groups would remove members, start downgrades and enable authentication."""
+    before = three.standing()
+    groups = only("cluster", "maintenance", "auth", "kv", "lease")
+    with Living("o", tmp_path) as alone:
+        sides = ["--reference", alone.url, "--endpoint", three.url]
+        assert main(["duel", *sides, *groups, "--steps", "400", "--shrink", "0"]) == 0, capsys.readouterr().err
+        assert "left out, because it would change who belongs to the cluster: " in capsys.readouterr().err
+        assert main(["duel", *sides, "--cases", "cluster/*", "--cases", "kv/put*"]) == 0, capsys.readouterr().err
+    assert three.standing() == before
+
+
+def test_stress_on_all_members_leaves_cluster_unchanged(three: Living, capsys: pytest.CaptureFixture[str]) -> None:
+    before = three.standing()
+    urls = ", ".join(f"http://{member.endpoint}" for member in three.members.values())
+    assert main(["stress", "--endpoint", urls, "--seconds", "1", "--clients", "3"]) == 0, capsys.readouterr().err
+    assert three.standing() == before
+
+
+@pytest.fixture
+def alone(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[Living]:
+    """Official etcd, unless the test says otherwise."""
+    with Living(getattr(request, "param", "o"), tmp_path / "alone") as cluster:
+        yield cluster
+
+
+def test_run_keeps_membership_without_strict_reconfig_check(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+    """Without --strict-reconfig-check, a single member accepts its own removal and voters that do not exist."""
+    with Living("o", tmp_path, "--strict-reconfig-check=false") as cluster:
+        before = cluster.standing()
+        assert main(["run", "--endpoint", cluster.url, *only(*RELIES_ON_REFUSALS)]) == 0, capsys.readouterr().err
+        assert cluster.standing() == before
+
+
+@pytest.mark.parametrize("kinds", [pytest.param("ooo", marks=pytest.mark.all), "p"])
+def test_cluster_with_auth_is_tested_as_root_and_left_unchanged(
+    kinds: str, tmp_path: Path, capsys: pytest.CaptureFixture[str]
+) -> None:
+    """Root authenticates by password or certificate. The users remain, and authentication stays enabled."""
+    with Living(kinds, tmp_path, tls=True) as cluster:
+        root = cluster.guard()
+        before = cluster.standing(*root)
+        run = ["run", "--endpoint", cluster.url, *only(*RELIES_ON_REFUSALS, "kv/put*", "watch/progress*")]
+        assert main([*run, *cluster.tls]) == 0, capsys.readouterr().err
+        said = capsys.readouterr().err
+        assert "TLS, authentication on, as root" in said
+        assert "it is about users and roles, and the cluster has its own" in said
+        assert cluster.standing(*root) == before
+
+
+@pytest.mark.all
+def test_run_requires_root_credentials_when_auth_is_enabled(
+    alone: Living, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    root = alone.guard()
+    before = alone.standing(*root)
+    run = ["run", "--endpoint", alone.url, *only("traps/01*", "traps/02*")]
+    assert main(run) == 2
+    assert "authentication is on" in capsys.readouterr().err
+    assert main([*run, "--user", "root:wrong"]) == 2
+    assert "root may not do everything" in capsys.readouterr().err
+    assert main([*run, "--user", "bystander:b"]) == 2
+    assert "give --user NAME[:PASSWORD]" in capsys.readouterr().err
+    assert main([*run, "--user", "root"]) == 2
+    assert "the password of root is needed" in capsys.readouterr().err
+    monkeypatch.setenv("ETCDCTL_USER", "root:word")
+    assert main(run) == 0, capsys.readouterr().err
+    monkeypatch.setenv("ETCDCTL_USER", "root")
+    monkeypatch.setattr("sys.stdin", SimpleNamespace(isatty=lambda: True))
+    monkeypatch.setattr("pyetcd.command_line.passwords.getpass", {"Password of root (--user): ": "word"}.__getitem__)
+    assert main(run) == 0, capsys.readouterr().err
+    assert alone.standing(*root) == before
+
+
+def test_allow_dirty_keeps_users_and_roles(alone: Living, capsys: pytest.CaptureFixture[str]) -> None:
+    for words in ("role add app", "user add bystander:b", "user grant-role bystander app"):
+        alone.ctl(*words.split())
+    before = alone.standing()
+    alone.ctl("put", "old", "1")
+    run = ["run", "--endpoint", alone.url, *only("traps/01*", "traps/02*", "auth/users", "auth/tokens")]
+    assert main(run) == 2
+    assert "not empty (1 keys)" in capsys.readouterr().err
+    assert alone.ctl("get", "old").split() == ["old", "1"]
+    assert main([*run, "--allow-dirty"]) == 0, capsys.readouterr().err
+    assert alone.standing() == before
+
+
+def test_run_rejects_cluster_with_alarm_and_keeps_the_alarm(alone: Living, capsys: pytest.CaptureFixture[str]) -> None:
+    id = alone.id_of("a")
+    with connect(alone.members["a"].endpoint) as channel:
+        alarm = rpc.AlarmRequest(action=rpc.AlarmRequest.ACTIVATE, memberID=int(id, 16), alarm=rpc.NOSPACE)
+        ask(channel, "Maintenance/Alarm", alarm, rpc.AlarmResponse)
+    before = alone.standing()
+    assert main(["run", "--endpoint", alone.url, "--allow-dirty", *only("traps/01*")]) == 2
+    assert "has an alarm" in capsys.readouterr().err
+    assert alone.standing() == before
+
+
+# -- what happens meanwhile -----------------------------------------------------------------------------------------
+
+
+@pytest.fixture
+def target(alone: Living) -> RemoteTarget:
+    target = RemoteTarget(alone.url.removeprefix("http://"))
+    target.check(allow_dirty=False)
+    return target
+
+
+def test_keys_written_by_other_clients_are_not_deleted(alone: Living, target: RemoteTarget) -> None:
+    """The keys are kept both during a case and between two cases."""
+    session = target.session(CASE)
+    session.before(parse_step('KV.Put key: "a"'), "a")
+    alone.ctl("put", "a", "ours")
+    alone.ctl("put", "app/1", "theirs")
+    with pytest.raises(InUse, match=r"others write to .*: app/1 left alone"):
+        session.close()
+    assert alone.ctl("get", "--from-key", "!", "--keys-only").split() == ["app/1"]
+    with pytest.raises(InUse, match="1 keys left alone"):
+        target.session(CASE)
+    assert alone.ctl("get", "app/1").split() == ["app/1", "theirs"]
+
+
+@pytest.mark.all
+def test_cleanup_succeeds_after_server_restart(alone: Living, target: RemoteTarget) -> None:
+    session = target.session(CASE)
+    session.before(parse_step('KV.Put key: "a"'), "a")
+    alone.ctl("put", "a", "ours")
+    with ThreadPoolExecutor(1) as pool:
+        alone.members["a"].kill()
+        closing = pool.submit(session.close)
+        alone.members["a"].start()
+        closing.result()
+    assert target.borrowed is not None
+    target.borrowed.give_back()
+    assert alone.ctl("get", "--from-key", "!", "--keys-only") == ""
+
+
+def test_cleanup_reports_unexpected_cluster_change(alone: Living, target: RemoteTarget) -> None:
+    target.session(CASE).close()
+    alone.ctl("role", "add", "surprise")
+    assert target.borrowed is not None
+    with pytest.raises(CannotJudge, match=r"not as it was: roles: surprise is new \(`etcdctl role delete NAME`"):
+        target.borrowed.give_back()
+
+
+def test_unsafe_steps_are_blocked_before_they_are_sent(target: RemoteTarget) -> None:
+    """The check applies to the outgoing request, whichever command runs the step."""
+    with closing(target.session(CASE)) as session:
+        for line in (
+            "Cluster.MemberRemove ID: $member",
+            "/etcdserverpb.Cluster/MemberRemove raw 08cdd2918bd2b881cf8e01",
+            'Cluster.MemberAdd peerURLs: "http://127.0.0.1:9"',
+            'http POST /v3/cluster/member/remove {"ID":"1"}',
+            "http GET /v3//cluster/member/%72emove?method=POST [Upgrade=websocket]",
+            'Maintenance.Downgrade action: ENABLE version: "3.6"',
+            "Maintenance.Downgrade action: CANCEL",
+            "Maintenance.Alarm action: ACTIVATE alarm: CORRUPT",
+        ):
+            with pytest.raises(CannotJudge, match="is left out: it would"):
+                session.before(parse_step(line), "a")
+
+
+def test_printed_recovery_command_disables_auth_after_run_is_killed(alone: Living) -> None:
+    """The run prints this command before it enables authentication."""
+    words = [*our_command(), "conformance", "run", "--endpoint", alone.url, *only("auth")]
+    with subprocess.Popen(words, stderr=subprocess.PIPE, text=True) as running:
+        assert running.stderr is not None
+        while not is_guarded(alone):
+            assert running.poll() is None
+        running.kill()
+        (advice,) = [line for line in running.stderr if "should the judge be killed meanwhile" in line][-1:]
+    _, *call = shlex.split(advice.partition("meanwhile: ")[2])
+    alone.ask("a", *call)
+    assert not is_guarded(alone)
+
+
+def is_guarded(cluster: Living) -> bool:
+    with connect(cluster.members["a"].endpoint) as channel:
+        return ask(channel, "Auth/AuthStatus", rpc.AuthStatusRequest(), rpc.AuthStatusResponse).enabled
+
+
+def test_every_rpc_has_a_safety_classification() -> None:
+    """A new RPC fails this test until the table says which servers may receive it."""
+    assert [name for name in RPCS if (TABLE.get(name) or TABLE[name.split(".")[0]]) is undecided] == []
+
+
+# -- how it is reached ----------------------------------------------------------------------------------------------
+
+
+@pytest.fixture(scope="module")
+def with_tls(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Living]:
+    with Living("o", tmp_path_factory.mktemp("secure"), "--strict-reconfig-check=false", tls=True) as cluster:
+        yield cluster
+
+
+def test_cases_that_root_certificate_makes_unsafe_are_skipped(
+    with_tls: Living, capsys: pytest.CaptureFixture[str]
+) -> None:
+    """When a case enables authentication, requests that should be denied would succeed with a root certificate."""
+    before = with_tls.standing()
+    run = [
+        "run",
+        "--endpoint",
+        with_tls.url,
+        *with_tls.tls,
+        *only("auth/permissions_rpc", "auth/order_of_checks", "kv/put_arguments"),
+    ]
+    assert main(run) == 0, capsys.readouterr().err
+    assert "which could lock others out: 2 cases" in capsys.readouterr().err
+    assert with_tls.standing() == before
+
+
+def test_endpoints_are_parsed_as_etcdctl_parses_them(with_tls: Living, capsys: pytest.CaptureFixture[str]) -> None:
+    """``HTTPS://`` works, as does HOST:PORT with --cacert. A certificate without its key gives a clear error."""
+    (a,) = with_tls.members.values()
+    ca, certificate, _ = with_tls.tls
+    for endpoint in (f"HTTPS://{a.endpoint}", a.endpoint):
+        run = ["run", "--endpoint", endpoint, *only("traps/01*")]
+        assert main([*run, *with_tls.tls]) == 0, capsys.readouterr().err
+        assert main([*run, ca, certificate]) == 2
+        assert "a client certificate needs its key" in capsys.readouterr().err
+
+
+def test_run_works_over_unix_socket(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+    cluster, path = Living("o", tmp_path), tmp_path / "client"
+    (a,) = cluster.members.values()
+    a.flags += (f"--listen-client-urls=http://{a.endpoint},unix://{path}",)
+    with cluster:
+        names = only("traps/01*", "traps/27*")
+        assert main(["run", "--endpoint", f"unix://{path}", *names]) == 0, capsys.readouterr().err

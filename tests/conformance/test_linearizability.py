@@ -1,0 +1,51 @@
+"""The log-based linearizability check, compared with an exhaustive search of all orders."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+from hypothesis import given
+from hypothesis import strategies as st
+from pyetcd.conformance.stress.history import NEVER, ObservedEvent, Operation
+from pyetcd.conformance.stress.linearizability import violation
+from pyetcd.conformance.stress.watch_checker import Log
+
+from tests.conformance.exhaustive_checker import State, check, step
+from tests.conformance.test_exhaustive_checker import histories
+
+
+def log_of(history: list[Operation]) -> Log:
+    """Return the store's log when these took effect one after the other."""
+    state, log = State(1), {}
+    for operation in history:
+        before, (state, _) = state, step(state, operation)
+        if state is not before:
+            key, now = operation.key, state.get(operation.key)
+            log[state.revision] = (ObservedEvent(state.revision, key, now is None, now, before.get(key)),)
+    return log
+
+
+@given(histories(30), st.data())
+def test_what_happened_is_allowed_however_many_answers_were_lost(history: list[Operation], data: st.DataObject) -> None:
+    lost = data.draw(st.sets(st.integers(0, max(0, len(history) - 1))))
+    known = [replace(one, end=NEVER, seen=None) if at in lost else one for at, one in enumerate(history)]
+    assert violation(known, log_of(history)) == ""
+
+
+@given(histories(6), st.data())
+def test_what_it_allows_is_linearizable(history: list[Operation], data: st.DataObject) -> None:
+    """With answers exchanged among calls of a kind, most such histories are impossible."""
+    mixed = history
+    for kind in ("put", "get", "delete", "cas", "list"):
+        alike = [at for at, operation in enumerate(history) if operation.kind == kind]
+        for at, other in zip(alike, data.draw(st.permutations(alike)), strict=True):
+            mixed = [*mixed[:at], replace(mixed[at], seen=history[other].seen), *mixed[at + 1 :]]
+    if violation(mixed, log_of(history)) == "":
+        assert check(mixed, State(1)).good
+
+
+def test_acknowledged_write_missing_from_log_is_detected() -> None:
+    history = [Operation(0, 0, 1, "put", b"a", b"1", 0, (2,)), Operation(0, 2, 3, "put", b"a", b"2", 0, (3,))]
+    log = log_of(history)
+    del log[3]
+    assert "lost" in violation(history, log)

@@ -1,0 +1,72 @@
+"""etcd's own raft library, in a process of its own: one member by itself, or among ours."""
+
+from __future__ import annotations
+
+import json
+import os
+import subprocess
+from base64 import b64decode, b64encode
+from collections.abc import Iterator, Sequence
+from pathlib import Path
+from typing import Any, NamedTuple
+
+import pytest
+
+from pyetcd.consensus.raft import ConfState, Entry
+from pyetcd.consensus.raft.records import decode_entry
+from tests.upstream_tools import need
+
+SOURCE = Path(__file__).parent / "oracle"
+
+
+class Outcome(NamedTuple):
+    """All that a member wants done after one call."""
+
+    messages: list[bytes]
+    committed: list[Entry]
+    reads: list[bytes]
+    hard_state: tuple[int, int, int]
+    leads: bool
+    members: ConfState
+    snapshot: bytes
+
+
+class Library:
+    """Any number of members, told apart by their ids."""
+
+    def __init__(self, program: Path) -> None:
+        self.process = subprocess.Popen([program], stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True)
+
+    def call(self, node: int, name: str, data: bytes = b"", number: int = 0, voters: Sequence[int] = ()) -> Outcome:
+        assert self.process.stdin and self.process.stdout
+        request = {"Node": node, "Name": name, "Data": b64encode(data).decode(), "Number": number, "Voters": voters}
+        self.process.stdin.write(json.dumps(request) + "\n")
+        self.process.stdin.flush()
+        answer: dict[str, Any] = json.loads(self.process.stdout.readline())
+
+        def decoded(key: str) -> list[bytes]:
+            return [b64decode(one) for one in answer[key] or ()]
+
+        return Outcome(
+            decoded("Messages"),
+            [decode_entry(entry) for entry in decoded("Committed")],
+            decoded("Reads"),
+            (answer["Term"], answer["Vote"], answer["Commit"]),
+            answer["Leads"],
+            ConfState(tuple(answer["Voters"] or ()), tuple(answer["Learners"] or ())),
+            b64decode(answer["Snapshot"] or ""),
+        )
+
+    def close(self) -> None:
+        self.process.communicate()
+
+
+@pytest.fixture(scope="module")
+def library(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Library]:
+    need("etcd")  # where that is built there is a Go that builds its library
+    program = tmp_path_factory.mktemp("oracle") / "oracle"
+    like_the_peers = os.environ | {"CGO_ENABLED": "0"}  # so Go has compiled most of it already
+    subprocess.run(["go", "build", "-trimpath", "-o", program, "."], cwd=SOURCE, env=like_the_peers, check=True)
+    running = Library(program)
+    yield running
+    running.close()

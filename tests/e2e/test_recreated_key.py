@@ -1,0 +1,27 @@
+"""etcd 3.7.1 loses this key, so no recorded case can cover it (docs/reference/differences.md#requests)."""
+
+from pathlib import Path
+
+from tests.servers import Server, etcdctl, our_command
+from tests.upstream_tools import need
+
+
+def test_key_put_after_open_ended_delete_survives_compaction_and_crash(tmp_path: Path) -> None:
+    need("etcdctl")
+    server = Server(our_command(), tmp_path)
+
+    def ask(command: str, stdin: str | None = None) -> list[bytes]:
+        return etcdctl(server.endpoint, *command.split(), stdin=stdin).stdout.split()
+
+    try:
+        server.start()
+        ask("put z old")
+        assert ask("txn", "\ndel y --from-key\nput z new\n\n\n") == [b"SUCCESS", b"1", b"OK"]
+        ask("put a later")
+        assert ask("compact 3 --physical") == [b"compacted", b"revision", b"3"]
+        assert ask("get z") == [b"z", b"new"]
+        server.kill()
+        server.start()
+        assert ask("get z") == [b"z", b"new"]
+    finally:
+        server.kill()

@@ -1,0 +1,23 @@
+"""HTTPS requests to members work on every supported Python version."""
+
+from __future__ import annotations
+
+import pytest
+from pyetcd.migrate.replace.member_http import clock_offset, command_of
+
+from pyetcd.remote_cluster.client import Access
+from pyetcd.testing import Etcd
+from tests.clusters.cluster import eventually
+from tests.grpc_client.test_https import strict
+
+__all__ = ["strict"]
+
+
+@pytest.mark.usefixtures("strict")
+def test_clock_offset_is_read_when_certificate_lacks_authority_key_id() -> None:
+    """The request is retried because it can time out on a busy machine."""
+    with Etcd(tls=True) as etcd:
+        access = Access(ca=str(etcd.tls_files[0]))
+        (offset,) = eventually(lambda: [each for each in [clock_offset(etcd.url, access)] if each is not None])
+        assert abs(offset) < 60
+        assert eventually(lambda: command_of(etcd.url, access))

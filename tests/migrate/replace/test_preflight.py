@@ -1,0 +1,72 @@
+"""Advice about unreachable members must be safe: following it must not crash the cluster."""
+
+from __future__ import annotations
+
+import json
+from pathlib import Path
+
+import pytest
+from pyetcd.migrate.replace.cluster_view import ClusterView
+from pyetcd.migrate.replace.preflight import versions_of
+
+from pyetcd.storage.bbolt.reader import BboltReader
+from pyetcd.storage.bbolt.writer import Image
+from tests.clusters.cluster import Cluster, eventually
+from tests.clusters.conftest import programs
+from tests.migrate.replace.fake_cluster import member, place
+from tests.migrate.replace.harness import Replacing
+from tests.servers import free_ports
+
+__all__ = ["programs"]
+
+GONE = "abcdef0123456789"
+
+
+def bring_back(database: Path) -> None:
+    """Put a member into its list that nothing else knows, as releases before 3.5.26 have left some there."""
+    with BboltReader(str(database)) as reader:
+        rows = {bucket: list(reader.rows(bucket)) for bucket in reader.buckets}
+    urls = [f"http://127.0.0.1:{next(free_ports)}" for _ in range(2)]
+    member = {"id": int(GONE, 16), "name": "gone", "peerURLs": urls[:1], "clientURLs": urls[1:]}
+    rows["members"] = sorted([*rows["members"], (GONE.encode(), json.dumps(member).encode())])
+    image = Image(rows, rows.__getitem__)
+    list(image.measure())
+    database.write_bytes(b"".join(image.pages()))
+
+
+def finding(replacing: Replacing, what: str) -> str:
+    plan = json.loads(replacing.run("plan", "--json", *replacing.flags, status=1))
+    text: str = next(each["text"] for each in plan["findings"] if each["what"] == what)
+    return text
+
+
+@pytest.mark.all  # with an earlier release
+def test_plan_warns_against_removing_stale_member_listed_by_etcd_3_6(tmp_path: Path) -> None:
+    """Removing that member crashes etcd 3.6 permanently. The last lines check that this is still the case."""
+    with Cluster("6", tmp_path) as cluster, Replacing(cluster, tmp_path) as replacing:
+        member = cluster.members["a"]
+        member.stop()
+        bring_back(member.data_dir / "member/snap/db")
+        member.start()
+        assert "plan says what to do about gone" in replacing.run("plan", *replacing.flags, status=1)
+        client, peer = (f"http://127.0.0.1:{port}" for port in (next(free_ports), next(free_ports)))
+        replacing.flags.append(f"--new=p9={client},{peer}")
+        assert "Do not remove it" in finding(replacing, "member gone")
+        cluster.is_done("a", "member", "remove", GONE)
+        assert eventually(lambda: "failed to delete member from store" in member.log_text())
+
+
+@pytest.mark.all  # with an earlier release
+def test_plan_suggests_removing_member_that_is_down(tmp_path: Path) -> None:
+    with Cluster("666", tmp_path) as cluster, Replacing(cluster, tmp_path) as replacing:
+        id = cluster.id_of("c")
+        cluster.members["c"].kill()
+        assert f"or remove it ({id})" in finding(replacing, "member c")
+        cluster.ask("a", "member", "remove", id)
+        cluster.ask("a", "put", "a", "b")
+
+
+@pytest.mark.parametrize(("version", "levels"), [("3.5.25", ["warning", "ok"]), ("3.5.26", ["ok"]), ("3.6.0", ["ok"])])
+def test_plan_warns_about_etcd_versions_that_keep_removed_members(version: str, levels: list[str]) -> None:
+    view = ClusterView(7, (member(1, place("a"), version=version),), 1)
+    assert [each.level for each in versions_of(view)] == levels

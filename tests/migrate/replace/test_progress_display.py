@@ -1,0 +1,80 @@
+"""The progress of a rolling replacement in a terminal and in a real browser."""
+
+from __future__ import annotations
+
+import shlex
+from pathlib import Path
+from typing import Any
+
+import pytest
+from pyetcd.migrate.replace.cluster_view import Exchange
+from pyetcd.migrate.replace.state_file import ReplaceRecord
+from pyetcd.migrate.replace.status import acts, summary
+from pyetcd.migrate.replace.steps import STEPS
+from pyetcd.migrate.replace.terminal import ReplacementRows
+from rich.console import Console
+
+from tests.browser import Browser
+from tests.clusters.cluster import Cluster
+from tests.clusters.conftest import programs
+from tests.migrate.replace.fake_cluster import FakeCluster, cluster, place
+from tests.migrate.replace.harness import Replacing
+from tests.servers import free_ports, our_command
+
+STEP = "document.getElementById('step').innerText"
+
+
+def shown(status: dict[str, Any]) -> str:
+    """Return the terminal view as plain text."""
+    console = Console(width=120, no_color=True)
+    with console.capture() as captured:
+        console.print(ReplacementRows().drawn(status))
+    return captured.get()
+
+
+def test_terminal_view_shows_finished_steps_of_each_member() -> None:
+    exchanges = [Exchange(id, place(old), place(new)) for id, old, new in ((1, "a", "p"), (2, "b", "q"))]
+    record, fake = ReplaceRecord(Path("replace.json"), exchanges=exchanges), FakeCluster(cluster("ab"), exchanges)
+    assert acts("complete") == [each.act.value for each in STEPS]
+    while "remove" not in fake.acts:
+        fake.turn()
+    lines = [each.rstrip() for each in shown(summary(record, fake.view)).splitlines()]
+    assert lines[0].split(maxsplit=1) == ["state", "replacing, 1 of 2 over"]
+    assert lines[-2:] == [
+        "a       p      …",
+        "b       q      ✓    ✓      ✓         ✓        ✓        ✓          ✓",
+    ]
+    assert "…" not in shown(summary(record, None)), "nobody knows what is next"
+
+
+@pytest.mark.all
+def test_web_ui_shows_replacement_progress_until_finished(browser: Browser, tmp_path: Path) -> None:
+    """The new member waits for a file, so that the test can inspect the web UI during the replacement."""
+    may_start, port = tmp_path / "may-start", next(free_ports)
+    held = f"until [ -e {shlex.quote(str(may_start))} ]; do sleep 0.1; done; exec sh -c {{command}}"
+    with (
+        Cluster("o", tmp_path) as members,
+        Replacing(members, tmp_path, f"--run={held}", f"--program={shlex.join(our_command())}") as replacing,
+    ):
+        process = replacing.launch("start", *replacing.flags, f"--ui=:{port}")
+        assert process.stdout is not None
+        browser.open(process.stdout.readline().split("'")[1])
+        browser.wait(f"{STEP} === 'p0 starts'")
+        assert "p0\thas not started" in browser.text()
+        browser.pictures("replacing", tmp_path)
+        browser.click("#do-stop")
+        browser.click("#confirm")
+        browser.wait("document.getElementById('connection').innerText.startsWith('the command has ended')")
+        assert process.wait(60) == 0
+
+        process = replacing.launch("start", f"--ui=:{port}")
+        browser.wait(f"!picture.is_last && {STEP} === 'p0 starts'")
+        may_start.touch()
+        browser.wait("document.getElementById('headline').innerText === 'Every member has been replaced'")
+        browser.wait("picture.is_last")
+        browser.pictures("replaced", tmp_path)
+        assert process.wait(60) == 0
+        assert browser.problems == []
+
+
+__all__ = ["programs"]

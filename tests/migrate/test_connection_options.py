@@ -1,0 +1,109 @@
+"""Migration commands accept etcdctl's address formats, and separate certificates and credentials for each cluster."""
+
+from __future__ import annotations
+
+import subprocess
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+
+from pyetcd.launch.certificates import Authority
+from tests.clusters.cluster import eventually
+from tests.migrate.migration_process import official, verb
+from tests.servers import etcdctl, free_ports, our_command
+from tests.upstream_tools import need
+
+
+class Guarded:
+    """Official etcd that speaks TLS, asks for a certificate and knows one user, root."""
+
+    def __init__(self, folder: Path, password: str) -> None:
+        need("etcd")
+        authority = Authority(folder / "ca")
+        pair, own = authority.server(), authority.issue("own")
+        self.files = {"cacert": authority.file, "cert": own.cert, "key": own.key}
+        self.password = folder / "password"
+        self.password.write_text(password + "\n")
+        self.server = official(folder)
+        self.server.flags += (
+            *(f"--listen-client-urls=https://{self.endpoint}", f"--advertise-client-urls=https://{self.endpoint}"),
+            *(f"--cert-file={pair.cert}", f"--key-file={pair.key}", f"--trusted-ca-file={authority.file}"),
+            "--client-cert-auth",
+        )
+        self.server.start()
+        for words in (f"user add root:{password}", "user grant-role root root", "auth enable"):
+            assert self.etcdctl(*words.split(), login=False)
+
+    @property
+    def endpoint(self) -> str:
+        return self.server.endpoint
+
+    def flags(self, prefix: str = "") -> list[str]:
+        files = [f"--{prefix}{name}={file}" for name, file in self.files.items()]
+        return [*files, f"--{prefix}user=root", f"--{prefix}password-file={self.password}"]
+
+    def etcdctl(self, *words: str, login: bool = True) -> str:
+        user = ["--user=root", f"--password={self.password.read_text().strip()}"] if login else []
+        files = [f"--{name}={file}" for name, file in self.files.items()]
+        done = etcdctl(self.endpoint, *files, *user, *words)
+        assert done.returncode == 0, done.stderr
+        return done.stdout.decode()
+
+
+@pytest.fixture(scope="module")
+def guarded(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Guarded]:
+    found = Guarded(tmp_path_factory.mktemp("guarded"), "one")
+    yield found
+    found.server.kill()
+
+
+@pytest.fixture
+def _proxies(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Name proxies in the environment: they lead nowhere, and are for browsers."""
+    for name in ("http_proxy", "https_proxy", "grpc_proxy"):
+        monkeypatch.setenv(name, f"http://127.0.0.1:{next(free_ports)}")
+
+
+@pytest.mark.usefixtures("_proxies")
+@pytest.mark.parametrize("written", ["{}", "HTTPS://{}", "https://{0}, {0}", "https://{}/"])
+def test_endpoints_are_parsed_as_etcdctl_parses_them(guarded: Guarded, tmp_path: Path, written: str) -> None:
+    source = f"--from={written.format(guarded.endpoint)}"
+    found = verb("plan", tmp_path / "mirror", source, *guarded.flags())
+    assert found["possible"] and found["findings"][0]["level"] == "ok", found
+    ports = [next(free_ports) for _ in range(2)]
+    new = "--new=p=" + ",".join(f"https://127.0.0.1:{port}" for port in ports)
+    command = [*our_command(), "migrate", "replace", "plan", f"--data-dir={tmp_path / 'replace'}"]
+    done = subprocess.run([*command, source, new, *guarded.flags()], capture_output=True, text=True)
+    assert done.returncode == 0 and "possible" in done.stdout, done.stdout + done.stderr
+
+
+def test_client_certificate_without_key_fails_with_clear_error(guarded: Guarded, tmp_path: Path) -> None:
+    """The gRPC library would abort the process."""
+    refused = verb("plan", tmp_path, f"--from={guarded.endpoint}", f"--cert={guarded.files['cert']}", check=False)
+    assert refused["exit_status"] == 1 and "a client certificate needs its key" in refused["stderr"]
+
+
+@pytest.mark.parametrize(
+    ("login", "reason"),
+    [(["--user=root:wrong"], "another password"), ([], "give --user NAME of a user with the role root")],
+)
+def test_plan_reports_authentication_failure_as_blocker(
+    guarded: Guarded, tmp_path: Path, login: list[str], reason: str
+) -> None:
+    found = verb("plan", tmp_path / "mirror", f"--from={guarded.endpoint}", *guarded.flags()[:3], *login, check=False)
+    assert any(reason in each["text"] for each in found["findings"] if each["level"] == "blocker"), found
+
+
+@pytest.mark.usefixtures("_proxies")
+def test_export_uses_separate_credentials_and_certificates_for_each_cluster(guarded: Guarded, tmp_path: Path) -> None:
+    target = Guarded(tmp_path / "target", "two")
+    flags = [f"--from={guarded.endpoint}", f"--to={target.endpoint}", *guarded.flags(), *target.flags("to-")]
+    command = [*our_command(), "migrate", "export", f"--data-dir={tmp_path / 'state'}", *flags]
+    with subprocess.Popen(command) as export:
+        try:
+            guarded.etcdctl("put", "a", "b")
+            assert eventually(lambda: target.etcdctl("get", "a", "--print-value-only") == "b\n", 300)
+        finally:
+            export.terminate()
+            target.server.kill()

@@ -1,0 +1,255 @@
+"""If the process exits during a cutover, the source is unfenced, or the next command reports and unfences it."""
+
+from __future__ import annotations
+
+import json
+import shutil
+import signal
+import subprocess
+from collections.abc import Iterator
+from concurrent.futures import Future, ThreadPoolExecutor
+from pathlib import Path
+from typing import Any
+
+import grpc
+import pytest
+from pyetcd.migrate.control_socket import end
+from pyetcd.migrate.errors import MigrateError
+
+from pyetcd.cli.migrate.command import main
+from pyetcd.cli.migrate.lookup import answer_of
+from pyetcd.pb import rpc_pb2 as rpc
+from tests.migrate.migration_process import Mirror, official, verb
+from tests.migrate.proxy import Proxy
+from tests.migrate.test_users import AUTH, User, add_user, ask
+from tests.migrate.workload import Client, until
+from tests.plugins.cleanup import after_test
+from tests.servers import Server, our_command
+from tests.upstream_tools import need
+
+
+class Gate:
+    """A fence command that waits in the pause until a test lets it go on, and its way back."""
+
+    def __init__(self, folder: Path) -> None:
+        self.closed, self.held, self.key = folder / "closed", folder / "held", folder / "key"
+        self.key.touch()
+        fence = f"touch {self.closed}; while [ -e {self.held} ]; do sleep 0.05; done"
+        undo = f"[ -e {self.key} ] || {{ echo no way back >&2; exit 1; }}; rm -f {self.closed}"
+        self.terms = ("--fence=command", f"--fence-command={fence}", f"--unfence-command={undo}")
+
+
+@pytest.fixture(scope="module")
+def folder(tmp_path_factory: pytest.TempPathFactory) -> Path:
+    return tmp_path_factory.mktemp("half_done")
+
+
+@pytest.fixture(scope="module")
+def source(folder: Path) -> Iterator[Server]:
+    need("etcd")
+    server = official(folder / "source")
+    server.start()
+    Client(server.endpoint).put(b"k", b"v")
+    yield server
+    server.kill()
+
+
+@pytest.fixture(scope="module")
+def shared(source: Server, folder: Path) -> Iterator[Mirror]:
+    """Return one migration for all tests: each leaves it following, or killed."""
+    server = Mirror([source.endpoint], folder / "mirror")
+    server.start()
+    assert verb("verify", server.data_dir)["passed"]
+    yield server
+    server.kill()
+
+
+@pytest.fixture
+def mirror(shared: Mirror) -> Mirror:
+    if shared.process is None or shared.process.poll() is not None:
+        shared.start()
+    return shared
+
+
+@pytest.fixture
+def gate(tmp_path: Path) -> Gate:
+    return Gate(tmp_path)
+
+
+@pytest.fixture
+def beside() -> Iterator[ThreadPoolExecutor]:
+    with ThreadPoolExecutor() as threads:
+        yield threads
+
+
+def cut_over(mirror: Mirror, gate: Gate, beside: ThreadPoolExecutor) -> Future[dict[str, Any]]:
+    """Begin a cutover, and return in its pause, with the source closed."""
+    gate.held.touch()
+    said = beside.submit(verb, "cutover", mirror.data_dir, *gate.terms, check=False)
+    assert until(lambda: gate.closed.exists() or said.done())
+    assert not said.done(), said.result()
+    return said
+
+
+def status(data_dir: Path) -> dict[str, Any]:
+    return verb("status", data_dir)
+
+
+@pytest.mark.all
+@pytest.mark.parametrize("how", ["SIGTERM", "SIGINT", "SIGHUP", "stop"])
+def test_graceful_stop_during_cutover_unfences_source_and_reports_it(
+    mirror: Mirror, gate: Gate, beside: ThreadPoolExecutor, how: str
+) -> None:
+    said = cut_over(mirror, gate, beside)
+    assert mirror.process is not None
+    stopped = beside.submit(end, mirror.data_dir) if how == "stop" else None
+    if stopped is None:
+        mirror.process.send_signal(getattr(signal, how))
+    assert until(lambda: b"closing etcd server" in mirror.log.read_bytes()[mirror.log_start :])
+    gate.held.unlink()
+    mirror.process.wait(60)
+    assert stopped is None or stopped.result(60)["state"] in ("cutting over", "following")
+    assert not gate.closed.exists()
+    assert "undone" in said.result(60)["stderr"] and "told to end" in said.result()["stderr"]
+    assert status(mirror.data_dir)["state"] == "following"
+
+
+def test_failed_unfence_is_reported_at_exit_and_by_later_commands(
+    mirror: Mirror, gate: Gate, beside: ThreadPoolExecutor
+) -> None:
+    gate.key.unlink()
+    said = cut_over(mirror, gate, beside)
+    gate.held.unlink()
+    assert mirror.stop() != -9
+    assert "undone" in said.result(60)["stderr"]
+    last = json.loads(mirror.log.read_text().splitlines()[-1])
+    assert "may be closed to its writers since" in last["msg"]
+    first = status(mirror.data_dir)
+    assert "may be closed to its writers since" in first["stderr"] and "no way back" in first["stderr"]
+    assert gate.closed.exists()
+    gate.key.touch()
+    assert "It is open again" in status(mirror.data_dir)["stderr"]
+    assert not gate.closed.exists()
+    assert status(mirror.data_dir)["stderr"] == ""
+
+
+def test_any_command_unfences_the_source_after_sigkill(
+    mirror: Mirror,
+    source: Server,
+    gate: Gate,
+    beside: ThreadPoolExecutor,
+    tmp_path: Path,
+    capsys: pytest.CaptureFixture[str],
+) -> None:
+    said = cut_over(mirror, gate, beside)
+    mirror.kill()
+    gate.held.unlink()
+    assert said.result(60)["exit_status"] == 1
+    journal, kept = mirror.data_dir / "migrate" / "state.json", tmp_path / "kept"
+    shutil.copy(journal, kept)
+    assert "access" not in json.dumps(status(mirror.data_dir)).lower()
+    for name in ("status", "plan", "verify", "cutover", "rollback", "stop"):
+        shutil.copy(kept, journal)
+        gate.closed.touch()
+        arguments = [f"--from={source.endpoint}"] if name == "plan" else []
+        main([name, f"--data-dir={mirror.data_dir}", *arguments])
+        told = capsys.readouterr().err
+        assert source.endpoint in told and "since 20" in told and "It is open again" in told, (name, told)
+        assert not gate.closed.exists(), name
+    shutil.copy(kept, journal)
+    gate.closed.touch()
+    mirror.start()
+    assert until(lambda: not gate.closed.exists() and mirror.status()["state"] == "following")
+    assert "may be closed to its writers since" in mirror.log.read_text()[mirror.log_start :]
+
+
+@pytest.mark.all
+def test_command_removes_auth_fence_after_crash_without_stored_password(tmp_path: Path) -> None:
+    """Authentication was already enabled. The fence has revoked permissions, and no process knows a password."""
+    need("etcd")
+    source = official(tmp_path / "source")
+    source.start()
+    client = Client(source.endpoint)
+    for name in ("root", "ann"):
+        add_user(client, name, "secret")
+        ask(client, "UserGrantRole", rpc.AuthUserGrantRoleRequest(user=name, role="root"))
+    ask(client, "AuthEnable", rpc.AuthEnableRequest())
+    network = Proxy(source.endpoint)
+    after_test.callback(network.close)
+    mirror = Mirror([network.endpoint], tmp_path / "mirror", "--user=root:secret")
+    mirror.start()
+    try:
+        assert verb("verify", mirror.data_dir)["passed"]
+        network.stall_at(AUTH.encode() + b"UserRevokeRole")
+        with ThreadPoolExecutor() as beside:
+            beside.submit(verb, "cutover", mirror.data_dir, check=False)
+            assert until(lambda: not may_write(source, "ann"))
+            mirror.kill()
+        network.cut()
+        network.mend()
+        told = status(mirror.data_dir)
+        assert "It is open again" in told["stderr"] and "secret" not in json.dumps(told)
+        assert may_write(source, "ann")
+        assert "secret" not in (mirror.data_dir / "migrate" / "state.json").read_text()
+    finally:
+        mirror.kill()
+        source.kill()
+
+
+def may_write(source: Server, name: str) -> bool:
+    try:
+        User(source.endpoint, name, "secret").put(b"k", b"2")
+    except grpc.RpcError as error:
+        if "revision of auth store is old" in error.details():  # rights have changed while the put was under way
+            return may_write(source, name)
+        assert error.code() is grpc.StatusCode.PERMISSION_DENIED
+        return False
+    return True
+
+
+def test_status_unfences_source_recorded_in_older_state_file(
+    tmp_path: Path, capsys: pytest.CaptureFixture[str]
+) -> None:
+    closed, journal = tmp_path / "closed", tmp_path / "migrate" / "state.json"
+    closed.touch()
+    journal.parent.mkdir()
+    fence = {"kind": "command", "command": f"touch {closed}", "undo": f"rm {closed}"}
+    journal.write_text(json.dumps({"state": "cutting over", "source": ["http://127.0.0.1:1"], "fence": fence}))
+    assert main(["status", f"--data-dir={tmp_path}", "--json"]) == 0
+    said = capsys.readouterr()
+    assert "http://127.0.0.1:1 may be closed" in said.err and "It is open again" in said.err
+    assert not closed.exists() and json.loads(said.out)["state"] == "following"
+
+
+@pytest.mark.all
+def test_stop_takes_effect_while_process_restarts_on_new_copy(source: Server, tmp_path: Path) -> None:
+    mirror = Mirror([source.endpoint], tmp_path / "mirror")
+    mirror.start()
+    try:
+        assert verb("verify", mirror.data_dir)["passed"]
+        verb("cutover", mirror.data_dir, "--fence=command", "--fence-command=true", "--unfence-command=true")
+        Client(source.endpoint).put(b"k", b"stray")  # so that the way back copies anew
+        Client(mirror.endpoint).put(b"k", b"carried back")
+        assert until(lambda: mirror.status()["reverse"].get("foreign_writes"))
+        assert until(lambda: not verb("rollback", mirror.data_dir, "--dry-run")["obstacles"])
+        verb("rollback", mirror.data_dir)
+        assert until(lambda: b"closing etcd server" in mirror.log.read_bytes()[mirror.log_start :])
+        answer_of(mirror.data_dir, lambda: end(mirror.data_dir))
+        assert mirror.process is not None and mirror.process.poll() is not None
+    finally:
+        mirror.kill()
+
+
+def test_stop_ends_the_process_during_the_initial_copy(tmp_path: Path) -> None:
+    mirror = Mirror(["127.0.0.1:1"], tmp_path)
+    mirror.launch()
+    assert until(lambda: b"waiting for the source" in mirror.log.read_bytes())
+    assert end(mirror.data_dir)["state"] == "copying"
+    assert mirror.process is not None and mirror.process.poll() is not None
+    with pytest.raises(MigrateError, match="no migration is running"):
+        end(mirror.data_dir)
+
+
+def test_status_without_migration_prints_no_fence_warning(tmp_path: Path) -> None:
+    done = subprocess.run([*our_command(), "migrate", "status", f"--data-dir={tmp_path}"], capture_output=True)
+    assert done.stderr.decode() == f"Error: {tmp_path} knows of no migration\n"

@@ -1,0 +1,49 @@
+"""A quick start of ``pyetcd`` behaves like an ordinary start and creates a child of the test process."""
+
+from __future__ import annotations
+
+import os
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+
+from tests.fast_start import PROGRAM
+
+quick = pytest.mark.skipif(
+    sys.platform != "linux" or "PYETCD_UNDER_TEST" in os.environ, reason="every start is an ordinary one here"
+)
+
+
+def outcome(words: list[str], folder: Path, *, ordinary: bool) -> tuple[int, str, str]:
+    """Exit status and output; ``env`` before the program makes a start an ordinary one."""
+    command = ["env", PROGRAM, *words] if ordinary else [PROGRAM, *words]
+    done = subprocess.run(command, cwd=folder, env={**os.environ, "ETCD_NAME": "x"}, capture_output=True, text=True)
+    return done.returncode, done.stdout, done.stderr
+
+
+@quick
+@pytest.mark.parametrize("words", ["--version", "--nonsense", "check nothing", "snapshot status nothing", "migrate"])
+def test_quick_start_has_same_output_and_status_as_ordinary_start(words: str, tmp_path: Path) -> None:
+    quick, ordinary = (outcome(words.split(), tmp_path, ordinary=ordinary) for ordinary in (False, True))
+    assert quick == ordinary
+    assert any(quick[1:])
+
+
+@quick
+def test_it_is_a_child_with_its_own_folder_environment_and_end(tmp_path: Path) -> None:
+    urls = [f"--{name}=unix://{name}" for name in ("listen-client-urls", "advertise-client-urls")]
+    words = [PROGRAM, "--data-dir=here", *urls, "--listen-peer-urls=http://127.0.0.1:0"]
+    log = tmp_path / "log"
+    with log.open("w") as output:
+        server = subprocess.Popen(words, cwd=tmp_path, env={**os.environ, "ETCD_NAME": "named"}, stderr=output)
+    try:
+        while "ready to serve client requests" not in log.read_text():
+            assert server.poll() is None, log.read_text()
+        parent = Path(f"/proc/{server.pid}/stat").read_text().rpartition(")")[2].split()[1]
+        assert int(parent) == os.getpid()
+        assert (tmp_path / "here").is_dir() and '"name":"named"' in log.read_text()
+    finally:
+        server.kill()
+    assert server.wait() == -9

@@ -1,0 +1,81 @@
+"""Servers in one process and on one reactor: ``python -m tests.server.many_servers memory|FOLDER SERVERS ROUNDS``.
+
+In every round so many are started together; their addresses are one line of JSON.  A line from standard input stops
+them, and what is left in the process then is the next line.
+"""
+
+from __future__ import annotations
+
+import gc
+import json
+import os
+import sys
+import threading
+from collections import Counter
+
+from twisted.internet.defer import gatherResults
+from twisted.internet.threads import deferToThreadPool
+
+from pyetcd.operations.config.command_line import parse_command_line
+from pyetcd.operations.config.load import load_config
+from pyetcd.operations.logs.logger import Logger, LogOutput
+from pyetcd.server.bootstrap import new_in_memory, open_member
+from pyetcd.server.server import Server, build
+from pyetcd.transport.net.reactor.reactor import LoopReactor
+from tests.transport.net.on_reactor import run
+
+SILENT = Logger(LogOutput([]))
+
+
+def new_server(reactor: LoopReactor, folder: str, name: str, *more: str) -> Server:
+    """In ``folder``, or in memory."""
+    flags = [
+        f"--data-dir={folder}/{name}",
+        "--listen-client-urls=http://127.0.0.1:0",
+        "--advertise-client-urls=http://127.0.0.1:2379",
+        "--listen-peer-urls=http://127.0.0.1:0",
+        "--bcrypt-cost=4",
+        *more,
+    ]
+    config, log = load_config(["test"], parse_command_line(flags), {}, SILENT)
+    load = new_in_memory if folder == "memory" else open_member
+    return build(config, log, reactor, crash=crash, load=load)
+
+
+def crash(error: BaseException) -> None:
+    raise error
+
+
+def open_files() -> list[str]:
+    """What they are, without numbers of sockets; the folder itself is closed by the time it is asked for."""
+    paths = [f"/proc/self/fd/{name}" for name in os.listdir("/proc/self/fd")]
+    return sorted(os.readlink(path).split(":")[0] for path in paths if os.path.lexists(path))
+
+
+def left(reactor: LoopReactor) -> dict[str, object]:
+    """What a server would leave behind if it left anything."""
+    gc.collect()
+    return {
+        "reactor": "twisted.internet.reactor" in sys.modules,
+        "threads": sorted(thread.name for thread in threading.enumerate()),
+        "files": open_files(),
+        "timers": len(reactor.getDelayedCalls()),
+        "objects": Counter(type(each).__qualname__ for each in gc.get_objects()),
+    }
+
+
+async def main(reactor: LoopReactor, folder: str, servers: int, rounds: int) -> None:
+    for number in range(rounds):
+        running = [new_server(reactor, folder, f"{number}-{at}") for at in range(servers)]
+        await gatherResults([server.start() for server in running])
+        for server in running:
+            server.serve()
+        print(json.dumps([address for server in running for address in server.addresses]), flush=True)
+        await deferToThreadPool(reactor, reactor.getThreadPool(), sys.stdin.readline)
+        await gatherResults([server.stop() for server in running])
+        del running, server
+        print(json.dumps(left(reactor)), flush=True)
+
+
+if __name__ == "__main__":
+    run(lambda reactor: main(reactor, sys.argv[1], int(sys.argv[2]), int(sys.argv[3])), "asyncio", limit=3600)
