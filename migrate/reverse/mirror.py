@@ -129,7 +129,8 @@ class Reverse:
     def shares_history(self, cluster: ClusterClient) -> bool | None:
         """Return whether a cluster has the replicated history, even if other clients have written to it since.
 
-        Returns None when not in lockstep. Only the known changes can identify the cluster then (source/identity.py).
+        Returns None when not in lockstep. Only the known changes can identify the cluster then
+        (remote_cluster/identity.py).
         """
         if not self.lockstep:
             return None

@@ -1,6 +1,6 @@
 """Enforces the package layers: every package has a layer, and imports only from lower layers.
 
-FLOOR defines the layer of each package in ``pyetcd``, and a new package must be added there. The core packages use no
+LAYERS defines the layer of each package in ``pyetcd``, and a new package must be added there. The core packages use no
 clock, network, thread or database, so that many members can be simulated in one process. The standalone tools work with
 any etcd server, so they must not import pyetcd's server. Circular imports are not allowed, even within a package, so
 that each module can be read and tested after the modules that it imports.
@@ -17,19 +17,19 @@ import pytest
 
 ROOT = Path(__file__).resolve().parents[2]
 
-FLOOR = {
-    "errors": 0, "version": 0, "release": 0, "golang": 0, "launch": 0, "line_log": 0, "local_port": 0,
-    "ended_leases": 0, "passwords": 0, "secret_words": 0, "histogram": 0, "command_parser": 0,
+LAYERS = {
+    "errors": 0, "version": 0, "emulated_versions": 0, "go_compat": 0, "launch": 0, "log_interface": 0,
+    "lease_expiry_hooks": 0, "histogram": 0, "command_line": 0,
     "pb": 1, "event_loop": 1, "cluster_version": 1, "durable_files": 1,
     "transport.tls": 2, "transport.http2": 3, "transport.net": 4,
-    "local_page": 2, "dial": 5, "client": 6, "source": 6,
+    "webui": 2, "grpc_client": 5, "client": 6, "remote_cluster": 6,
     "consensus.raft": 7, "consensus.rafthttp": 8,
     "state.mvcc": 9, "state.watch": 10, "state.lease": 10, "state.auth": 10, "state.cluster": 10, "state.apply": 11,
     "storage": 12,
     "member": 13,
     "api.rpc": 14, "api.http": 15,
-    "operations.logs": 16, "operations.config": 17, "operations.metrics": 18, "operations.observe": 19,
-    "operations.debug": 19,
+    "operations.logs": 16, "operations.config": 17, "operations.metrics": 18,
+    "operations.request_telemetry": 19, "operations.debug": 19,
     "server.datadir": 20, "server.joining": 21, "server": 22, "server.mirror": 23, "server.process": 23, "service": 23,
     "cli": 24, "testing": 24,
     "pytest_plugin": 25, "twistd": 25,
@@ -37,20 +37,19 @@ FLOOR = {
 GROUPS = {"transport", "consensus", "state", "api", "operations"}
 """Folders that hold nothing but folders."""
 CORE = {
-    "errors", "golang", "pb", "cluster_version", "histogram", "transport.http2", "consensus.raft", "state.mvcc",
+    "errors", "go_compat", "pb", "cluster_version", "histogram", "transport.http2", "consensus.raft", "state.mvcc",
     "state.watch", "state.lease", "state.auth", "state.cluster", "state.apply",
 }  # fmt: skip
-OUTSIDE_THE_CORE = {
+FORBIDDEN_IN_CORE = {
     "twisted", "asyncio", "uvloop", "selectors", "socket", "ssl", "time", "datetime", "random", "secrets",
     "threading", "concurrent", "multiprocessing", "subprocess", "logging", "rocksdict",
 }  # fmt: skip
-OF_THE_PROCESS = {"signal", "gc", "resource"}  # several servers may share one
-LEAVES = {"migrate", "backup", "conformance", "compat"}
-BELOW_LEAVES = {
-    "errors", "pb", "version", "launch", "dial", "source", "local_port", "local_page", "durable_files", "passwords",
-    "secret_words", "command_parser",
+PROCESS_WIDE = {"signal", "gc", "resource"}  # several servers may share one
+TOOLS = {"migrate", "backup", "conformance", "compat"}
+ALLOWED_IN_TOOLS = {
+    "errors", "pb", "version", "launch", "grpc_client", "remote_cluster", "webui", "durable_files", "command_line",
 }  # fmt: skip
-BELOW_CLIENT = {"errors", "pb", "dial", "ended_leases"}  # it may be used without a server of ours
+ALLOWED_IN_CLIENT = {"errors", "pb", "grpc_client", "lease_expiry_hooks"}  # The client must work without the server.
 
 
 ON_ASYNCIO = ("pyetcd/transport/net/reactor/", "pyetcd/client/", "pyetcd/testing/")
@@ -83,7 +82,7 @@ def room(dotted: str) -> str:
     """The folder a module of ours is in: ``state.mvcc`` for ``pyetcd.state.mvcc.store``."""
     _, outer, *inner = dotted.split(".")
     within = f"{outer}.{inner[0]}" if inner else outer
-    return within if within in FLOOR else outer
+    return within if within in LAYERS else outer
 
 
 def arrows_of(source: str, module: str, is_package: bool = False, where: str = "") -> list[Arrow]:
@@ -99,10 +98,10 @@ def arrows_of(source: str, module: str, is_package: bool = False, where: str = "
 
 def modules() -> Iterator[tuple[Path, str]]:
     """(file, dotted module name as installed) of every module of the distribution."""
-    for folder in ("pyetcd", *sorted(LEAVES)):
+    for folder in ("pyetcd", *sorted(TOOLS)):
         for path in sorted((ROOT / folder).rglob("*.py")):
             parts = list(path.relative_to(ROOT).with_suffix("").parts)
-            if folder in LEAVES:
+            if folder in TOOLS:
                 parts.insert(0, "pyetcd")
             yield path, ".".join(parts[:-1] if parts[-1] == "__init__" else parts)
 
@@ -119,18 +118,18 @@ def arrows() -> list[Arrow]:
 def wrong_way(arrow: Arrow) -> bool:
     """Whether this arrow breaks the plan."""
     if arrow.folder in CORE and not arrow.ours:
-        return arrow.target in OUTSIDE_THE_CORE
-    if arrow.folder in ("server", "server.mirror", "testing") and arrow.target in OF_THE_PROCESS:
+        return arrow.target in FORBIDDEN_IN_CORE
+    if arrow.folder in ("server", "server.mirror", "testing") and arrow.target in PROCESS_WIDE:
         return True
     if not arrow.ours or not arrow.folder:
         return False
-    if arrow.folder in LEAVES:
-        return arrow.target not in BELOW_LEAVES
+    if arrow.folder in TOOLS:
+        return arrow.target not in ALLOWED_IN_TOOLS
     if arrow.folder == "client":
-        return arrow.target not in BELOW_CLIENT
-    if arrow.target not in FLOOR:  # a leaf, or a name of pyetcd/__init__.py
-        return arrow.target in LEAVES and arrow.folder != "cli"
-    return FLOOR[arrow.target] >= FLOOR[arrow.folder]
+        return arrow.target not in ALLOWED_IN_CLIENT
+    if arrow.target not in LAYERS:  # a leaf, or a name of pyetcd/__init__.py
+        return arrow.target in TOOLS and arrow.folder != "cli"
+    return LAYERS[arrow.target] >= LAYERS[arrow.folder]
 
 
 def graph_of(sources: dict[str, tuple[str, bool]]) -> dict[str, set[str]]:
@@ -171,8 +170,8 @@ def reachable(graph: dict[str, set[str]], module: str) -> set[str]:
 
 def test_every_package_is_assigned_to_a_layer() -> None:
     rooms = {room(module) for _, module in modules() if module.startswith("pyetcd.")}
-    missing = sorted(rooms - FLOOR.keys() - LEAVES - GROUPS)
-    assert not missing, f"give these folders a floor in FLOOR: {missing}"
+    missing = sorted(rooms - LAYERS.keys() - TOOLS - GROUPS)
+    assert not missing, f"give these folders a floor in LAYERS: {missing}"
 
 
 def test_imports_follow_layers_and_core_does_no_io(arrows: list[Arrow]) -> None:

@@ -1,8 +1,8 @@
 """Creates a new base snapshot from an archive.
 
-The work runs in a child process, so that its CPU and memory usage does not delay the backup. ``python -m
-pyetcd.cli.backup.base_snapshot ARCHIVE HISTORY REVISION MOMENT FILE`` writes the snapshot and prints its compaction revision.
-The process reads the encryption key from standard input, in hex.
+The work runs in a child process, so that its CPU and memory usage does not delay the backup.
+``python -m pyetcd.cli.backup.base_snapshot ARCHIVE HISTORY REVISION MOMENT FILE`` writes the snapshot and prints its
+compaction revision. The process reads the encryption key from standard input, in hex.
 """
 
 from __future__ import annotations

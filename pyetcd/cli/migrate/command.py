@@ -24,7 +24,6 @@ from pyetcd.command_line.redact_args import without_secrets
 if TYPE_CHECKING:
     from pyetcd.migrate.migration import Migration
     from pyetcd.migrate.options import Options
-
     from pyetcd.operations.config.config import Config
     from pyetcd.operations.logs.logger import Logger
     from pyetcd.server.mirror.control import MirrorControl
@@ -98,9 +97,8 @@ def _in_lines(words: Sequence[str]) -> str:
 
 
 def _plan(given: argparse.Namespace, rest: list[str]) -> int:
-    from pyetcd.migrate.plan import make_plan
-
     from pyetcd.cli.migrate.config import member_config, obstacle
+    from pyetcd.migrate.plan import make_plan
     from pyetcd.operations.config.settings import FatalExit
     from pyetcd.remote_cluster.client import ClusterClient
 
@@ -128,9 +126,8 @@ def _status(given: argparse.Namespace, _: list[str]) -> int:
 
 def _read_status(data_dir: Path) -> dict[str, Any]:
     """Return the status of the running migration, or the saved status if no process is running."""
-    from pyetcd.migrate.control_socket import NotRunning
-
     from pyetcd.cli.migrate.lookup import asked
+    from pyetcd.migrate.control_socket import NotRunning
 
     try:
         return asked(data_dir, "status", timeout=30)
@@ -141,10 +138,9 @@ def _read_status(data_dir: Path) -> dict[str, Any]:
 
 
 def _verify(given: argparse.Namespace, _: list[str]) -> int:
+    from pyetcd.cli.migrate.lookup import asked
     from pyetcd.migrate.control_socket import ask
     from pyetcd.migrate.ui.progress_bar import bar, of_verify
-
-    from pyetcd.cli.migrate.lookup import asked
 
     data_dir = Path(given.data_dir)
     with bar(lambda: of_verify(ask(data_dir, "status", timeout=30))):
@@ -170,9 +166,8 @@ def _rollback(given: argparse.Namespace, _: list[str]) -> int:
 
 
 def _stop(given: argparse.Namespace, _: list[str]) -> int:
-    from pyetcd.migrate.control_socket import end
-
     from pyetcd.cli.migrate.lookup import answer_of, asked
+    from pyetcd.migrate.control_socket import end
 
     data_dir = Path(given.data_dir)
     if given.complete:
@@ -198,10 +193,9 @@ def _print(shown: dict[str, Any], as_json: bool) -> None:
 
 
 def _start(given: argparse.Namespace, rest: list[str]) -> int:
-    from pyetcd.migrate.cutover.fence_recovery import left_closed
-
     from pyetcd.cli.migrate.config import claim_for, member_config
     from pyetcd.cli.shutdown_signals import end_at_once_from_now_on
+    from pyetcd.migrate.cutover.fence_recovery import left_closed
     from pyetcd.operations.config.settings import FatalExit
     from pyetcd.server.datadir.contents import MIGRATED
     from pyetcd.server.process.signals import end_process
@@ -228,7 +222,6 @@ def _start(given: argparse.Namespace, rest: list[str]) -> int:
 def _migration(given: argparse.Namespace, config: Config, flags: Sequence[str], log: Logger) -> Migration:
     from pyetcd.migrate.journal import Journal
     from pyetcd.migrate.migration import Migration
-
     from pyetcd.server.datadir.from_source import MirrorBuilder
 
     return Migration(_options(given, config, flags), Journal(Path(given.data_dir)), MirrorBuilder(config), log)
@@ -236,12 +229,11 @@ def _migration(given: argparse.Namespace, config: Config, flags: Sequence[str], 
 
 def _run(migration: Migration, config: Config, log: Logger) -> int:
     """Copy the source, and then serve until a signal arrives or a new copy requires a restart."""
+    from pyetcd.cli.shutdown_signals import end_copying
     from pyetcd.migrate.control_socket import Control, Verb
     from pyetcd.migrate.states import TAKES_WRITES
     from pyetcd.migrate.status import status_of
     from pyetcd.migrate.ui.progress_bar import bar, of_copy
-
-    from pyetcd.cli.shutdown_signals import end_copying
 
     m = migration
     verbs: dict[str, Verb] = {

@@ -6,9 +6,8 @@ import os
 import sys
 from collections.abc import Mapping, Sequence
 
-from pyetcd.migrate.errors import MigrateError
-
 from pyetcd.errors import ConfigError, sentence
+from pyetcd.migrate.errors import MigrateError
 from pyetcd.operations.config.command_line import HelpWanted, UsageError, parse_command_line
 from pyetcd.operations.config.config import Config
 from pyetcd.operations.config.initial_cluster import parse_initial_cluster, verify_bootstrap

@@ -12,11 +12,10 @@ def export(given: argparse.Namespace, _: list[str]) -> int:
     """Run the export until the process receives SIGINT or SIGTERM."""
     import signal
 
+    from pyetcd.cli.migrate.config import claim_for
     from pyetcd.migrate.control_socket import Control
     from pyetcd.migrate.journal import Journal
     from pyetcd.migrate.reverse.export import Export
-
-    from pyetcd.cli.migrate.config import claim_for
     from pyetcd.operations.logs.logger import Logger
     from pyetcd.remote_cluster.client import ClusterClient
     from pyetcd.server.datadir.contents import EXPORTED

@@ -256,7 +256,6 @@ def access_flags(parser: argparse.ArgumentParser, prefix: str, cluster: str) -> 
 def access_of(given: argparse.Namespace, prefix: str = "") -> Access:
     """Return the credentials and TLS files from the options of ``access_flags``. Raises MigrateError or OSError."""
     from pyetcd.migrate.errors import MigrateError
-
     from pyetcd.remote_cluster.client import Access
 
     try:

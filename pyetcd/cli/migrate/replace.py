@@ -35,8 +35,8 @@ COMPLETE = "complete: the cluster version rises to 3.7 within seconds"
 def replace_members(arguments: Sequence[str]) -> int:
     """Run a subcommand and return the exit status. Unknown options are server flags for the new members."""
     import grpc
-    from pyetcd.migrate.errors import MigrateError
 
+    from pyetcd.migrate.errors import MigrateError
     from pyetcd.remote_cluster.error_tracker import described
 
     if arguments[:1] == ["restart"]:  # Used by `complete`. The arguments are a member's command line.
@@ -129,13 +129,12 @@ def _complete(given: argparse.Namespace, rest: list[str]) -> int:
 
 def _run(given: argparse.Namespace, rest: list[str], towards: str, begun: Begun | None = None) -> int:
     """Replace members until all are replaced or a signal arrives. ``begun`` overrides the preparation step."""
+    from pyetcd.cli.migrate.config import claim_for
     from pyetcd.migrate.control_socket import Control, Verb
     from pyetcd.migrate.replace.launch import Launcher
     from pyetcd.migrate.replace.replacement import Replacement
     from pyetcd.migrate.replace.state_file import TO_OURS, read_replacement
     from pyetcd.migrate.ui.progress_bar import bar
-
-    from pyetcd.cli.migrate.config import claim_for
     from pyetcd.remote_cluster.error_tracker import ErrorTracker
     from pyetcd.server.datadir.contents import REPLACED
 

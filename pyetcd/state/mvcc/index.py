@@ -23,7 +23,8 @@ class Index:
         compact_revision: The revision of the last compaction, or -1 if there was none.
         dropping: For each running compaction, oldest first, the backend keys that it has removed from the index but not
             yet from the backend.
-        drafting: True while the next revision is being built in slices (pending_revision.py). No other write is allowed then.
+        drafting: True while the next revision is being built in slices (pending_revision.py). No other write is
+            allowed then.
         keys_only_shows_lease: Whether keys_only responses include the lease, as in etcd before 3.7.
     """
 

@@ -2,8 +2,8 @@
 
 usage: python -m tests.backup.faults [--seeds 20] [--first 1]
 
-A seed chooses the release, the kind of archive and the events; invariants.py has what must hold.  One that fails leaves its
-folder, with the archive in it.
+The seed selects the etcd version, the kind of archive and the events. invariants.py defines what must hold. If a seed
+fails, its directory and archive are kept.
 """
 
 from __future__ import annotations
