@@ -303,6 +303,6 @@ $(PEERS)/load: $(wildcard tests/bench/load/*.go) tests/bench/load/go.mod
 	@touch $@
 
 include backup/backup.mk
-include conformance/peers.mk
+include peers/other_servers.mk
 include compat/compat.mk
 include compat/kubernetes/kubernetes.mk

@@ -11,18 +11,18 @@ RELEASES := .peers/bin
 .PHONY: releases release-reports hunt kine
 releases: $(RELEASES)/.releases
 
-$(RELEASES)/.releases: $(wildcard conformance/peers/*/go.mod conformance/peers/*/go.sum) conformance/peers/build.sh
-	bash conformance/peers/build.sh $(RELEASES)
+$(RELEASES)/.releases: $(wildcard peers/*/go.mod peers/*/go.sum) peers/build_older_versions.sh
+	bash peers/build_older_versions.sh $(RELEASES)
 	@touch $@
 
 release-reports: releases
 	@mkdir -p build
 	$(BIN)/python -m pyetcd.conformance.cli run --server $(BIN)/pyetcd --title "pyetcd" --html build/conformance-pyetcd.html
-	-$(BIN)/python -m pyetcd.conformance.cli run --server $(RELEASES)/etcd-3.6 --any-release --title "official etcd 3.6" --html build/conformance-3.6.html
-	-$(BIN)/python -m pyetcd.conformance.cli run --server $(RELEASES)/etcd-3.5 --any-release --title "official etcd 3.5" --html build/conformance-3.5.html
+	-$(BIN)/python -m pyetcd.conformance.cli run --server $(RELEASES)/etcd-3.6 --any-release --title "etcd 3.6" --html build/conformance-3.6.html
+	-$(BIN)/python -m pyetcd.conformance.cli run --server $(RELEASES)/etcd-3.5 --any-release --title "etcd 3.5" --html build/conformance-3.5.html
 
 $(RELEASES)/etcd-3.5.%:
-	CGO_ENABLED=0 bash conformance/peers/build_release.sh go.etcd.io/etcd/server/v3 v3.5.$* $@
+	CGO_ENABLED=0 bash peers/build_release.sh go.etcd.io/etcd/server/v3 v3.5.$* $@
 
 hunt: $(VENV)/.installed-test $(addprefix $(RELEASES)/etcd-,3.5.2 3.5.5 3.5.17)
 	$(BIN)/python -m tests.conformance.old_releases $(HUNT)
@@ -32,9 +32,9 @@ KINE_DEFAULTS := _journal_mode=WAL&_busy_timeout=30000&_synchronous=NORMAL&_txlo
 KINE_SERVER := $(RELEASES)/kine-$(KINE_VERSION) --listen-address 127.0.0.1:{port} --metrics-bind-address 0 --endpoint sqlite://{data}/state.db?$(KINE_DEFAULTS)
 
 $(RELEASES)/kine-%:
-	CGO_ENABLED=1 bash conformance/peers/build_release.sh github.com/k3s-io/kine v$* $@
+	CGO_ENABLED=1 bash peers/build_release.sh github.com/k3s-io/kine v$* $@
 
-# Exit status 1 is a verdict, and no failure of the target.
+# Exit status 1 means that the tool found a difference, which does not fail this target.
 kine: $(VENV)/.installed-test $(RELEASES)/kine-$(KINE_VERSION)
 	@mkdir -p build
 	$(BIN)/pyetcd conformance run --server '$(KINE_SERVER)' --title "kine $(KINE_VERSION)" --html build/kine-run.html || test $$? = 1

@@ -1,4 +1,4 @@
-module pyetcd/conformance/peers35
+module pyetcd/peers/etcd-3.5
 
 go 1.26.0
 

@@ -1,4 +1,4 @@
-module pyetcd/conformance/peers36
+module pyetcd/peers/etcd-3.6
 
 go 1.26.0
 
