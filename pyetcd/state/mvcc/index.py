@@ -5,6 +5,9 @@ Every read and write uses the index. store.py builds the store on top of it.
 
 from __future__ import annotations
 
+from collections.abc import Callable, Iterator
+from typing import TypeVar
+
 from pyetcd.errors import Compacted, DamagedState, FutureRevision
 from pyetcd.state.mvcc.backend import Backend, Bucket
 from pyetcd.state.mvcc.history import History
@@ -13,6 +16,8 @@ from pyetcd.state.mvcc.record import frame
 from pyetcd.state.mvcc.revision import text, to_key
 from pyetcd.state.mvcc.revision_keys import RevisionKeySet
 from pyetcd.state.mvcc.tree import LiveTree
+
+T = TypeVar("T")
 
 
 class Index:
@@ -25,12 +30,13 @@ class Index:
             yet from the backend.
         drafting: True while the next revision is being built in slices (pending_revision.py). No other write is
             allowed then.
+        generation: The number of times that a snapshot has replaced the contents.
         keys_only_shows_lease: Whether keys_only responses include the lease, as in etcd before 3.7.
     """
 
     __slots__ = (
-        "backend", "compact_revision", "drafting", "dropping", "history", "keys_only_shows_lease", "live", "readers",
-        "revision",
+        "backend", "compact_revision", "drafting", "dropping", "generation", "history", "keys_only_shows_lease", "live",
+        "readers", "revision",
     )  # fmt: skip
 
     def __init__(self, backend: Backend) -> None:
@@ -42,6 +48,7 @@ class Index:
         self.readers = Readers()
         self.dropping: list[RevisionKeySet] = []
         self.drafting = False
+        self.generation = 0
         self.keys_only_shows_lease = False
 
     def take_over(self, other: Index) -> None:
@@ -49,6 +56,21 @@ class Index:
         self.revision, self.compact_revision = other.revision, other.compact_revision
         self.live, self.history = other.live, other.history
         self.readers, self.dropping, self.drafting = other.readers, other.dropping, False
+        self.generation += 1
+
+    def restart_if_replaced(self, begin: Callable[[], Iterator[T | None]]) -> Iterator[T | None]:
+        """Yield the slices and the result of a read, and begin the read again if a snapshot arrives between slices.
+
+        The snapshot may be compacted further, so a read that continued could miss revisions without noticing.
+        """
+        while True:
+            generation = self.generation
+            for step in begin():
+                yield step
+                if step is not None:
+                    return
+                if self.generation != generation:
+                    break
 
     def resolve(self, revision: int, current: int) -> int:
         """Return the revision to read at; raises FutureRevision or Compacted.

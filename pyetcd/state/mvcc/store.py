@@ -43,6 +43,11 @@ class Store(Index):
         if unfinished is not None:
             self.compact(unfinished)
 
+    def take_over(self, other: Index) -> None:
+        """Take over the contents of ``other``, and abandon any compaction of the previous contents."""
+        super().take_over(other)
+        self._compaction = None
+
     # -- reading
 
     def get(self, key: bytes) -> bytes | None:
@@ -55,7 +60,9 @@ class Store(Index):
 
     def range_steps(self, q: Query) -> Iterator[RangeResult | None]:
         """Yield None between slices, and then the result of the query as of the first slice."""
-        return range_steps(self, q, self.revision)
+        if 0 < q.revision < self.revision:
+            return self.restart_if_replaced(lambda: range_steps(self, q, self.revision))
+        return range_steps(self, q, self.revision)  # The first slice takes all entries that this read needs.
 
     def stream(self, q: Query) -> RangeStreamCursor:
         """Return a cursor pinned to a revision, for RangeStream; raises Compacted or FutureRevision."""
@@ -171,7 +178,7 @@ class Store(Index):
 
     def hash_kv_steps(self, revision: int) -> Iterator[HashResult | None]:
         """Yield None between bounded slices, then the HashKV of a revision as it was at the first slice."""
-        return hash_steps(self, self.hashes, revision)
+        return self.restart_if_replaced(lambda: hash_steps(self, self.hashes, revision))
 
     # -- checking
 
