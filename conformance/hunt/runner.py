@@ -56,6 +56,7 @@ class Hunter:
             return self._announce(Violation(*broken, self._verdict.seconds, list(played.faults), played.plan.command()))
         elif not set(first.faults) <= {NONE, *played.faults}:
             first.also.setdefault(", ".join(played.faults), broken.sentence)
+            self._say(f"  {broken.guarantee}: {broken.sentence}")
         return None
 
     def _announce(self, find: Violation) -> Violation:
