@@ -3,6 +3,7 @@
 A script repeats one episode three times with random variations: a condition degrades the cluster, faults hit members,
 and the faults are repaired.  Each seed concentrates on one condition and one fault, because most bugs need a specific
 pair and the right timing.  Any 35 consecutive seeds cover all pairs.  Other conditions and faults are mixed in rarely.
+Some scripts end with two failovers in quick succession.
 """
 
 from __future__ import annotations
@@ -27,7 +28,7 @@ def failover_script(seed: int) -> list[str]:
     steps = [f"seed {seed}", " ".join((f"members {size}", *options)), *_load(random, size)]
     for _ in range(EPISODES):
         steps += _episode(random, CONDITIONS[seed % len(CONDITIONS)], FAULTS[seed % len(FAULTS)])
-    return [*steps, "settle"]
+    return [*steps, *(_successive_failovers(random) if random.random() < 0.3 else []), "settle"]
 
 
 def _load(random: Random, size: int) -> list[str]:
@@ -51,6 +52,13 @@ def _episode(random: Random, condition: Steps, fault: Steps) -> list[str]:
         steps += [repair, f"wait {random.choice((0, 0.05, 0.3, 0.5))}"]
     if random.random() < 0.3:
         steps += ["target earlier", *_restart(random)]
+    return [*steps, "wait 1"]
+
+
+def _successive_failovers(random: Random) -> list[str]:
+    """Make a leader return with uncommitted entries just as its successor fails, as in figure 8 of the Raft paper."""
+    steps = ["wait 3", "target leader", "isolate target", *_burst(random), "await-leader", "wait 0.2"]
+    steps += ["target leader", "mend", *random.choice((["isolate target"], _crash(random))), "await-leader"]
     return [*steps, "wait 1"]
 
 
