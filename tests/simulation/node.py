@@ -117,7 +117,9 @@ class Node(Process):
         machine = load_machine(backend, self.checkpoint_interval)
         machine.membership.alone = engine.is_alone
         self.store = store = machine.store
-        self.compactor = compactor = Compactor(backend, loop, 0.01)
+        self.compactor = compactor = Compactor(
+            backend, loop, 0.1, batch_limit=3
+        )  # slow, so that faults hit compactions
         self.member = Member(
             State(machine, backend, WatchHub(store), compactor),
             engine,

@@ -108,3 +108,11 @@ def test_member_does_not_campaign_while_installing_snapshot(tmp_path: Path) -> N
     calls = "delete b together on=5; compact 8 on=1; get a z revision=5 on=1"
     script = f"seed 5057; members 5; wait 0.1; slow-disk 0.3 on=2; wait 0.05; repeats 0.3; {calls}; {snapshot}"
     play(script, tmp_path / "world")
+
+
+def test_member_compacts_again_after_snapshot_interrupted_its_compaction(tmp_path: Path) -> None:
+    need_engine()
+    writes = "; ".join(f"put a {value} on=1" for value in range(150))
+    behind = "compact 140 on=1; wait 0.05; isolate 3; " + "; ".join(f"put b {value} on=1" for value in range(10))
+    script = f"members 3; lead 1 on=2; lead 1 on=3; wait 1; {writes}; wait 1; {behind}; wait 0.5; mend; wait 2"
+    play(f"{script}; compact 155 on=1; wait 10", tmp_path / "world")
