@@ -81,13 +81,12 @@ FUZZ ?=
 VENV := .venv
 BIN := $(VENV)/bin
 PEERS := .peers/bin
-# Compilers that are too old, as Debian 12's, count as none. From 1.21 on Go fetches the release that a module asks for.
+# A compiler that is too old, such as Debian 12's, is ignored. Go 1.21 and later download the version that a module needs.
 GO := $(shell go version 2>/dev/null | awk -F. '$$2 + 0 >= 21')
 RUST := $(shell cargo --version 2>/dev/null | awk -F. '$$2 + 0 >= 85')
-# Packaging facts: when one of these changes the package is installed again. An editable
-# install follows the code itself, so code is not among them, except what is compiled.
+# The package is reinstalled when one of these files changes. Other changes take effect through the editable installation.
 PACKAGING := pyproject.toml setup.py $(wildcard migrate/__init__.py backup/__init__.py conformance/__init__.py compat/__init__.py)
-# A member among others needs the raft engine, which Rust compiles; one alone does without.
+# Multi-node clusters need the Raft extension, which is written in Rust. A single node does not.
 ENGINE := $(if $(RUST),$(VENV)/.engine)
 
 .PHONY: serve cluster test test-all quick coverage check peers bench bench-tools micro simulate soak duel upstream fuzz round-trip \
@@ -104,7 +103,7 @@ cluster: $(VENV)/.installed $(ENGINE)
 compiled: $(VENV)/.installed $(ENGINE)
 	@$(BIN)/python -m tools.compiled
 
-# With bytecode even where Python is told to write none: to make that of the tests anew costs each worker 7 s of CPU.
+# The tests always write bytecode, because compiling them would cost each worker 7 s of CPU.
 RUN_TESTS := PYTHONDONTWRITEBYTECODE= $(BIN)/python -m pytest
 
 TEST := $(RUN_TESTS) -n auto --dist loadfile --no-loadscope-reorder $(CACHE) --benchmark-disable
@@ -116,20 +115,20 @@ test: test-tools
 test-all: test-tools releases-if-go
 	$(TEST) $(PYTEST)
 
-# Side by side: pip keeps one processor busy at most, and Go takes the others meanwhile.
+# The Python, Rust and Go builds are independent, so they run in parallel.
 .PHONY: test-tools
 test-tools:
-	@$(MAKE) --no-print-directory --silent --jobs 2 $(VENV)/.collected peers-if-go
-	@$(if $(RUST),true,echo "Without Rust 1.85 or newer, tests of several members skip.")
+	@$(MAKE) --no-print-directory --silent --jobs 3 $(VENV)/.collected $(VENV)/.installed-test peers-if-go
+	@$(if $(RUST),true,echo "Without Rust 1.85 or newer, the tests of multi-node clusters are skipped.")
 
-# Makes the bytecode of all that the tests import, once; otherwise every worker would, at the same time.
-$(VENV)/.collected: $(VENV)/.installed-test
+# Compiles the bytecode of everything that the tests import. Otherwise all workers would do that at the same time.
+$(VENV)/.collected: $(VENV)/.test-packages
 	@$(RUN_TESTS) --collect-only $(CACHE) >/dev/null || true
 	@touch $@
 
 QUICK := $(RUN_TESTS) -n auto --dist worksteal $(CACHE) --benchmark-disable --offline
 
-quick: $(VENV)/.collected
+quick: $(VENV)/.installed-test $(VENV)/.collected
 	$(QUICK) --ignore=tests/simulation $(BRIEF) $(PYTEST)
 
 coverage: $(VENV)/.installed-test
@@ -177,7 +176,7 @@ simulate: $(VENV)/.installed-test
 simulate-mutations: $(VENV)/.installed-test
 	$(BIN)/python -m tests.simulation.mutation_report $(SIMULATE)
 
-# The tests lie beside no pyetcd there, so that the compiled one is imported.
+# The tests are linked into a directory without pyetcd's source, so that Python imports the mypyc build.
 .PHONY: simulate-compiled
 simulate-compiled: compiled
 	@mkdir -p build/compiled/beside && ln -sfn $(CURDIR)/tests build/compiled/beside/tests
@@ -233,31 +232,35 @@ migrate-kubernetes: $(VENV)/.installed-test bytecode $(PEERS)/.built
 clean:
 	rm -rf $(VENV) .peers build dist raftcore/target pyetcd/consensus/raft/*.so *.egg-info .mypy_cache .ruff_cache .pytest_cache
 
-# --- Python: three depths of one environment, each a stamp ---------------------------------------
+# --- The Python environment. Each stamp file records one completed installation step. -------------
 
-# setuptools warns in a box of stars that an editable install follows the sources, which is what it is for
-INSTALL := PYTHONWARNINGS=ignore $(BIN)/python -m pip install --quiet --disable-pip-version-check
+# Silences the warning that setuptools prints for every editable installation.
+INSTALL := PYETCD_ENGINE=without PYTHONWARNINGS=ignore $(BIN)/python -m pip install --quiet --disable-pip-version-check
 
-# Without bytecode, which would take a third of the time: each start makes what it lacks, and tests make all of it.
+# Compiling all bytecode would take a third of the time, so each program compiles only what it imports.
 $(VENV)/.installed: $(PACKAGING)
 	@sh tools/environment.sh $(VENV) $(PYTHON)
-	@echo "installing pyetcd and what it needs, once"
-	@PYETCD_ENGINE=without $(INSTALL) --no-compile --editable .
+	@echo "Installing pyetcd and its dependencies"
+	@$(INSTALL) --no-compile --editable .
 	@touch $@
 
-$(VENV)/.installed-test: $(VENV)/.installed $(ENGINE)
-	@echo "installing what the tests need"
-	@PYETCD_ENGINE=without $(INSTALL) --no-compile --editable '.[test]'
+$(VENV)/.test-packages: $(PACKAGING)
+	@sh tools/environment.sh $(VENV) $(PYTHON)
+	@echo "Installing pyetcd and the test dependencies"
+	@$(INSTALL) --no-compile --editable '.[test]'
+	@touch $(VENV)/.installed $@
+
+$(VENV)/.installed-test: $(VENV)/.test-packages $(ENGINE)
 	@touch $@
 
 $(VENV)/.installed-docs: $(VENV)/.installed
-	@echo "installing the documentation tools"
-	@PYETCD_ENGINE=without $(INSTALL) --editable '.[docs]'
+	@echo "Installing the documentation tools"
+	@$(INSTALL) --editable '.[docs]'
 	@touch $@
 
 $(VENV)/.installed-dev: $(VENV)/.installed-test
-	@echo "installing what the checks need"
-	@PYETCD_ENGINE=without $(INSTALL) --editable '.[test,dev]'
+	@echo "Installing the linter and the type checker"
+	@$(INSTALL) --editable '.[test,dev]'
 	@touch $@
 
 # Rebuilds the Raft extension even if the timestamps say that it is current.
@@ -266,31 +269,31 @@ engine:
 	@rm -f $(VENV)/.engine
 	@$(MAKE) --no-print-directory $(VENV)/.engine
 
-$(VENV)/.engine: $(wildcard raftcore/Cargo.* raftcore/src/*.rs raftcore/*/Cargo.toml raftcore/*/src/*.rs) | $(VENV)/.installed
-	@echo "building the raft engine; this takes some minutes, once"
-	@PYETCD_ENGINE=required $(INSTALL) --editable .
-	@touch $@
+$(VENV)/.engine: $(wildcard raftcore/Cargo.* raftcore/src/*.rs raftcore/*/Cargo.toml raftcore/*/src/*.rs)
+	@echo "Building the Raft extension. The first build takes about a minute."
+	@sh tools/build_extension.sh
+	@mkdir -p $(VENV) && touch $@
 
-# Where Python may not write bytecode by itself, every start of a server would compile all of this anew: 0.25 s of CPU.
+# If Python is configured not to write bytecode, every server start would spend 0.25 s of CPU on compiling.
 .PHONY: bytecode
 bytecode: $(VENV)/.installed
 	@$(BIN)/python -m compileall -q pyetcd migrate backup conformance compat $(VENV)/lib >/dev/null || true
 
-# --- Go: the official tools, pinned by peers/go.mod ------------------------------------------------
+# --- Go: the upstream tools, pinned by peers/go.mod ------------------------------------------------
 
 .PHONY: peers-if-go releases-if-go
 ifdef GO
-# No data for debuggers, in all builds, which so share Go's cache. With this and GOGC etcd takes 100 s of CPU, not 115.
+# All builds omit debug information, so they share Go's cache. With this and GOGC, etcd builds in 100 CPU seconds, not 115.
 export GOFLAGS := $(shell go env GOFLAGS) -gcflags=all=-dwarf=false -ldflags=-w
 peers-if-go: $(PEERS)/.built
 releases-if-go: releases
 else
 releases-if-go:
 peers-if-go:
-	@echo "Without Go 1.21 or newer, tests against the official etcd tools skip."
+	@echo "Without Go 1.21 or newer, the tests that use upstream etcd are skipped."
 endif
 
-# Nicely: beside it pip and Rust have steps that must follow each other, and Go fills their gaps.
+# Go builds at a low priority, because pip has the longest sequence of steps that cannot run in parallel.
 $(PEERS)/.built: peers/go.mod peers/go.sum peers/build.sh
 	GOGC=400 nice bash peers/build.sh $(PEERS)
 	@touch $@

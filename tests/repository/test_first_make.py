@@ -74,7 +74,7 @@ def test_make_uses_only_supported_go_and_rust_versions(go: str, cargo: str, buil
     path = path_with(tmp_path, {"go": f"[ $1 = version ] && {go}", "cargo": cargo}) + os.pathsep + os.environ["PATH"]
     words = ["make", "--dry-run", "--always-make", "test"]
     said = subprocess.run(words, cwd=ROOT, env={"PATH": path}, capture_output=True, text=True, check=True).stdout
-    assert ("peers/build.sh" in said, "PYETCD_ENGINE=required" in said) == (builds, builds)
+    assert ("peers/build.sh" in said, "tools/build_extension.sh" in said) == (builds, builds)
     assert ("Without Go" in said, "Without Rust" in said) == (not builds, not builds)
 
 
