@@ -36,11 +36,10 @@ TXN = "/etcdserverpb.KV/Txn"
 ALARM = "/etcdserverpb.Maintenance/Alarm"
 WATCH = "/etcdserverpb.Watch/Watch"
 STALE_LOGIN = ("invalid auth token", "revision of auth store is old")
-LOGIN_ADVICE = "give --user NAME of a user with the role root"
+LOGIN_ADVICE = "pass --user with a user that has the root role"
 MEANINGS = {
-    "etcdserver: user name is empty": f"authentication is on there: {LOGIN_ADVICE}",
-    "etcdserver: authentication failed, invalid user ID or password": "that cluster has no such user, or another "
-    "password for it",
+    "etcdserver: user name is empty": f"the cluster has authentication enabled; {LOGIN_ADVICE}",
+    "etcdserver: authentication failed, invalid user ID or password": "check the user name and password",
 }
 """Explanations for the etcd errors that do not tell the user what to do."""
 Metadata = list[tuple[str, str]]

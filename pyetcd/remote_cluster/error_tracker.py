@@ -93,9 +93,9 @@ class ErrorTracker:
         if not self._keep(f"{what}: {why}"):
             return
         if isinstance(problem, FORESEEN):
-            self.log.warn(f"{self._work}: stands still: {what}", problem=why)
+            self.log.warn(f"{self._work}: stalled, retrying: {what}", problem=why)
         else:
-            self.log.error(f"{self._work}: stands still: {what}", error=problem)
+            self.log.error(f"{self._work}: stalled, retrying: {what}", error=problem)
 
     def attempt(self, what: str, action: Callable[[], object]) -> None:
         """Run ``action`` once without raising. The caller is responsible for retrying.
@@ -115,7 +115,7 @@ class ErrorTracker:
             with self._lock:
                 stood = self._standing.pop(what, None)
             if stood is not None:
-                self.log.info(f"{self._work}: goes on: {what}", after_seconds=round(time.time() - stood["since"], 1))
+                self.log.info(f"{self._work}: recovered: {what}", after_seconds=round(time.time() - stood["since"], 1))
 
     def why(self, what: str) -> str:
         """Return the reason why ``what`` is stalled, or "" if it is not stalled."""

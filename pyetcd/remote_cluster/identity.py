@@ -213,19 +213,23 @@ class ClusterIdentity:
     def prove(self, endpoint: str) -> None:
         """Verify the cluster's ID, revision and history.
 
-        Raises WrongCluster for a different cluster, and Unproven if there is no evidence either way.
+        Raises WrongCluster for a different cluster, and UnverifiedCluster if there is no evidence either way.
         """
         self.doubt(endpoint)
         cluster, before = self.source.only(endpoint), self.revision
         there = self._header(cluster, endpoint)
         if there.revision < before:
-            raise self._wrong_cluster(endpoint, there, f"it is at revision {there.revision}, and was at {before}")
+            raise self._wrong_cluster(
+                endpoint,
+                there,
+                f"its revision is {there.revision}, but the expected cluster had already reached {before}",
+            )
         recognised = self._recognise(cluster, endpoint, there) or self._is_empty(cluster)
         shares = self._shares(endpoint)
         if shares is False:
-            raise self._wrong_cluster(endpoint, there, "its history is another one")
+            raise self._wrong_cluster(endpoint, there, "its revision history does not match")
         if not (recognised or shares):
-            raise UnverifiedCluster(f"nothing proves that {endpoint} is the cluster of {self.work}. {self.advice()}")
+            raise UnverifiedCluster(f"cannot verify that {endpoint} is the cluster of {self.work}. {self.advice()}")
         self.remember(cluster)
         with suppress(OSError):  # the previously saved record also identifies this cluster
             self.journal.note(**self.record())
@@ -244,7 +248,7 @@ class ClusterIdentity:
                 raise
             header = found
         if self.cluster_id is not None and header.cluster_id != self.cluster_id:
-            raise self._wrong_cluster(endpoint, header, "the cluster ids differ")
+            raise self._wrong_cluster(endpoint, header, "the cluster IDs differ")
         return header
 
     def _recognise(self, cluster: ClusterClient, endpoint: str, there: rpc.ResponseHeader) -> bool:
@@ -254,7 +258,7 @@ class ClusterIdentity:
             found = has_change(cluster, key, revision)
             if found is False:
                 text = key.decode("utf-8", "backslashreplace")
-                raise self._wrong_cluster(endpoint, there, f"revision {revision} did not change the key {text} there")
+                raise self._wrong_cluster(endpoint, there, f"its revision {revision} did not change the key {text}")
             recognised = recognised or found is True
         return recognised
 
@@ -274,9 +278,10 @@ class ClusterIdentity:
             return self.known.latest_first()
 
     def _wrong_cluster(self, endpoint: str, there: rpc.ResponseHeader, found: str) -> WrongCluster:
-        ids = f"its cluster id is {there.cluster_id:x}, expected {self.cluster_id or 0:x}"
+        ids = f"its cluster ID is {there.cluster_id:x}, expected {self.cluster_id or 0:x}"
         return WrongCluster(
-            f"{endpoint} is not the cluster of {self.work}: {found} ({ids}). Nothing was changed there. {self.advice()}"
+            f"{endpoint} is not the cluster of {self.work}: {found} ({ids}). That cluster was not modified. "
+            f"{self.advice()}"
         )
 
     # -- the saved identity ------------------------------------------------------------------------------------------
@@ -290,7 +295,7 @@ class ClusterIdentity:
         first = {kv.key: kv.mod_revision for kv in sorted(page.kvs, key=lambda kv: not kv.lease)}
         others = {key: last_changed(cluster, key) for key in list(self.known.standing) if key not in first}
         if any(has_change(cluster, *each) is False for each in self._latest_first()[:1]):
-            raise SourceLost(f"{cluster.endpoint} has become another cluster")
+            raise SourceLost(f"{cluster.endpoint} now belongs to a different cluster")
         with self._lock:
             standing = self.known.standing.items()
             written = {key: revision for key, revision in standing if revision > page.header.revision}

@@ -40,11 +40,11 @@ def download(source: ClusterClient, target: Path, progress: Progress) -> None:
             source.met(endpoint, error)
             problem = f"{endpoint}: {details(error)}"
             if is_missing(error):
-                raise NoSnapshot(f"{endpoint} has no Snapshot: {details(error)}") from None
+                raise NoSnapshot(f"{endpoint} does not support the Snapshot RPC: {details(error)}") from None
             if error.code() not in ELSEWHERE:
-                raise SourceError(f"{endpoint} refuses the snapshot: {details(error)}") from None
+                raise SourceError(f"{endpoint} rejected the snapshot request: {details(error)}") from None
         source.next_endpoint(endpoint)
-    raise SourceLost(f"no endpoint completed a snapshot; the last one, {problem}")
+    raise SourceLost(f"cannot download a snapshot from any endpoint; last error: {problem}")
 
 
 def _download_from(source: ClusterClient, endpoint: str, target: Path, progress: Progress) -> None:
@@ -73,4 +73,4 @@ def _download_to(scratch: Path, source: ClusterClient, endpoint: str, progress: 
         file.flush()
         os.fsync(file.fileno())
     if last != digest.digest():
-        raise SourceError(f"the snapshot of {endpoint} arrived damaged: its digest does not fit; try again")
+        raise SourceError(f"the snapshot from {endpoint} is corrupt (checksum mismatch); try again")

@@ -43,7 +43,9 @@ class Transactions:
 
     def _check(self, revision: int) -> None:
         if self.gapless and revision != self.last + 1:
-            raise Diverged(f"the source went from revision {self.last} to {revision}: what is between is lost")
+            raise Diverged(
+                f"the watch on the source skipped from revision {self.last} to {revision}, so changes are missing"
+            )
 
 
 def _by_revision(events: list[Any]) -> Iterator[Transaction]:

@@ -59,7 +59,7 @@ def test_failed_step_is_reported_and_retried(troubles: ErrorTracker, lines: Line
     assert not work.has_ended()
     work.stop()
     assert work.has_ended(60)
-    assert [line["msg"] for line in lines.all] == ["mirror: stands still: work", "mirror: goes on: work"]
+    assert [line["msg"] for line in lines.all] == ["mirror: stalled, retrying: work", "mirror: recovered: work"]
 
 
 def test_error_in_failure_handler_does_not_stop_retries(troubles: ErrorTracker) -> None:
