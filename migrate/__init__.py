@@ -5,4 +5,4 @@ member only through the interfaces in member.py.
 """
 
 if __name__ != "pyetcd.migrate":
-    raise ImportError("import pyetcd.migrate; the bare folder name would make a second copy of every class")
+    raise ImportError("import this package as pyetcd.migrate; importing it as migrate would load every class twice")

@@ -27,7 +27,7 @@ LAST_SECONDS = 2.0
 REQUEST_SECONDS = 0.5  # how long ``handle_request`` waits for a connection
 ANSWER_SECONDS = 30
 END_SECONDS = 60
-CLOSED = {"ok": False, "error": "the migration is ending: nothing was done", "closed": True}
+CLOSED = {"ok": False, "error": "the migration is shutting down, so the command was not run", "closed": True}
 
 
 class Control:
@@ -96,7 +96,7 @@ class _Server(socketserver.ThreadingUnixStreamServer):
         """Report an error, unless the calling command just disconnected."""
         problem = sys.exception()
         if not isinstance(problem, OSError):
-            self.troubles.record("a command was not answered", problem)
+            self.troubles.record("failed to handle a command", problem)
 
 
 class _Short:
@@ -119,7 +119,7 @@ def answer(verbs: dict[str, Verb], line: bytes) -> dict[str, Any]:
         request = json.loads(line)
         verb = verbs.get(request.get("verb", ""))
         if verb is None:
-            raise MigrateError(f"the running migration knows no verb {request.get('verb')!r}")
+            raise MigrateError(f"the running migration does not support the command {request.get('verb')!r}")
         return {"ok": True, **verb(request)}
     except Exception as error:  # a failed request must not stop the process
         return {"ok": False, "error": described(error)}
@@ -143,12 +143,14 @@ def end(data_dir: Path) -> dict[str, Any]:
     with _reached(data_dir, ANSWER_SECONDS) as connection, _process_behind(connection) as process:
         reply = _answered(connection, {"verb": "stop"})
         if process and not _has_exited(process, END_SECONDS):
-            raise MigrateError(f"it was told to stop, and has not ended within {END_SECONDS} seconds")
+            raise MigrateError(
+                f"the process on {data_dir} did not exit within {END_SECONDS} seconds of the stop request"
+            )
     return reply
 
 
 def _has_exited(process: int, timeout: float) -> bool:
-    """Wait up to ``timeout`` seconds for the process behind a process descriptor to exit."""
+    """Wait up to ``timeout`` seconds for a process to exit. ``process`` is its pidfd."""
     poller = select.poll()  # select.select() fails for descriptors of 1024 and above.
     poller.register(process, select.POLLIN)
     return bool(poller.poll(timeout * 1000))
@@ -171,7 +173,9 @@ def _answered(connection: socket.socket, request: dict[str, Any]) -> dict[str, A
     with connection.makefile("rb") as lines:
         line = lines.readline()
     if not line:
-        raise RequestInterrupted("the migration ended while it was asked")
+        raise RequestInterrupted(
+            "the migration process exited before it responded; check the result with 'pyetcd migrate status'"
+        )
     reply: dict[str, Any] = json.loads(line)
     if not reply.pop("ok"):
         raise (NotRunning if reply.get("closed") else MigrateError)(reply["error"])

@@ -100,7 +100,7 @@ class Journal:
             self._own = os.open(self.folder, os.O_RDONLY)  # kept open, so that the inode number cannot be reused
             finalize(self, os.close, self._own)
         elif not self.folder.exists() or not os.path.samestat(self.folder.stat(), os.fstat(self._own)):
-            raise OSError(ESTALE, "moved, removed or replaced while the migration ran", str(self.folder))
+            raise OSError(ESTALE, "the directory was moved, deleted or replaced during the migration", str(self.folder))
 
     def all(self) -> dict[str, Any]:
         return dict(self._record)
@@ -112,5 +112,5 @@ def read_record(path: Path) -> dict[str, Any]:
         record: dict[str, Any] = json.loads(path.read_text())
         State(record["state"])
     except (OSError, ValueError, KeyError, TypeError) as error:
-        raise MigrateError(f"{path} does not say how far the migration is ({error!r})") from None
+        raise MigrateError(f"cannot read the migration state from {path} ({error!r})") from None
     return record

@@ -94,10 +94,10 @@ class Migration:
 
     def _advice(self) -> str:
         if self.journal.state in TAKES_WRITES:
-            effect = "what it holds is replaced by what this member holds"
+            effect = "replace its keys with the keys of this member"
         else:
-            effect = "the mirror becomes its copy"
-        return f"Check --from; with --overwrite that cluster is taken all the same, and {effect}"
+            effect = "replace the mirror with a copy of it"
+        return f"Check --from, or pass --overwrite to accept that cluster and {effect}"
 
     # -- lifecycle ---------------------------------------------------------------------------------------------------
 
@@ -113,7 +113,7 @@ class Migration:
         If this fails, a periodic task retries it once the member serves.
         """
         if closed := left_closed(self.journal):
-            self.troubles.record("writers are let back", closed)
+            self.troubles.record("unfencing the source", closed)
             self.source.patience = PATIENCE_SECONDS
             self.fence.lower_soon()
             self.source.patience = PATIENCE
@@ -144,9 +144,9 @@ class Migration:
             try:
                 member.clear_alarms()
             except FORESEEN as error:
-                self.troubles.record("alarms of the source stay", error)
+                self.troubles.record("failed to clear the alarms that were copied from the source", error)
         if self.journal.state is State.CUTTING_OVER:
-            self.troubles.record("the switch that was under way is undone", "the process ended in the middle of it")
+            self.troubles.record("undoing an interrupted cutover", "the previous process exited during the cutover")
             replication.undo_cutover()
         if self.journal.state is State.FOLLOWING:
             replication.follower.start()
@@ -202,7 +202,7 @@ class Migration:
 
     def _refresh_users(self, users: Users) -> None:
         if users.refresh():
-            self.log.info("mirror has the users and roles of now")
+            self.log.info("mirror: replicated the changed users and roles")
 
     # -- commands ----------------------------------------------------------------------------------------------------
 
@@ -210,18 +210,20 @@ class Migration:
         """Wait for the member, which starts serving some time after the state file changes. Raises MigrateError."""
         serves_soon = self.journal.state in (State.FOLLOWING, State.CUTTING_OVER, State.REVERSING)
         if serves_soon and not self._has_begun.wait(BEGIN_SECONDS):
-            why = self.troubles.why(BEGINNING) or "it has not finished its start"
-            raise MigrateError(f"this member does not serve yet: {why}")
+            why = self.troubles.why(BEGINNING) or "it is still starting"
+            raise MigrateError(f"this member is not ready yet: {why}")
 
     def verify(self, request: dict[str, Any]) -> dict[str, Any]:
         """Compare the mirror with the source, and return the result. Raises MigrateError."""
         self._wait_for_the_beginning()
         if self.verification is None or self.journal.state is not State.FOLLOWING:
-            raise MigrateError(f"nothing to verify while the migration is {self.journal.state.value}")
+            raise MigrateError(
+                f"a verification requires the state 'following', but the state is '{self.journal.state.value}'"
+            )
         try:
             return self.verification.run(bool(request.get("restart")))
         except grpc.RpcError as error:
-            raise MigrateError(f"the verification was cut short, start it again: {details(error)}") from None
+            raise MigrateError(f"the verification was interrupted ({details(error)}); run it again to resume") from None
 
     def cutover(self, request: dict[str, Any]) -> dict[str, Any]:
         """Cut over and return the report. With ``dry_run``, return only the steps and the blockers."""

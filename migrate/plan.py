@@ -27,26 +27,26 @@ OLDEST = (3, 4, 0)
 COPIES = 3  # disk space as a multiple of the source's size: the snapshot, the new data directory and the old one
 SHORT_TTL = 10
 PATIENCE = 5.0  # short, because a user is waiting for the plan
-SILENT, REFUSES = "does not answer: ", "refuses to say how it is: "
+SILENT, REFUSES = "does not respond: ", "rejected the status request: "
 DEFAULT_QUOTA = 2 << 30
 KEPT = (
-    "every key with create revision, mod revision, version, value and lease id",
-    "history back to the source's last compaction; watches resume with their revision",
-    "leases with id, granted TTL and remaining time",
+    "all keys, with their values, create and mod revisions, versions and lease IDs",
+    "the revision history since the last compaction, so that watches can resume",
+    "leases, with their IDs, granted TTLs and remaining TTLs",
     "users, roles, permissions and password hashes",
 )
 NOT_KEPT = (
-    "cluster id and member ids: these are the new member's own",
-    "logins: tokens are issued anew, clients log in again by themselves",
-    "alarms: they belong to the old members",
-    "simple watches in progress: clients reconnect, and go on with their revision",
+    "cluster and member IDs (the new member has its own IDs)",
+    "auth tokens (clients authenticate again)",
+    "alarms (they belong to the old members)",
+    "open watch streams (clients reconnect and resume from their last revision)",
 )
 FENCES = {
-    "auth": "take the right to write from everybody but root at the source (enables authentication where it is off)",
-    "nospace": "raise the NOSPACE alarm at the source until the switch: puts are refused, deletes, ends of leases not",
-    "corrupt": "raise the CORRUPT alarm at the source until the switch: every write is refused, and ends of leases",
-    "command": "run the operator's command",
-    "none": "hold the writes that this member forwards",
+    "auth": "revoke write access for all users except root, and enable authentication if it is disabled",
+    "nospace": "raise the NOSPACE alarm during the cutover, which blocks puts but not deletes or lease expiry",
+    "corrupt": "raise the CORRUPT alarm during the cutover, which blocks all writes and lease expiry",
+    "command": "run the command from --fence-command",
+    "none": "pause only the writes that this member forwards to the source",
 }
 
 
@@ -77,7 +77,7 @@ class Verdict:
     def text_around(self, lines: Iterable[str]) -> str:
         """Format the findings, then ``lines``, and then the overall result."""
         found = [f"{each.level:8} {each.what}: {each.text}" for each in self.findings]
-        end = "possible" if self.possible else "not possible: see the blockers"
+        end = "possible" if self.possible else "not possible: fix the blockers listed above"
         return "\n".join([*found, "", *lines, "", end])
 
 
@@ -95,8 +95,8 @@ class Plan(Verdict):
         }
 
     def text(self) -> str:
-        lines = ["kept:", *(f"  {each}" for each in KEPT), "not kept:", *(f"  {each}" for each in NOT_KEPT)]
-        lines += ["cutover will:"]
+        lines = ["preserved:", *(f"  {each}" for each in KEPT), "not preserved:", *(f"  {each}" for each in NOT_KEPT)]
+        lines += ["cutover steps:"]
         lines += [f"  {n}. {step}" for n, step in enumerate(cutover_steps(self.fence), 1)]
         return self.text_around(lines)
 
@@ -104,14 +104,14 @@ class Plan(Verdict):
 def cutover_steps(fence: str) -> list[str]:
     """Return the steps of a cutover, in order."""
     return [
-        "refuse to begin when the lag is too large or the last passed verify too old",
+        "check that the replication lag is small and that a recent verification has passed",
         f"fence the source: {FENCES[fence]}",
         "read the source's last revision and wait until the mirror has it",
-        "bring leases, their remaining time, users, roles and the compact revision up to date",
-        "compare the hashes of both at that revision",
-        "open this member for writes; leases run here from now on",
-        "undo all of it when this takes longer than --max-pause",
-        "keep the old cluster current with a reverse mirror, until rollback or stop --complete",
+        "synchronize leases, remaining TTLs, users, roles and the compact revision",
+        "compare the hashes of the source and the mirror at that revision",
+        "make this member the primary, which accepts writes and expires leases",
+        "undo these steps if the write pause exceeds --max-pause",
+        "replicate writes to the old cluster until you run 'rollback' or 'stop --complete'",
     ]
 
 
@@ -135,7 +135,7 @@ def _closed(members: Sequence[Finding]) -> str:
     if not all(each.text.startswith((SILENT, REFUSES)) for each in members):
         return ""
     refusals = (each.text.removeprefix(REFUSES) for each in members if each.text.startswith(REFUSES))
-    return next(refusals, "no endpoint answers: is --from right, and https:// where it speaks TLS?")
+    return next(refusals, "no endpoint responds; check --from, and use https:// if the source requires TLS")
 
 
 def _behind_the_members(source: ClusterClient, data_dir: Path, quota_bytes: int) -> list[Finding]:
@@ -148,7 +148,9 @@ def _behind_the_members(source: ClusterClient, data_dir: Path, quota_bytes: int)
             text = details(error) if isinstance(error, grpc.RpcError) else str(error)
             findings.append(Finding(check.__name__.strip("_"), BLOCKER, text))
     findings += _room(source, data_dir, quota_bytes)
-    findings.append(Finding("clock", OK, "lease times travel as durations: the clocks need not agree"))
+    findings.append(
+        Finding("clock", OK, "clocks do not need to be synchronized, because lease TTLs are copied as durations")
+    )
     return findings
 
 
@@ -169,13 +171,17 @@ def _member(source: ClusterClient, endpoint: str) -> Finding:
     version = parse_version(status.version)
     text = f"etcd {status.version}, {status.dbSize} bytes, revision {status.header.revision}"
     if version is None:
-        return Finding(what, WARNING, f"version {status.version!r} is none of etcd's: not tested")
+        return Finding(what, WARNING, f"version {status.version!r} is not a known etcd version and has not been tested")
     if version < OLDEST:
-        return Finding(what, BLOCKER, f"version {status.version!r} is not 3.4 or later")
+        return Finding(
+            what, BLOCKER, f"version {status.version!r} is not supported; upgrade the source to etcd 3.4 or later"
+        )
     if status.isLearner:
-        return Finding(what, WARNING, text + "; a learner, cannot be followed")
+        return Finding(what, WARNING, text + "; this member is a learner, so the mirror cannot replicate from it")
     if version < RELIABLE_PROGRESS:
-        return Finding(what, WARNING, text + "; before 3.5.13 the lag may be shown too small")
+        return Finding(
+            what, WARNING, text + "; versions before 3.5.13 can cause the replication lag to be underreported"
+        )
     return Finding(what, OK, text)
 
 
@@ -186,14 +192,17 @@ def _snapshot(source: ClusterClient) -> Iterator[Finding]:
         first = next(iter(map(rpc.SnapshotResponse.FromString, stream)))
     except grpc.RpcError as error:
         if is_missing(error):
-            text = "no Snapshot there: key by key, without history, old transactions' order and password hashes"
+            text = (
+                "the source does not support snapshots, so it is copied with range requests, without its revision "
+                "history, the order of keys within transactions, or password hashes"
+            )
             yield Finding("base copy", WARNING, text)
         else:
-            yield Finding("base copy", BLOCKER, f"{source.endpoint} refuses the snapshot: {details(error)}")
+            yield Finding("base copy", BLOCKER, f"{source.endpoint} rejected the snapshot request: {details(error)}")
         return
     finally:
         stream.cancel()
-    yield Finding("base copy", OK, f"by snapshot, about {len(first.blob) + first.remaining_bytes} bytes")
+    yield Finding("base copy", OK, f"uses a snapshot of about {len(first.blob) + first.remaining_bytes} bytes")
 
 
 def raised_alarms(client: ClusterClient) -> list[str]:
@@ -205,9 +214,13 @@ def raised_alarms(client: ClusterClient) -> list[str]:
 def _alarms(source: ClusterClient) -> Iterator[Finding]:
     raised = raised_alarms(source)
     if "CORRUPT" in raised:
-        yield Finding("alarms", BLOCKER, "CORRUPT is raised at the source: its members do not agree")
+        yield Finding(
+            "alarms",
+            BLOCKER,
+            "the source has a CORRUPT alarm, so its members have different data; repair the source first",
+        )
     elif raised:
-        yield Finding("alarms", WARNING, f"{', '.join(raised)} at the source, will not be carried over")
+        yield Finding("alarms", WARNING, f"the source has active alarms that are not copied: {', '.join(raised)}")
     else:
         yield Finding("alarms", OK, "none")
 
@@ -221,14 +234,14 @@ def is_root(client: ClusterClient) -> bool:
 def _auth(source: ClusterClient) -> Iterator[Finding]:
     status = auth_status(source)
     if status is None:
-        yield Finding("auth", WARNING, "the source does not say whether authentication is on")
+        yield Finding("auth", WARNING, "the source does not report whether authentication is enabled")
     elif not status[0]:
-        yield Finding("auth", OK, "off")
+        yield Finding("auth", OK, "disabled")
     elif not source.access.user:
-        yield Finding("auth", BLOCKER, f"on: {LOGIN_ADVICE}")
+        yield Finding("auth", BLOCKER, f"enabled; {LOGIN_ADVICE}")
     else:
         may = is_root(source)
-        text = f"on, {source.access.user} {'is' if may else 'is not'} root"
+        text = f"enabled; the user {source.access.user} {'has' if may else 'needs'} the root role"
         yield Finding("auth", OK if may else BLOCKER, text)
 
 
@@ -236,9 +249,11 @@ def _leases(source: ClusterClient) -> Iterator[Finding]:
     ids = source.call(LEASES, rpc.LeaseLeasesRequest(), rpc.LeaseLeasesResponse.FromString).leases
     sample = describe_leases(source, (each.ID for each in ids[:200]))
     shortest = min((each.grantedTTL for each in sample), default=0)
-    text = f"{len(ids)}" + (f", the shortest lives {shortest} s" if shortest else "")
+    text = f"{len(ids)} active" + (f"; the shortest TTL is {shortest} s" if shortest else "")
     if 0 < shortest < SHORT_TTL:
-        yield Finding("leases", WARNING, f"{text}: their holders must reach this member that soon after the switch")
+        yield Finding(
+            "leases", WARNING, f"{text}, so clients must reconnect to this member within that time after the cutover"
+        )
     else:
         yield Finding("leases", OK, text)
 
@@ -256,13 +271,17 @@ def _room(source: ClusterClient, data_dir: Path, quota_bytes: int) -> Iterator[F
         return
     existing, free = free_space(data_dir)
     enough = free > COPIES * size and os.access(existing, os.W_OK)
-    yield Finding("disk", OK if enough else BLOCKER, f"{free} bytes free in {existing}, {COPIES * size} are needed")
+    yield Finding(
+        "disk",
+        OK if enough else BLOCKER,
+        f"{free} bytes are free in {existing}, and {COPIES * size} bytes are required",
+    )
     quota = quota_bytes or DEFAULT_QUOTA
     if 0 < quota <= size:
-        text = f"the source holds {size} bytes, --quota-backend-bytes here is {quota}"
+        text = f"the source has {size} bytes, but the new member's quota is {quota} bytes; raise --quota-backend-bytes"
         yield Finding("quota", BLOCKER, text)
     else:
-        yield Finding("quota", OK, "large enough" if quota > 0 else "none")
+        yield Finding("quota", OK, "large enough" if quota > 0 else "unlimited")
 
 
 def parse_version(text: str) -> tuple[int, int, int] | None:

@@ -40,4 +40,4 @@ TAKES_WRITES = frozenset((State.REVERSING, State.DONE))
 def check_step(old: State, new: State) -> None:
     """Check that ``new`` may follow ``old``.  Raises MigrateError."""
     if new not in FOLLOWS[old]:
-        raise MigrateError(f"a migration that is {old.value} cannot become {new.value}")
+        raise MigrateError(f"invalid migration state transition from '{old.value}' to '{new.value}'")

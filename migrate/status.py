@@ -55,7 +55,7 @@ def recorded_status(data_dir: Path) -> dict[str, Any]:
     """Return the state file of a migration that is not running, with passwords redacted."""
     journal = Journal(data_dir)
     if not journal.path.exists():
-        raise MigrateError(f"{data_dir} knows of no migration")
+        raise MigrateError(f"no migration found in {data_dir}")
     return {"running": False, **without_passwords(journal.all())}
 
 

@@ -101,8 +101,16 @@ def compare_hashes(source: ClusterClient, replica: Replica, revision: int, *, co
     mirror is also compacted unless ``compact`` is false.
     """
     if not source.has_our_history:
-        return {"equal": None, "revision": revision, "reason": "copied key by key: the histories differ"}
-    shown: dict[str, Any] = {"equal": None, "revision": revision, "reason": "the source compacts all the time"}
+        return {
+            "equal": None,
+            "revision": revision,
+            "reason": "the source was copied with range requests, so the revision histories differ",
+        }
+    shown: dict[str, Any] = {
+        "equal": None,
+        "revision": revision,
+        "reason": "the source compacts too often for a comparison",
+    }
     for _ in range(TRIES):
         try:
             shown = _once(source, replica, revision)
@@ -113,7 +121,7 @@ def compare_hashes(source: ClusterClient, replica: Replica, revision: int, *, co
                 return {"equal": None, "revision": revision, "reason": details(error)}
             if "future revision" not in details(error):
                 raise
-            shown["reason"] = "the source's member has not got to this revision"
+            shown["reason"] = "the source member has not reached this revision yet"
         if shown["equal"] is not None:
             return shown
         time.sleep(0.05)
@@ -131,6 +139,8 @@ def _once(source: ClusterClient, replica: Replica, revision: int) -> dict[str, A
         value, compact_revision = ours.result()
     shown: dict[str, Any] = {"revision": revision, "source": theirs.hash, "mirror": value}
     if theirs.compact_revision != compact_revision:
-        reason = f"compact revisions {theirs.compact_revision} and {compact_revision}"
+        reason = (
+            f"the compact revisions differ: {theirs.compact_revision} on the source, {compact_revision} on the mirror"
+        )
         return {**shown, "equal": None, "reason": reason}
     return {**shown, "equal": theirs.hash == value, "compact_revision": compact_revision}

@@ -57,7 +57,7 @@ class Verification:
         except FileNotFoundError:
             return {}
         except (OSError, ValueError, KeyError, TypeError) as error:
-            self.troubles.record("the last verification counts as none", f"{self.path} is damaged ({error!r})")
+            self.troubles.record("ignoring the last verification", f"{self.path} is corrupt ({error!r})")
             return {}
         return dict(found)
 
@@ -84,7 +84,7 @@ class Verification:
         A brief disk or source outage does not end the verification. It resumes at the same key.
         """
         if self.running is not None:
-            raise MigrateError("a verification is running already")
+            raise MigrateError("a verification is already running; wait for it to finish")
         unfinished = {} if restart else self.last().get("progress", {})
         diff = self.running = Diff(**unfinished)
         self._stop = False
@@ -139,7 +139,7 @@ class Verification:
 
     def _keep(self, diff: Diff) -> None:
         if self._stop:
-            raise MigrateError("the verification was stopped; it goes on where it was when it is started again")
+            raise MigrateError("the verification was stopped; run 'pyetcd migrate verify' again to resume it")
         self._further_at = time.monotonic()
         self._work.goes_on()
         if time.monotonic() - self._kept_at > KEEP_SECONDS:
@@ -175,7 +175,7 @@ class Verification:
         self.users.refresh()
         there = auth_status(self.source)
         if there is None:
-            return {"equal": True, "reason": "the source does not say whether it has users"}
+            return {"equal": True, "reason": "the source does not report its authentication status"}
         mirrored = self.member.auth()
         here = (mirrored.enabled, mirrored.revision)
         equal = there == here and users_and_roles(self.source) == mirrored_users_and_roles(self.member)

@@ -73,7 +73,7 @@ def _copy_pages(journal: Journal, source: ClusterClient, builder: Builder, progr
     except grpc.RpcError as error:
         if error.code() in ELSEWHERE:
             raise SourceLost(details(error)) from None
-        raise MigrateError(f"the source refuses to be read: {details(error)}") from None
+        raise MigrateError(f"cannot read the keys of the source: {details(error)}") from None
     finally:
         pages.close()
     journal.note(base="range")

@@ -36,7 +36,10 @@ class Preparation:
         """Build the data directory, or finish an interrupted build. Raises MigrateError."""
         if self.journal.state is State.DONE:
             self.journal.note()  # finish an interrupted update of the state file
-            raise MigrateError("this migration is done: start the member without the word migrate")
+            raise MigrateError(
+                "this migration is complete; start the member as an ordinary server with 'pyetcd --data-dir "
+                f"{self.options.data_dir}'"
+            )
         if self.journal.get("cluster") is not None or self.journal.get("moved_in"):
             self._recognise()
         state = self.journal.state
@@ -64,12 +67,14 @@ class Preparation:
             if self.journal.state is not State.COPYING:
                 raise
             self.troubles.attempt(JOURNAL, partial(self.journal.enter, State.FAILED, failure=str(error)))
-            raise MigrateError(f"the base copy failed: {described(error)}") from error
+            raise MigrateError(f"the initial copy failed: {described(error)}") from error
 
     def copy(self) -> None:
         """Copy the source's current data, ready to be moved into place. Wait for the source if it is unreachable."""
         if self.journal.state is State.PLANNED and self._has_member():
-            raise MigrateError(f"{self.options.data_dir} holds a member that is no mirror: choose an empty directory")
+            raise MigrateError(
+                f"{self.options.data_dir} already contains a member that is not a mirror; choose an empty directory"
+            )
         self.journal.enter(State.COPYING, moved_in=None, source=list(self.options.endpoints))
         wait_for(
             self._copy_from_the_source,
@@ -95,7 +100,7 @@ class Preparation:
         except WrongCluster as problem:
             if not (self.options.overwrite or (begun and isinstance(problem, UnverifiedCluster))):
                 raise
-            self.troubles.log.warn("mirror: another cluster takes the place of the source", problem=str(problem))
+            self.troubles.log.warn("mirror: using a different cluster as the source", problem=str(problem))
             self._take_another()
 
     def _take_another(self) -> None:

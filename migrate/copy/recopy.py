@@ -26,7 +26,7 @@ class Renewal:
 
     def begin(self, reason: MigrateError) -> None:
         """Start a new copy, unless one is already in progress."""
-        self._troubles.record("the source is copied anew", reason)
+        self._troubles.record("copying the source again", reason)
         if self._work is None or self._work.has_ended():
             work = "the new copy of the source", self._renew, self._troubles
             self._work = Supervised(*work, on_failure=lambda _: AGAIN_SECONDS)

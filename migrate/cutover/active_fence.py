@@ -102,14 +102,16 @@ class StandingFence:
         """Explain how a user can access the old cluster, to keep using it or to shut it down."""
         record = self.journal.get("fence") or {}
         if record.get("kind") == "command":
-            return f"fenced by {shown_command(record['command'])}, which only its own way back undoes"
+            return (
+                f"fenced by the command {shown_command(record['command'])}; only the unfence command removes this fence"
+            )
         if record.get("kind") != "auth":
-            return "takes the writes of whoever has its address"
-        undone = "rollback, or stop --complete --unfence, gives back what was there"
+            return "not fenced, and accepts writes from clients"
+        undone = "To remove the fence, run 'pyetcd migrate rollback' or 'pyetcd migrate stop --complete --unfence'"
         if "password" not in record:
-            return f"fenced: nobody but root and {self.source.access.user} may write there; {undone}"
+            return f"fenced: only the users root and {self.source.access.user} can write. {undone}"
         path, endpoints = self.journal.folder / PASSWORD, ",".join(self.source.endpoints)
         return (
-            f"fenced: authentication is on there, and the password of its user root is in {path}; {undone}, "
-            f'and so does ETCDCTL_USER="root:$(cat {path})" etcdctl --endpoints={endpoints} auth disable'
+            f"fenced: authentication is enabled, and the root password is in {path}. {undone}. To remove the fence "
+            f'manually, run: ETCDCTL_USER="root:$(cat {path})" etcdctl --endpoints={endpoints} auth disable'
         )

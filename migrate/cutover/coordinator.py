@@ -107,7 +107,10 @@ class Switches:
         """Finalize the migration. This member keeps serving. Raises MigrateError."""
         with self._lock.switching():
             if self._journal.state is not State.REVERSING:
-                raise MigrateError(f"a migration that is {self._journal.state.value} cannot be completed")
+                raise MigrateError(
+                    f"cannot complete the migration in the state '{self._journal.state.value}'; completion is "
+                    "possible only once, after the cutover"
+                )
             self._journal.decide(State.DONE, next_ready=None)
             if self.replication is not None:
                 self.replication.member.admit_others()

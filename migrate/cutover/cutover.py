@@ -69,13 +69,13 @@ class Cutover:
             self._allow(PATIENCE)
             spent = f" after {self._pause_ms()} ms" if self._began else ""
             self.replication.undo_cutover()
-            raise MigrateError(f"undone{spent}: {described(error)}") from error
+            raise MigrateError(f"the cutover was undone{spent}: {described(error)}") from error
         finally:
             self._allow(PATIENCE)
         finish = self.replication.lock.finish
         finish(partial(self.member.open, remaining))
         report["pause_ms"] = self._pause_ms()
-        self.log.info("mirror: this member takes the writes", **report)
+        self.log.info("mirror: cutover finished; this member is now the primary", **report)
         finish(self.replication.start_reverse)
         return {**self._confirm(report), "old_cluster": self.replication.fence.way_in()}
 
@@ -89,14 +89,17 @@ class Cutover:
         self.replication.fence.lower_soon()
         if self.journal.get("fence") is not None or self.journal.get("claim") is not None:
             why = self.replication.troubles.why(FENCE)
-            raise MigrateError(f"the fence of the last switch still stands: {why}")
+            raise MigrateError(f"cannot cut over until the fence of the previous cutover is removed: {why}")
 
     def _hash_early(self) -> dict[str, Any]:
         """Compare the hashes before fencing, to measure how long that takes. Raises MigrateError if they differ."""
         began = time.monotonic()
         hashes = compare_hashes(self.source, self.member, self.member.revision)
         if hashes["equal"] is False:
-            raise MigrateError(f"the hashes at revision {hashes['revision']} differ")
+            raise MigrateError(
+                f"the source and the mirror have different hashes at revision {hashes['revision']}; run 'pyetcd "
+                "migrate verify' to find the differences"
+            )
         return {**hashes, "seconds": round(time.monotonic() - began, 3)}
 
     def _switch(self) -> tuple[dict[str, Any], dict[int, float]]:
@@ -106,7 +109,10 @@ class Cutover:
         last, hashes = self._compare_at_the_end()
         self.replication.follower.stop()
         if (now := self.source.revision()) != last or self.member.revision != last:
-            raise MigrateError(f"the source went on from revision {last} to {now} although it was fenced")
+            raise MigrateError(
+                f"the source advanced from revision {last} to {now} although it was fenced; stop the clients that "
+                "write to the source, or choose a stricter --fence"
+            )
         self.replication.fence.claim.check(self.member)
         self._check_clock()
         spent = time.monotonic() - self._began
@@ -145,7 +151,7 @@ class Cutover:
         try:
             renew(self.source, soon, timeout=1.0)
         except grpc.RpcError as error:  # a lease has just expired, and some fences block its revocation
-            self.log.warn("mirror: not all leases could be renewed", problem=details(error))
+            self.log.warn("mirror: failed to renew some leases at the source", problem=details(error))
         return remaining
 
     def _hash(self, last: int) -> dict[str, Any]:
@@ -158,7 +164,10 @@ class Cutover:
             return {**self.early, "taken": "before the fence"}
         hashes = compare_hashes(self.source, self.member, last)
         if hashes["equal"] is False:
-            raise MigrateError(f"the hashes at revision {last} differ: {hashes['source']} and {hashes['mirror']}")
+            raise MigrateError(
+                f"the hashes at revision {last} differ: {hashes['source']} on the source, {hashes['mirror']} on the "
+                "mirror; run 'pyetcd migrate verify' to find the differences"
+            )
         return {**hashes, "taken": "inside the pause"}
 
     def _confirm(self, report: dict[str, Any]) -> dict[str, Any]:
@@ -168,14 +177,14 @@ class Cutover:
                 after = compare_hashes(self.source, self.member, report["revision"])
                 report = {**report, "hash_after": after}
             except (MigrateError, EtcdError, grpc.RpcError, TimeoutError) as error:
-                self.log.warn("mirror: the hash of the switch could not be confirmed", problem=str(error))
+                self.log.warn("mirror: failed to compare the hashes after the cutover", problem=str(error))
         self.replication.keep(cutover={**report, "at": time.time()})
         return report
 
     def _check_users(self) -> None:
         """Check that users and roles are in sync. They cannot be compared after the fence has changed them."""
         if not self.users.are_current():
-            raise MigrateError("users or roles of the source have just changed: try again")
+            raise MigrateError("the users or roles of the source have just changed; retry the cutover")
 
     def _drain(self) -> int:
         """Wait until the mirror has the source's last revision, and return that revision.
@@ -195,7 +204,10 @@ class Cutover:
     def _check_clock(self) -> None:
         self.replication.lock.go_on()
         if time.monotonic() - self._began > self.terms.max_pause:
-            raise MigrateError(f"the pause is longer than --max-pause {self.terms.max_pause:g} s")
+            raise MigrateError(
+                f"the write pause exceeded --max-pause ({self.terms.max_pause:g} s); retry under less load, or raise "
+                "the limit"
+            )
 
     def _pause_ms(self) -> int:
         return round((time.monotonic() - self._began) * 1000)

@@ -24,8 +24,8 @@ def left_closed(journal: Journal) -> str:
         return ""
     closed = journal.get("closed") or {}
     source = ",".join(closed.get("endpoints") or journal.get("source") or ["of this migration"])
-    since = f" since {clock(closed['since'])}" if closed else ""
-    return f"the source {source} may be closed to its writers{since}, by a switch that was not finished"
+    since = f" at {clock(closed['since'])}" if closed else ""
+    return f"an interrupted cutover or rollback{since} may have left the source {source} fenced"
 
 
 def clock(seconds: float) -> str:

@@ -73,13 +73,13 @@ def make_fence(
         return AuthFence(source, journal)
     if kind == "command":
         if not command:
-            raise MigrateError("--fence command needs --fence-command")
+            raise MigrateError("--fence command requires --fence-command")
         return CommandFence(source, journal, command, undo, ending)
     if kind == "none":
         if member is None:
-            raise MigrateError("--fence none needs a migration that was started with --forward-writes")
+            raise MigrateError("--fence none requires a migration that was started with --forward-writes")
         return HoldFence(member)
-    raise MigrateError(f"unknown fence {kind!r}: one of {', '.join(KINDS)}")
+    raise MigrateError(f"unknown fence {kind!r}: expected one of {', '.join(KINDS)}")
 
 
 class AlarmFence:
@@ -125,7 +125,10 @@ class AuthFence:
         """Create the ``root`` user if authentication is disabled. The user has no effect until it is enabled."""
         status = auth_status(self.source)
         if status is None:
-            raise MigrateError("the source has no authentication that could fence it")
+            raise MigrateError(
+                "cannot use the auth fence, because the source does not report its authentication status; choose "
+                "another --fence"
+            )
         if not status[0]:
             self._make_root()
 
@@ -140,7 +143,7 @@ class AuthFence:
         changes = self._take_rights()
         after = auth_status(self.source)
         if before is None or after is None or after[1] != before[1] + changes:
-            raise MigrateError("users or roles of the source changed while it was being fenced")
+            raise MigrateError("the users or roles of the source changed during fencing; retry the cutover")
 
     # -- authentication is enabled: revoke write permissions --------------------------------------------------------
 
@@ -194,7 +197,10 @@ class AuthFence:
 
     def _make_root(self) -> None:
         if ROOT in self._users():
-            raise MigrateError("the source has a user root although authentication is off: choose another fence")
+            raise MigrateError(
+                "cannot use the auth fence, because the source has authentication disabled but already has a root "
+                "user; choose another --fence"
+            )
         password = secrets.token_urlsafe(24)
         write_whole(self.journal.folder / PASSWORD, password)
         self.journal.note(fence={"kind": "auth", "password": password})
@@ -277,7 +283,7 @@ class HoldFence:
         give_up = time.monotonic() + ANSWER_SECONDS
         while self.member.forwarded():
             if time.monotonic() > give_up:
-                raise MigrateError("the source does not answer forwarded writes")
+                raise MigrateError(f"the source did not respond to forwarded writes within {ANSWER_SECONDS:g} seconds")
             time.sleep(0.002)
 
     def lower(self) -> None:

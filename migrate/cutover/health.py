@@ -12,12 +12,12 @@ from ..member import FencedMember
 from .migration_lock import Claim, refusal
 
 ALARMS = {
-    "NOSPACE": "is full (NOSPACE is raised): make room, compact and defragment, then etcdctl alarm disarm",
-    "CORRUPT": "is damaged (CORRUPT is raised): its members do not agree",
+    "NOSPACE": "is full (NOSPACE alarm): delete keys, compact, defragment, and then run 'etcdctl alarm disarm'",
+    "CORRUPT": "is corrupt (CORRUPT alarm): its members have different data",
 }
 
 
-PASSING = ("has no leader", "does not answer", "does not say")
+PASSING = ("has no leader", "does not respond", "did not report")
 """The message prefixes of problems that may be transient."""
 
 
@@ -43,9 +43,9 @@ class Health:
         try:
             self.there = problems_of(self.source.only(self.source.endpoint).status())
         except grpc.RpcError as error:
-            self.there = [] if is_missing(error) else [f"does not say how it is: {described(error)}"]
+            self.there = [] if is_missing(error) else [f"did not report its status: {described(error)}"]
         except MigrateError as error:
-            self.there = [f"does not answer: {error}"]
+            self.there = [f"does not respond: {error}"]
 
 
 def problems_of(status: rpc.StatusResponse) -> list[str]:
@@ -54,5 +54,5 @@ def problems_of(status: rpc.StatusResponse) -> list[str]:
     if any("no leader" in error for error in status.errors):
         found.append("has no leader")
     if 0 < status.dbSizeQuota <= status.dbSize and not found:
-        found.append(f"is full: it holds {status.dbSize} bytes, and its quota is {status.dbSizeQuota}")
+        found.append(f"is full: its database has {status.dbSize} bytes, and its quota is {status.dbSizeQuota} bytes")
     return found

@@ -62,17 +62,19 @@ class Claim:
         except grpc.RpcError as error:
             if error.code() in ELSEWHERE:
                 self._may_arrive = time.monotonic() + ARRIVES_SECONDS
-                raise SourceLost(f"the source did not answer: {details(error)}") from None
+                raise SourceLost(f"the source did not respond: {details(error)}") from None
             raise
         if not answer.succeeded:
             found = self._found_at(self.source)
-            raise MigrateError(refusal(found) if found else "another migration is just giving its claim up: try again")
+            raise MigrateError(
+                refusal(found) if found else "another migration has just released the migration lock; retry the cutover"
+            )
 
     def check(self, member: FencedMember) -> None:
         """Check that the mirror of the fenced source still has this migration's claim. Raises MigrateError."""
         found = self._mirrored(member)
         if found is None or found.value != self._value():
-            raise MigrateError("the claim on the source was taken away")
+            raise MigrateError("the migration lock was deleted or replaced on the source during the cutover")
 
     def of_another(self, member: FencedMember) -> kvpb.KeyValue | None:
         """Return another migration's claim if the mirror has one."""
@@ -101,7 +103,7 @@ class Claim:
             request.failure.add().request_range.key = self.key  # other implementations also support this form
             self.source.call(TXN, request, rpc.TxnResponse.FromString)
         elif time.monotonic() < self._may_arrive:
-            raise Unanswered("the claim was not answered, and may still arrive")
+            raise Unanswered("the request for the migration lock got no response and may still be applied")
 
     def _value(self) -> bytes:
         return json.dumps(self.journal.get("claim"), sort_keys=True).encode()
@@ -116,8 +118,8 @@ class Claim:
 def refusal(claim: kvpb.KeyValue) -> str:
     """Return an error message that names the holder of a claim and explains how to remove the claim."""
     return (
-        f"the cluster is claimed by {_holder(claim.value)}. Only one migration may take its writes. "
-        f"Should that one be gone for good, take its claim away: etcdctl del {claim.key.decode()}"
+        f"the migration lock on the source is held by {_holder(claim.value)}. Only one migration of a cluster can cut "
+        f"over. If that migration was abandoned, remove its lock with: etcdctl del {claim.key.decode()}"
     )
 
 
@@ -125,6 +127,6 @@ def _holder(value: bytes) -> str:
     try:
         claim = json.loads(value)
         since = time.strftime("%Y-%m-%d %H:%M:%S", time.localtime(claim["since"]))
-        return f"the member {claim['name']} at {claim['address']} since {since} (id {claim['id']})"
+        return f"the member {claim['name']} at {claim['address']} since {since} (lock ID {claim['id']})"
     except (ValueError, KeyError, TypeError):
-        return f"what is no migration of ours ({value[:100]!r})"
+        return f"an unknown owner (lock value {value[:100]!r})"

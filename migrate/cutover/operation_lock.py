@@ -34,13 +34,13 @@ class SwitchLock:
         with self._under_way, self.mutex:
             self.go_on()
             if why := self._troubles.why(SWITCH):
-                raise MigrateError(f"{SWITCH} is still to come: {why}")
+                raise MigrateError(f"the previous cutover or rollback has not finished: {why}")
             yield
 
     def go_on(self) -> None:
         """Raise MigrateError if the process is shutting down. Call this wherever the operation can still be undone."""
         if self.ending.is_set():
-            raise MigrateError("the process was told to end")
+            raise MigrateError("the migration process is shutting down")
 
     def hurry(self, cluster: ClusterClient) -> None:
         """Shorten the cluster's request timeout if the process is shutting down."""

@@ -40,10 +40,10 @@ def run_command(
             give_up, ending = min(give_up, time.monotonic() + grace), None
         if time.monotonic() > give_up:
             _kill(process)
-            raise MigrateError(f"the command {shown_command(command)} did not end in time, and was killed")
+            raise MigrateError(f"the command {shown_command(command)} timed out and was killed")
     if process.returncode:
         text = said.decode("utf-8", "replace").strip()
-        raise MigrateError(f"the command {shown_command(command)} ended with status {process.returncode}: {text}")
+        raise MigrateError(f"the command {shown_command(command)} exited with status {process.returncode}: {text}")
 
 
 def _said(process: subprocess.Popen[bytes]) -> bytes | None:

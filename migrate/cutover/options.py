@@ -27,7 +27,9 @@ class CutoverOptions:
         kinds = {field.name: type(field.default) for field in fields(cls)}
         for name, value in given.items():
             if name not in kinds:
-                raise MigrateError(f"a cutover has no {name!r}: its terms are {', '.join(kinds)}")
+                raise MigrateError(f"unknown cutover option {name!r}: expected one of {', '.join(kinds)}")
             if type(value) is not kinds[name] and (kinds[name], type(value)) != (float, int):
-                raise MigrateError(f"{name} of a cutover cannot be {value!r}")
+                raise MigrateError(
+                    f"invalid value {value!r} for the cutover option {name}: expected {kinds[name].__name__}"
+                )
         return cls(**given)

@@ -18,7 +18,7 @@ if TYPE_CHECKING:
     from ..replication import Replication
 
 
-VERIFY = "run pyetcd migrate verify"
+VERIFY = "run 'pyetcd migrate verify'"
 
 
 @dataclass(frozen=True, slots=True)
@@ -43,16 +43,16 @@ def before_cutover(
     apply.
     """
     if state is not State.FOLLOWING or replication is None or replication.follower.lag is None or verification is None:
-        return [Condition(False, f"the migration is {state.value}, not following")]
+        return [Condition(False, f"a cutover requires the state 'following', but the state is '{state.value}'")]
     lag = replication.follower.lag
-    found = [Condition(True, "the source is followed"), *_verified(verification, terms)]
+    found = [Condition(True, "the mirror is replicating from the source"), *_verified(verification, terms)]
     found.append(_current("the mirror", lag.revisions, lag.seconds, terms.max_lag, terms.max_lag_seconds))
     found += _well("the source", replication.health.there)
     found += _well("this member", replication.health.here)
     claimed = replication.health.claimed
     # This can be transient, because the mirror briefly has a claim that the previous process has just released at the
     # source.
-    found.append(Condition(not claimed, claimed or "no other migration claims the source", passing=True))
+    found.append(Condition(not claimed, claimed or "no other migration holds the migration lock", passing=True))
     return [*found, *_going_on(replication.troubles)]
 
 
@@ -62,9 +62,9 @@ def before_rollback(state: State, replication: Replication | None, max_lag: int)
     A full member does not block it, because that is a reason to roll back.
     """
     if state is not State.REVERSING or replication is None or replication.reverse is None:
-        return [Condition(False, f"a migration that is {state.value} cannot be rolled back")]
+        return [Condition(False, f"a rollback requires the state 'reversing', but the state is '{state.value}'")]
     behind = replication.reverse.lag
-    text = f"the old cluster is {behind} revisions behind; at most {max_lag} are allowed"
+    text = f"the old cluster is {behind} revisions behind (limit: {max_lag})"
     found = [Condition(behind <= max_lag, text, passing=True), *_well("the old cluster", replication.health.there)]
     return [*found, *_going_on(replication.troubles)]
 
@@ -82,31 +82,31 @@ def may_pass(found: Iterable[Condition]) -> bool:
 
 def _current(who: str, revisions: int, seconds: float, most: int, most_seconds: float) -> Condition:
     met = revisions <= most and seconds <= most_seconds
-    limits = f"at most {most} and {most_seconds:g} s are allowed"
-    return Condition(met, f"{who} is {revisions} revisions, {seconds:.1f} s behind; {limits}", passing=True)
+    limits = f"limits: {most} revisions and {most_seconds:g} s"
+    return Condition(met, f"{who} is {revisions} revisions and {seconds:.1f} s behind ({limits})", passing=True)
 
 
 def _verified(verification: Verification, terms: CutoverOptions) -> Iterator[Condition]:
     last = verification.last()
     if not last.get("passed"):
-        yield Condition(False, f"no verify has passed: {VERIFY}")
+        yield Condition(False, f"no verification has passed: {VERIFY}")
         return
-    yield Condition(True, "the last verify found no difference")
+    yield Condition(True, "the last verification found no differences")
     age = time.time() - last["finished"]
     if age > terms.verify_age:
-        yield Condition(False, f"the last verify is older than {terms.verify_age:.0f} s: {VERIFY}")
+        yield Condition(False, f"the last verification is more than {terms.verify_age:.0f} s old: {VERIFY}")
     else:
-        yield Condition(True, f"the last verify is not older than {terms.verify_age:.0f} s")
+        yield Condition(True, f"the last verification is at most {terms.verify_age:.0f} s old")
 
 
 def _well(who: str, problems: list[str]) -> list[Condition]:
     found = [Condition(False, f"{who} {each}", passing=each.startswith(PASSING)) for each in problems]
-    return found or [Condition(True, f"{who} can take writes")]
+    return found or [Condition(True, f"{who} can accept writes")]
 
 
 def _going_on(troubles: ErrorTracker) -> list[Condition]:
     """Return a failed condition for each stalled component, which would also stall during the write pause."""
     standing = [
-        Condition(False, f"{each['what']} stands still: {each['why']}", passing=True) for each in troubles.standing()
+        Condition(False, f"stalled: {each['what']}: {each['why']}", passing=True) for each in troubles.standing()
     ]
-    return standing or [Condition(True, "nothing stands still")]
+    return standing or [Condition(True, "no part of the migration is stalled")]

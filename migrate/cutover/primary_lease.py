@@ -51,8 +51,8 @@ class PrimaryLease:
         takes_writes = self.journal.state is State.REVERSING
         if takes_writes and self.lease and self.journal.get("home") != home and self._is_renewed():
             raise MigrateError(
-                f"this directory is a copy: the member {self.journal.get('claim')['name']} takes the writes on another "
-                "one, and keeps the old cluster current. If this one is to go on, stop that one first"
+                f"this data directory is a copy, and the member {self.journal.get('claim')['name']} is already "
+                "running as the primary on another directory. To use this copy, stop that member first"
             )
         if self.journal.path.exists():
             with suppress(OSError):  # without this record, the next start observes the lease for a few seconds

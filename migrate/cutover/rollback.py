@@ -35,7 +35,7 @@ class Rollback:
     def run(self) -> dict[str, Any]:
         """Roll back and return the report. Raises MigrateError, in which case this member still accepts writes."""
         if self.reverse.lag > self.max_lag:
-            why = self.reverse.last_error or "wait"
+            why = self.reverse.last_error or "wait for it to catch up"
             raise MigrateError(f"the old cluster is {self.reverse.lag} revisions behind: {why}")
         early = self._hash_early()
         self._began = time.monotonic()
@@ -48,10 +48,10 @@ class Rollback:
             report = self._switch(last, early)
         except Exception as error:  # undo after any error, because clients are waiting
             self.replication.lock.finish(self._take_again)
-            raise MigrateError(f"undone after {self._pause_ms()} ms: {described(error)}") from error
+            raise MigrateError(f"the rollback was undone after {self._pause_ms()} ms: {described(error)}") from error
         self.replication.fence.lower_soon()
         report["pause_ms"] = self._pause_ms()
-        self.replication.log.info("mirror: the old cluster takes the writes again", **report)
+        self.replication.log.info("mirror: rollback finished; the old cluster is the primary again", **report)
         self.replication.keep(rollback={**report, "at": time.time()})
         self.replication.lock.finish(self._follow_again)
         return {**report, "old_cluster": self.replication.fence.way_in()}
@@ -74,7 +74,11 @@ class Rollback:
             return
         pace = max((self.reverse.position - had) / MEASURE_SECONDS / 2, SLOWEST)
         log = self.replication.log
-        log.info("mirror: writes are slowed down for the rollback", lag=self.reverse.lag, per_second=round(pace))
+        log.info(
+            "mirror: throttling writes so that the old cluster can catch up for the rollback",
+            lag=self.reverse.lag,
+            per_second=round(pace),
+        )
         self.member.slow(pace)
         while self.reverse.lag > CLOSE and time.monotonic() < began + SLOW_SECONDS:
             self._wait()
@@ -96,13 +100,16 @@ class Rollback:
         self.reverse.follow_compaction()
         hashes = compare_hashes(self.replication.source, self.member, revision)
         if hashes["equal"] is False:
-            raise MigrateError(f"the hashes at revision {revision} differ")
+            raise MigrateError(f"the old cluster and this member have different hashes at revision {revision}")
         return hashes
 
     def _switch(self, last: int, early: dict[str, Any]) -> dict[str, Any]:
         while self.reverse.position < last:
             if time.monotonic() - self._began > self.max_pause:
-                raise MigrateError(f"the pause is longer than --max-pause {self.max_pause:g} s")
+                raise MigrateError(
+                    f"the write pause exceeded --max-pause ({self.max_pause:g} s); retry under less load, or raise "
+                    "the limit"
+                )
             self._wait()
         self.reverse.stop()
         self.reverse.leases.have_all()  # a lease may not have any keys yet
@@ -129,7 +136,7 @@ class Rollback:
             replication.follower.start()
         else:
             replication.follower.renewal.begin(
-                MigrateError("the revisions of the two clusters differ since the switch")
+                MigrateError("the revision numbers of the two clusters diverged after the cutover")
             )
 
     def _pause_ms(self) -> int:

@@ -47,7 +47,9 @@ class Follower:
         """Start replicating from the source, unless replication is already running."""
         if self._work is not None and not self._work.has_ended():
             if self._work.stopped.is_set():
-                raise MigrateError("the mirror does not stop")
+                raise MigrateError(
+                    "cannot start replication, because the previous replication thread is still stopping"
+                )
             return
         self.lag = Lag(self.member.revision)
         self.troubles.log.info("mirror follows", source=",".join(self.source.endpoints), revision=self.member.revision)
@@ -65,7 +67,7 @@ class Follower:
         """Stop the replication thread and wait for it. No changes arrive from the source after this returns."""
         self.end()
         if self._work is not None and not self._work.has_ended(30):
-            raise MigrateError("the mirror does not stop")
+            raise MigrateError("replication did not stop within 30 seconds")
 
     def _follow(self) -> None:
         """Run one watch at one endpoint."""
@@ -96,5 +98,5 @@ class Follower:
     def _start_again_when_there_is_room(self, problem: DiskFailure) -> None:
         """Restart the process once there is space. After a failed WAL write, a member accepts no writes until then."""
         if shutil.disk_usage(self.journal.data_dir).free > FREE_BYTES:
-            self.troubles.record("the member starts again, there is room for its log", problem)
+            self.troubles.record("restarting the member now that there is disk space for its WAL", problem)
             self.renewal.start_again()

@@ -70,7 +70,7 @@ class Forward:
         except grpc.RpcError as error:
             self._refused(endpoint, error, answered)
         except grpc.FutureCancelledError:
-            answered(b"", UNAVAILABLE, "etcdserver: the call was given up")
+            answered(b"", UNAVAILABLE, "etcdserver: the forwarded request was canceled")
         else:
             answered(body, 0, "")
 

@@ -98,7 +98,7 @@ class FollowSession:
     # -- responses from the source ----------------------------------------------------------------------------------
 
     def _read(self) -> None:
-        ending: Any = SourceLost(f"{self.endpoint} ended the watch")
+        ending: Any = SourceLost(f"{self.endpoint} closed the watch stream")
         try:
             for body in self._call:
                 self._heard = time.monotonic()
@@ -117,12 +117,12 @@ class FollowSession:
             self.source.identity.make_sure(self.endpoint)
         if response.compact_revision:
             raise SourceCompacted(
-                f"the source has compacted up to revision {response.compact_revision}, "
-                f"the mirror has got to {self.transactions.last}"
+                f"the source has compacted up to revision {response.compact_revision}, but the mirror has only "
+                f"reached revision {self.transactions.last}"
             )
         if response.canceled:
             self.source.forget_login()
-            raise SourceLost(f"{self.endpoint} canceled the watch: {response.cancel_reason or 'without a reason'}")
+            raise SourceLost(f"{self.endpoint} canceled the watch: {response.cancel_reason or 'no reason given'}")
         for transaction in self.transactions.take(response):
             self._inbox.put(transaction)
         if response.watch_id == STREAM:
@@ -140,7 +140,7 @@ class FollowSession:
         except queue.Empty:
             self.lag.reached(self.replica.revision)
             if time.monotonic() - self._heard > SILENCE_SECONDS:
-                raise SourceLost(f"{self.endpoint} has been silent for {SILENCE_SECONDS:.0f} s") from None
+                raise SourceLost(f"{self.endpoint} has not responded for {SILENCE_SECONDS:.0f} s") from None
             return self._answered
         batch, ending = self._batch(first)
         if batch:
@@ -149,7 +149,7 @@ class FollowSession:
             self.source.identity.saw(batch[-1].events[-1])
             if different and self.transactions.gapless:  # other implementations assign versions differently
                 keys = ", ".join(different[:5])
-                raise Diverged(f"after revision {batch[-1].revision} keys (hex) are not what they are there: {keys}")
+                raise Diverged(f"at revision {batch[-1].revision}, these keys (in hex) differ from the source: {keys}")
         if ending is not None and not self._stopped.is_set():  # stop() also ends the watch
             raise ending
         return True

@@ -18,10 +18,14 @@ def completed(view: ClusterView, exchanges: Sequence[Exchange]) -> list[Exchange
     official = [each.shown for each in view.members if each.id not in new]
     if official:
         raise MigrateError(
-            f"official members are still there: {', '.join(official)}. Let pyetcd migrate replace start end first"
+            f"cannot complete the migration, because etcd members remain: {', '.join(official)}. Run 'pyetcd migrate "
+            "replace start' and wait for it to finish"
         )
     if silent := [each.shown for each in view.members if not each.answers]:
-        raise MigrateError(f"{', '.join(silent)} must answer first, as members restart one at a time")
+        raise MigrateError(
+            f"cannot restart the members while these members do not respond: {', '.join(silent)}. Start them, and try "
+            "again"
+        )
     return [replace(each, completes=True) for each in exchanges]
 
 

@@ -48,9 +48,9 @@ class Launcher:
         elif process is None or _has_failed(process, time.monotonic() - since):
             self._launch(place, [*before, *words])
         elif process.returncode:
-            raise MigrateError(f"{place.name} ended with status {process.returncode}: {self._last_line(place)}")
+            raise MigrateError(f"{place.name} exited with status {process.returncode}: {self._last_line(place)}")
         else:
-            raise MigrateError(f"{place.name} was started, and does not answer yet ({self._log(place)})")
+            raise MigrateError(f"{place.name} was started but does not respond yet (see {self._log(place)})")
 
     def has_started(self, place: MemberAddress, words: Sequence[str]) -> bool:
         """Return whether this command or an earlier one has started a member with this data directory."""
@@ -67,7 +67,9 @@ class Launcher:
         text = shown(words)
         if text not in self._told:
             self._told.add(text)
-            self._say(f"run this on {host_of(place)}, it goes on by itself then:\n\n    {text}\n")
+            self._say(
+                f"run this command on {host_of(place)}; the replacement then continues automatically:\n\n    {text}\n"
+            )
 
     def _launch(self, place: MemberAddress, words: Sequence[str]) -> None:
         command = ["/bin/sh", "-c", filled(self._run, place, words)] if self._run else list(words)
@@ -77,7 +79,7 @@ class Launcher:
                     command, stdin=subprocess.DEVNULL, stdout=log, stderr=log, start_new_session=True
                 )
             except OSError as error:
-                raise MigrateError(f"{command[0]} cannot be started: {error.strerror}") from None
+                raise MigrateError(f"cannot start {command[0]}: {error.strerror}") from None
         self._started[place.name] = process, time.monotonic()
 
     def _note(self, place: MemberAddress, words: Sequence[str]) -> None:
@@ -94,7 +96,7 @@ class Launcher:
 
     def _last_line(self, place: MemberAddress) -> str:
         lines = self._log(place).read_text(errors="replace").strip().splitlines()
-        return f"{lines[-1][:SHOWN_LINE] if lines else 'it said nothing'} ({self._log(place)})"
+        return f"{lines[-1][:SHOWN_LINE] if lines else 'no output'} (see {self._log(place)})"
 
 
 def _has_failed(process: subprocess.Popen[bytes], seconds: float) -> bool:

@@ -23,7 +23,8 @@ def parse_place(text: str) -> MemberAddress:
     urls = tuple(each.strip().rstrip("/") for each in rest.split(","))
     if not name or len(urls) != 2 or not all(_is_url(each) for each in urls) or urls[0] == urls[1]:
         raise MigrateError(
-            f"--new {text}: give NAME=CLIENT_URL,PEER_URL, such as p1=http://10.0.0.4:2379,http://10.0.0.4:2380"
+            f"invalid --new {text}: expected NAME=CLIENT_URL,PEER_URL, for example "
+            "p1=http://10.0.0.4:2379,http://10.0.0.4:2380"
         )
     return MemberAddress(name, urls[:1], urls[1:])
 
@@ -33,7 +34,7 @@ def parse_places(texts: Sequence[str]) -> list[MemberAddress]:
     places = [parse_place(each) for each in texts]
     said = [word for each in places for word in (each.name, *each.client_urls, *each.peer_urls)]
     if twice := next((word for word in said if said.count(word) > 1), ""):
-        raise MigrateError(f"--new has {twice} twice: each member needs a name and URLs of its own")
+        raise MigrateError(f"{twice} appears twice in --new; each member needs a unique name and unique URLs")
     return places
 
 
@@ -57,7 +58,9 @@ def exchanges_of(view: ClusterView, places: Sequence[MemberAddress]) -> list[Exc
     """
     for place in places:
         if (member := view.at(place.peer_urls)) and member.name not in ("", place.name):
-            raise MigrateError(f"{place.peer_urls[0]} is member {member.name}'s: {place.name} needs a port of its own")
+            raise MigrateError(
+                f"the member {member.name} already uses {place.peer_urls[0]}; choose another port for {place.name}"
+            )
     leaving = [each for each in view.members if not any(view.at(place.peer_urls) is each for place in places)]
     there = [place for place in places if view.at(place.peer_urls)]
     coming = [place for place in places if place not in there]
@@ -65,8 +68,8 @@ def exchanges_of(view: ClusterView, places: Sequence[MemberAddress]) -> list[Exc
     over = len(places) - len(leaving)
     if over < 0 or over > len(there):
         raise MigrateError(
-            f"{len(leaving)} members are to leave ({', '.join(each.shown for each in leaving)}) and {len(coming)} to "
-            f"join: give one --new for each{_silent(view)}"
+            f"{len(leaving)} members would leave ({', '.join(each.shown for each in leaving)}), but {len(coming)} "
+            f"would join; pass one --new for each member that leaves{_silent(view)}"
         )
     pairs = [Exchange(0, NOBODY, place, stays=not _learns(view, place)) for place in there[:over]]
     for place in [*there[over:], *coming]:
@@ -79,7 +82,12 @@ def exchanges_of(view: ClusterView, places: Sequence[MemberAddress]) -> list[Exc
 def _silent(view: ClusterView) -> str:
     """Return advice about unresponsive members, which may no longer be real members."""
     names = ", ".join(each.shown for each in view.members if each.name and not each.answers)
-    return f", and plan says what to do about {names}, silent until now" if names else ""
+    return (
+        f". These members do not respond: {names}. 'pyetcd migrate replace plan' shows how to handle them once the "
+        "numbers match"
+        if names
+        else ""
+    )
 
 
 def corrected(view: ClusterView, exchanges: Sequence[Exchange]) -> list[Exchange]:
@@ -114,7 +122,7 @@ def turned_round(view: ClusterView, exchanges: Sequence[Exchange]) -> list[Excha
 
 def _turned(view: ClusterView, exchange: Exchange) -> Exchange:
     if not exchange.old.name:
-        raise MigrateError(f"who was there before {exchange.joins.name} is not known: give --new for each member")
+        raise MigrateError(f"the member that {exchange.joins.name} replaced is unknown; pass one --new for each member")
     new = exchange.newcomer(view)
     is_there = not exchange.has_left(view) and not exchange.stays
     return Exchange(new.id if new else 0, exchange.joins, exchange.old, stays=is_there)

@@ -67,12 +67,15 @@ class Membership:
             return self.client.call(CLUSTER + "MemberList", request, rpc.MemberListResponse.FromString)
         except grpc.RpcError as error:
             if NO_LOGIN in details(error):
-                raise MigrateError(f"authentication is on: {LOGIN_ADVICE}") from None
+                raise MigrateError(f"authentication is enabled; {LOGIN_ADVICE}") from None
             raise
 
     def _must_be_known(self, cluster_id: int) -> None:
         if self.cluster_id not in (0, cluster_id):
-            raise WrongCluster(f"{self.client.endpoint} is of cluster {cluster_id:x}, not {self.cluster_id:x}")
+            raise WrongCluster(
+                f"{self.client.endpoint} belongs to cluster {cluster_id:x}, but cluster {self.cluster_id:x} was "
+                "expected"
+            )
         self.cluster_id = cluster_id
 
     def _follow(self, members: Iterable[rpc.Member]) -> None:
@@ -133,7 +136,7 @@ class Membership:
         """Send a change to the leader. Learners reject changes, and only the leader can transfer leadership."""
         leader = view.by_id(view.leader)
         if leader is None:
-            raise SourceLost("there is no leader")
+            raise SourceLost("the cluster has no leader")
         self._once(leader, path, request, bytes, CHANGE_SECONDS)
 
     def _once(self, member: MemberView, path: str, request: object, answer: Callable[[bytes], T], seconds: float) -> T:
@@ -162,7 +165,10 @@ class Membership:
             return False
         if len({each.hash for each in hashes}) != 1:
             found = ", ".join(f"{member.shown} {each.hash}" for member, each in zip(members, hashes, strict=True))
-            raise Diverged(f"the hashes at revision {revision} differ: {found}; nothing more is removed")
+            raise Diverged(
+                f"the members have different hashes at revision {revision} ({found}); no member is removed until the "
+                "hashes match"
+            )
         return True
 
     def _hash(self, revision: int, member: MemberView) -> rpc.HashKVResponse:

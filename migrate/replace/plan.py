@@ -18,11 +18,13 @@ from .steps import STEPS, Action, ReplaceStep, next_exchange, next_step
 SECONDS_EACH = 15  # to add, start, promote and remove; mostly etcd's wait for stable peer connections
 BYTES_A_SECOND = 20 << 20  # to send, write and open a snapshot on a small machine
 CLIENTS = (
-    "endpoint lists: no change, where a new member runs on the machine of an old one and takes over its address; "
-    "else add the new members' client URLs before you begin",
-    "load balancers: the same; their health check is GET /health, as before",
-    "certificates: the new members' must name their hosts and come from an authority that clients and members trust",
-    "connections to a member that leaves end with it: clients go on at another endpoint of their list",
+    (
+        "endpoint lists: a new member on the same machine as an old member takes over its address. For other new "
+        "members, add their client URLs to your clients before you start"
+    ),
+    "load balancers: update the backends in the same way. The health check is still GET /health",
+    "certificates: each new member needs a certificate for its host name, from a CA that clients and members trust",
+    "connections: a removed member closes its connections, and clients fail over to another endpoint",
 )
 
 
@@ -51,10 +53,14 @@ class ReplacePlan(Verdict):
     def text(self) -> str:
         lines: list[str] = []
         if self.steps:
-            lines += ["what will happen, one change at a time:"]
+            lines += ["steps, one at a time:"]
             lines += [f"  {number}. {step}" for number, step in enumerate(self.steps, 1)]
-            lines += ["", f"about {duration(self.seconds)}; each new member stores {size(self.size)} and its log", ""]
-        return self.text_around([*lines, "what clients need:", *(f"  {each}" for each in CLIENTS)])
+            lines += [
+                "",
+                f"estimated time: {duration(self.seconds)}; each new member stores {size(self.size)} plus its WAL",
+                "",
+            ]
+        return self.text_around([*lines, "effects on clients:", *(f"  {each}" for each in CLIENTS)])
 
 
 def steps_to_come(view: ClusterView, exchanges: Sequence[Exchange]) -> list[str]:
@@ -63,7 +69,7 @@ def steps_to_come(view: ClusterView, exchanges: Sequence[Exchange]) -> list[str]
     left = list(exchanges)
     while exchange := next_exchange(view, left):
         first = next_step(view, exchange)
-        assert first is not None, "an exchange that is over is not the next one"
+        assert first is not None, "next_exchange returned a finished replacement"
         left.remove(exchange)
         ahead = [each for each in STEPS[STEPS.index(first) :] if not _is_idle(each, view, exchange)]
         place = f" ({host_of(exchange.joins)})"

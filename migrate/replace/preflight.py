@@ -29,9 +29,9 @@ CLOCK_WARNING, CLOCK_REFUSAL = 2.0, 60.0
 """Clock skew limits in seconds. etcd warns from one second, and larger skews affect tokens and certificates."""
 DOUBTS_REMOVALS = "3.6"
 RETURNED = (
-    "was removed long ago, and 3.6 lists it again from an old record. Do not remove it: every official member of 3.6 "
-    "would end, and never start again. etcdctl downgrade enable 3.5, then run 3.5.26 or later on each: it mends the "
-    "record, and members of 3.5 can be replaced as well"
+    "was removed earlier, but etcd 3.6 lists it again from a stale record. Do not remove it, because every etcd 3.6 "
+    "member would crash and fail to restart. To repair the record, run 'etcdctl downgrade enable 3.5' and restart "
+    "each member with etcd 3.5.26 or a later 3.5 version. You can then replace the 3.5 members"
 )
 
 
@@ -66,16 +66,20 @@ def _member(view: ClusterView, member: MemberView, there: Collection[int]) -> Fi
     if not member.answers and there and member.id not in there and _has_release(view, DOUBTS_REMOVALS):
         text = RETURNED
     elif not member.name:
-        text = f"was added and never started: start it, or etcdctl member remove {id}"
+        text = f"was added but never started; start it, or run 'etcdctl member remove {id}'"
     elif not member.answers:
         where = ",".join(member.client_urls)
-        text = f"does not answer at {where}: bring it back, make it reachable from here, or remove it ({id})"
+        text = f"does not respond at {where}; start it, make it reachable from this machine, or remove it (ID {id})"
         if not there and _has_release(view, DOUBTS_REMOVALS):
-            text += f", unless it was removed before: members of {DOUBTS_REMOVALS} do not survive that"
+            text += (
+                f". Do not remove a member that was already removed once, because that crashes etcd {DOUBTS_REMOVALS}"
+            )
     elif member.is_learner:
-        text = f"is a learner, and etcd allows one at a time: promote it, or etcdctl member remove {id}"
+        text = (
+            f"is a learner, and etcd allows only one learner at a time; promote it, or run 'etcdctl member remove {id}'"
+        )
     else:
-        role = "leads, " if member.id == view.leader else ""
+        role = "leader, " if member.id == view.leader else ""
         level, text = OK, f"{role}etcd {member.version}, {size(member.size)}, at {member.client_urls[0]}"
     return Finding(f"member {member.shown}", level, text)
 
@@ -90,25 +94,30 @@ def versions_of(view: ClusterView) -> Iterator[Finding]:
     for version in sorted(versions):
         numbers = parse_version(version)
         if numbers is None or not OLDEST <= numbers < NEWEST:
-            yield Finding("versions", BLOCKER, f"{version} is none of 3.5 to 3.7: upgrade the cluster first")
+            yield Finding(
+                "versions", BLOCKER, f"version {version} is not supported; the cluster must run etcd 3.5, 3.6 or 3.7"
+            )
         elif numbers < FORGETS_REMOVED:
-            text = f"{version} may have kept members that were removed long ago, and newer ones would list them again"
-            yield Finding("versions", WARNING, f"{text}: upgrade to 3.5.26 or later first, which mends that")
+            text = f"etcd {version} can keep stale records of removed members, which newer versions would list again"
+            yield Finding("versions", WARNING, f"{text}; upgrade to 3.5.26 or later first to repair the records")
     releases = {version.rpartition(".")[0] for version in versions}
     if len(releases) > 1:
-        text = f"{', '.join(sorted(releases))} side by side: finish the upgrade or downgrade that is under way first"
+        text = f"the cluster has mixed versions ({', '.join(sorted(releases))}); finish the upgrade or downgrade first"
         yield Finding("versions", BLOCKER, text)
     elif releases:
-        yield Finding("versions", OK, f"the new members will say they are {oldest_release(view.members)}, too")
+        yield Finding("versions", OK, f"the new members will also report version {oldest_release(view.members)}")
 
 
 def _alarms(membership: Membership) -> Iterator[Finding]:
     raised = raised_alarms(membership.client)
     if "CORRUPT" in raised:
-        text = "CORRUPT is raised: find the member that differs, replace it, then etcdctl alarm disarm"
+        text = "the CORRUPT alarm is active; replace the corrupt member, and then run 'etcdctl alarm disarm'"
         yield Finding("alarms", BLOCKER, text)
     if "NOSPACE" in raised:
-        text = "NOSPACE is raised: compact, etcdctl defrag each member, then etcdctl alarm disarm"
+        text = (
+            "the NOSPACE alarm is active; compact, run 'etcdctl defrag' on each member, and then run 'etcdctl alarm "
+            "disarm'"
+        )
         yield Finding("alarms", BLOCKER, text)
     if not raised:
         yield Finding("alarms", OK, "none")
@@ -118,10 +127,10 @@ def _login(membership: Membership) -> Iterator[Finding]:
     """Check that the user has the ``root`` role, which membership changes require."""
     status, user = auth_status(membership.client), membership.access.user
     if status is None or not status[0]:
-        yield Finding("auth", OK, "off")
+        yield Finding("auth", OK, "disabled")
         return
     if not user:
-        yield Finding("auth", BLOCKER, f"on: {LOGIN_ADVICE}")
+        yield Finding("auth", BLOCKER, f"enabled; {LOGIN_ADVICE}")
         return
     try:
         may = is_root(membership.client)
@@ -129,19 +138,24 @@ def _login(membership: Membership) -> Iterator[Finding]:
         yield Finding("auth", BLOCKER, details(error) if isinstance(error, grpc.RpcError) else str(error))
         return
     if may:
-        yield Finding("auth", OK, f"on, {user} is root; new members need the same --auth-token as the old ones")
+        yield Finding(
+            "auth",
+            OK,
+            f"enabled, and the user {user} has the root role; the new members need the same --auth-token as the old "
+            "members",
+        )
     else:
-        yield Finding("auth", BLOCKER, f"on, and {user} is not root: give --user of one that is")
+        yield Finding("auth", BLOCKER, f"enabled, but the user {user} does not have the root role; {LOGIN_ADVICE}")
 
 
 def _quota(view: ClusterView) -> Iterator[Finding]:
     quota = max((each.quota for each in view.members), default=0) or DEFAULT_QUOTA
     largest = max((each.size for each in view.members), default=0)
     if largest > 0.95 * quota:
-        text = f"{size(largest)} of {size(quota)} are used: compact and defragment, or raise --quota-backend-bytes"
+        text = f"{size(largest)} of {size(quota)} used; compact and defragment, or raise --quota-backend-bytes"
         yield Finding("quota", BLOCKER, text)
     else:
-        yield Finding("quota", OK, f"{size(largest)} of {size(quota)} are used")
+        yield Finding("quota", OK, f"{size(largest)} of {size(quota)} used")
 
 
 def _clocks(membership: Membership, view: ClusterView) -> Iterator[Finding]:
@@ -149,12 +163,20 @@ def _clocks(membership: Membership, view: ClusterView) -> Iterator[Finding]:
     asked = {each.shown: clock_offset(each.client_urls[0], membership.access) for each in view.members if each.answers}
     known = {name: offset for name, offset in asked.items() if offset is not None}
     if not known:
-        yield Finding("clocks", WARNING, "no member says what time it has: see to it that all machines have the same")
+        yield Finding(
+            "clocks", WARNING, "no member reports its time; check that the clocks of all machines are synchronized"
+        )
         return
     name, worst = max(known.items(), key=lambda each: abs(each[1]))
     level = BLOCKER if abs(worst) > CLOCK_REFUSAL else WARNING if abs(worst) > CLOCK_WARNING else OK
-    advice = ": set the clocks, by NTP for example" if level != OK else ""
-    yield Finding("clocks", level, f"{name} is {abs(worst):.0f} s off this machine's{advice}" if advice else "agree")
+    advice = "; synchronize the clocks, for example with NTP" if level != OK else ""
+    yield Finding(
+        "clocks",
+        level,
+        f"the clock of {name} differs from this machine's clock by {abs(worst):.0f} s{advice}"
+        if advice
+        else "synchronized",
+    )
 
 
 # -- new members ------------------------------------------------------------------------------------------------------
@@ -163,23 +185,25 @@ def _clocks(membership: Membership, view: ClusterView) -> Iterator[Finding]:
 def _place(membership: Membership, view: ClusterView, place: MemberAddress) -> Iterator[Finding]:
     what = f"new member {place.name}"
     if any(each.name == place.name for each in view.members):
-        yield Finding(what, BLOCKER, "there is a member of this name: choose another one")
+        yield Finding(what, BLOCKER, "a member with this name already exists; choose another name")
         return
     taken = {url for each in view.members for url in each.client_urls}
     if taken & set(place.client_urls):
-        yield Finding(what, BLOCKER, f"{place.client_urls[0]} is the client URL of another member: choose another port")
+        yield Finding(
+            what, BLOCKER, f"another member already uses the client URL {place.client_urls[0]}; choose another port"
+        )
         return
     if not is_here(host_of(place)):
         yield Finding(
-            what, OK, f"on {host_of(place)}: started there by --run, or by you, with a command that is printed"
+            what, OK, f"runs on {host_of(place)}; pass --run, or start it yourself with the command that is printed"
         )
         return
     busy = [url for url in place.client_urls if _is_busy(url) and not membership.serves(view, url)]
     busy += filter(_is_busy, place.peer_urls)
     if busy:
-        yield Finding(what, BLOCKER, f"something listens at {busy[0]}: end it, or choose another port")
+        yield Finding(what, BLOCKER, f"another process listens on {busy[0]}; stop that process, or choose another port")
     else:
-        yield Finding(what, OK, f"on this machine, clients at {place.client_urls[0]}")
+        yield Finding(what, OK, f"runs on this machine and serves clients at {place.client_urls[0]}")
 
 
 def _is_busy(url: str) -> bool:
@@ -197,8 +221,12 @@ def _disk(view: ClusterView, coming: Sequence[MemberAddress], folder: Path) -> I
     needed = COPIES * max((each.size for each in view.members), default=0)
     if here:
         existing, free = free_space(folder.absolute())
-        text = f"{size(free)} free in {existing}, {size(here * needed)} are needed"
+        text = f"{size(free)} free in {existing}, {size(here * needed)} required"
         enough = free > here * needed
-        yield Finding("disk", OK if enough else BLOCKER, text + ("" if enough else ": give another --data-dir"))
+        yield Finding(
+            "disk",
+            OK if enough else BLOCKER,
+            text + ("" if enough else "; free some space, or choose another --data-dir"),
+        )
     if here < len(coming):
-        yield Finding("disk", WARNING, f"see to it that {size(needed)} are free on each other machine")
+        yield Finding("disk", WARNING, f"check that each remote machine has {size(needed)} of free disk space")

@@ -90,7 +90,7 @@ class Replacement:
             self.record.write()
             return
         step = next_step(view, exchange)
-        assert step is not None, "an exchange that is over is not the next one"
+        assert step is not None, "next_exchange returned a finished replacement"
         self._announce(step.described(exchange))
         if obstacle := step.obstacle(view, exchange):
             self._wait_for(obstacle)
@@ -108,7 +108,7 @@ class Replacement:
         self.waits_for = why
         if why != self._told and time.monotonic() - self._since > QUIET_SECONDS:
             self._told = why
-            self._tell(f"  waits: {why}")
+            self._tell(f"  waiting: {why}")
 
     def _tell(self, text: str) -> None:
         self.said.append({"at": time.time(), "text": text.strip()})
@@ -141,7 +141,10 @@ class Replacement:
         """
         new, place, words = exchange.newcomer(view), exchange.joins, self._command_line(view, exchange)
         if new and new.name and not self._launcher.has_started(place, words):
-            raise MigrateError(f"{place.name} does not answer, and runs elsewhere: bring it back, or remove it")
+            raise MigrateError(
+                f"{place.name} does not respond, and it was not started from this data directory; restart that "
+                "member, or remove it"
+            )
         self._launcher.start(place, words)
 
     def _restart(self, view: ClusterView, exchange: Exchange) -> None:
@@ -152,8 +155,8 @@ class Replacement:
         new, place = exchange.newcomer(view), exchange.joins
         if new and new.answers and self._launcher.has_done_its_part(place):
             raise MigrateError(
-                f"{place.name} was restarted and still says it is {new.version}: take --compat-release out of the "
-                "command line it is started with, and restart it"
+                f"{place.name} was restarted but still reports version {new.version}; remove --compat-release from "
+                "its command line, and restart it"
             )
         self._launcher.start(place, self._command_line(view, exchange), restarting(self._program.words))
 

@@ -81,8 +81,8 @@ class ReplaceRecord:
             return list(named)
         if strange := [each for each in named if plain(each) not in self.addresses]:
             raise MigrateError(
-                f"{strange[0]} is no address of the cluster whose members are being replaced "
-                f"({', '.join(self.endpoints)}): leave --from out to go on there, or give another --data-dir"
+                f"{strange[0]} is not an address of the cluster that is being replaced ({', '.join(self.endpoints)}); "
+                "omit --from to resume that replacement, or choose another --data-dir"
             )
         return self.endpoints
 
@@ -113,8 +113,8 @@ def read_replacement(data_dir: Path) -> ReplaceRecord:
         return ReplaceRecord(path)
     except (OSError, ValueError, KeyError, TypeError) as error:
         raise MigrateError(
-            f"{path} cannot be read ({error!r}): move it away and give start with --from and --new again, "
-            "it goes on from what the cluster shows"
+            f"cannot read {path} ({error!r}); move the file away, and run 'pyetcd migrate replace start' with --from "
+            "and --new to resume from the current state of the cluster"
         ) from None
 
 
@@ -129,12 +129,15 @@ def exchanges_for(record: ReplaceRecord, towards: str, view: ClusterView, new: S
         return record.exchanges if goes_on else turned_round(view, record.exchanges)
     if not places:
         raise MigrateError(
-            f"the cluster has {len(view.members)} members: give --new NAME=CLIENT_URL,PEER_URL for each, "
-            "the place where its successor is to run"
+            f"the cluster has {len(view.members)} members; pass one --new NAME=CLIENT_URL,PEER_URL for each member, "
+            "with the name and URLs of its replacement"
         )
     if known and goes_on and not record.is_over:
         names = ", ".join(each.name for each in known)
-        raise MigrateError(f"members are being replaced by {names}: let that end, or rollback, before others come")
+        raise MigrateError(
+            f"a replacement with the new members {names} is in progress; finish it or roll it back before you pass "
+            "different --new options"
+        )
     return exchanges_of(view, places)
 
 

@@ -21,7 +21,7 @@ def summary(record: ReplaceRecord, view: ClusterView | None) -> dict[str, Any]:
     """Return the status for JSON output. Without a ``view``, it has only what the state file contains.
 
     Each entry of ``exchanges`` has the member that ``leaves``, the member that ``joins``, and the ``next`` step. That
-    step is a value of Act, or "" if the replacement is finished.
+    step is a value of Action, or "" if the replacement is finished.
     """
     exchanges = [_shown(each, view) for each in record.exchanges if not each.rests]
     is_completed = any(each.completes for each in record.exchanges)

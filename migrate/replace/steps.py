@@ -96,36 +96,36 @@ def _is_complete(view: ClusterView, exchange: Exchange) -> bool:
 def _may_add(view: ClusterView, exchange: Exchange) -> str:
     for each in view.members:
         if each.is_learner:
-            return f"{each.shown} is a learner: promote or remove it first"
+            return f"{each.shown} is a learner; promote or remove it first"
         if not each.answers and each.id != exchange.leaver:
-            return f"{each.shown} does not answer"
-    return "" if view.has_quorum_without(0) else "there is no quorum"
+            return f"{each.shown} does not respond"
+    return "" if view.has_quorum_without(0) else "the cluster has no quorum"
 
 
 def _may_promote(view: ClusterView, exchange: Exchange) -> str:
     new = exchange.newcomer(view)
     if new is None or view.has_quorum_with(new.id):
         return ""
-    return f"too few members answer for one more to vote: {_silent(view)} must come back"
+    return f"promoting the learner would lose quorum; members that do not respond: {_silent(view)}"
 
 
 def _may_hand_over(view: ClusterView, exchange: Exchange) -> str:
-    return "" if successor(view, exchange) else "no other voter is in step to lead"
+    return "" if successor(view, exchange) else "no other voting member is available to become the leader"
 
 
 def _may_remove(view: ClusterView, exchange: Exchange) -> str:
     if not view.leader:
-        return "there is no leader"
+        return "the cluster has no leader"
     if view.has_quorum_without(exchange.leaver):
         return ""
-    return f"the others would have no quorum: {_silent(view)} must come back"
+    return f"removing the member would lose quorum; members that do not respond: {_silent(view)}"
 
 
 def _may_restart(view: ClusterView, exchange: Exchange) -> str:
     """Allow only one member to restart at a time, so that the other members keep serving."""
     new = exchange.newcomer(view)
     silent = [each.shown for each in view.members if not each.answers and each is not new]
-    return f"{', '.join(silent)} must answer first" if silent else ""
+    return f"cannot restart a member while these members do not respond: {', '.join(silent)}" if silent else ""
 
 
 def _at_any_time(view: ClusterView, exchange: Exchange) -> str:
@@ -133,7 +133,7 @@ def _at_any_time(view: ClusterView, exchange: Exchange) -> str:
 
 
 def _silent(view: ClusterView) -> str:
-    return ", ".join(each.shown for each in view.members if not each.answers) or "nobody"
+    return ", ".join(each.shown for each in view.members if not each.answers) or "none"
 
 
 def successor(view: ClusterView, exchange: Exchange) -> MemberView | None:
@@ -146,18 +146,18 @@ def successor(view: ClusterView, exchange: Exchange) -> MemberView | None:
 # -- the steps, in order ----------------------------------------------------------------------------------------------
 
 STEPS = (
-    ReplaceStep(Action.ADD, _is_added, _may_add, "{new} is added as a learner: it gets all data and has no vote"),
-    ReplaceStep(Action.START, _is_started, _at_any_time, "{new} starts"),
-    ReplaceStep(Action.CATCH_UP, _is_in_step, _at_any_time, "{new} catches up with the leader"),
-    ReplaceStep(Action.PROMOTE, _is_promoted, _may_promote, "{new} is promoted: it votes"),
-    ReplaceStep(Action.COMPARE, _is_compared, _at_any_time, "hashes of all members are compared at one revision"),
-    ReplaceStep(Action.HAND_OVER, _is_handed_over, _may_hand_over, "{old} hands leadership over"),
-    ReplaceStep(Action.REMOVE, _is_removed, _may_remove, "{old} is removed: its process ends by itself"),
+    ReplaceStep(Action.ADD, _is_added, _may_add, "add {new} as a learner (a non-voting member)"),
+    ReplaceStep(Action.START, _is_started, _at_any_time, "start {new}"),
+    ReplaceStep(Action.CATCH_UP, _is_in_step, _at_any_time, "wait for {new} to catch up with the leader"),
+    ReplaceStep(Action.PROMOTE, _is_promoted, _may_promote, "promote {new} to a voting member"),
+    ReplaceStep(Action.COMPARE, _is_compared, _at_any_time, "compare the hashes of all members at the same revision"),
+    ReplaceStep(Action.HAND_OVER, _is_handed_over, _may_hand_over, "transfer leadership from {old} to another member"),
+    ReplaceStep(Action.REMOVE, _is_removed, _may_remove, "remove {old} from the cluster, which stops its process"),
     ReplaceStep(
         Action.RESTART,
         _is_complete,
         _may_restart,
-        "{new} restarts, and says from now on which release it is",
+        "restart {new} so that it reports its real version",
     ),
 )
 

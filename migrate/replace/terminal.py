@@ -21,12 +21,12 @@ class ReplacementRows:
 
     def drawn(self, status: dict[str, Any]) -> RenderableType:
         rows, now = grid(), state(status)
-        rows.add_row("state", Text(f"{now}, {status['replaced']} over", style=f"bold {COLOURS.get(now, 'yellow')}"))
+        rows.add_row("state", Text(f"{now}, {status['replaced']} replaced", style=f"bold {COLOURS.get(now, 'yellow')}"))
         for name in ("step", "waits_for", "cluster"):
             if name in status:
-                rows.add_row(name.replace("_", " "), status[name])
+                rows.add_row("waiting" if name == "waits_for" else name, status[name])
         if learner := status.get("learner"):
-            rows.add_row("log", f"{learner['name']} has entry {learner['entry']:,} of {learner['of']:,}")
+            rows.add_row("Raft log", f"{learner['name']} has applied entry {learner['entry']:,} of {learner['of']:,}")
             rows.add_row("", ProgressBar(total=learner["of"], completed=learner["entry"], width=WIDTH))
         if status.get("members"):
             rows.add_row("members", ", ".join(f"{name} ({role})" for name, role in status["members"].items()))
@@ -38,9 +38,9 @@ class ReplacementRows:
         return state(status), status["replaced"], status.get("step"), waits, tuple(standing(status))
 
     def line(self, status: dict[str, Any]) -> str:
-        parts = [f"{state(status)}, {status['replaced']} over", status.get("step", ""), status.get("cluster", "")]
+        parts = [f"{state(status)}, {status['replaced']} replaced", status.get("step", ""), status.get("cluster", "")]
         if "waits_for" in status:
-            parts.append(f"waits: {status['waits_for']}")
+            parts.append(f"waiting: {status['waits_for']}")
         return "; ".join(filter(None, [*parts, *standing(status)]))
 
 

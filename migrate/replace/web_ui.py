@@ -64,24 +64,26 @@ def _ways(replacement: Replacement) -> list[tuple[str, str]]:
     """Return the commands that can follow this one, each with its purpose."""
     record = replacement.record
     on, folder = "start" if record.towards == TO_OURS else "rollback", f"--data-dir {record.path.parent}"
-    back = ("back", f"pyetcd migrate replace rollback {folder} --program /path/to/etcd")
-    last = ("for good", f"pyetcd migrate replace complete {folder}")
+    back = ("Roll back", f"pyetcd migrate replace rollback {folder} --program /path/to/etcd")
+    last = ("Complete", f"pyetcd migrate replace complete {folder}")
     if any(each.completes for each in record.exchanges):
         return [] if record.is_over else [last]
     if not record.is_over:
-        return [("on", f"pyetcd migrate replace {on} {folder}"), *([back] if on == "start" else [])]
+        return [("Resume", f"pyetcd migrate replace {on} {folder}"), *([back] if on == "start" else [])]
     return [back, last] if on == "start" else []
 
 
 def _no_plan(name: str) -> dict[str, Any]:
-    raise MigrateError(f"{name} has no plan")
+    raise MigrateError(f"no plan is available for {name!r}")
 
 
 def _figures(replacement: Replacement) -> Iterator[Metric]:
     status = replacement.status()
     left = sum(bool(each.get("next", True)) for each in status["exchanges"])
-    yield GaugeMetricFamily("pyetcd_migrate_members_to_replace", "Exchanges of members that are not over.", value=left)
+    yield GaugeMetricFamily(
+        "pyetcd_migrate_members_to_replace", "Number of members that still have to be replaced.", value=left
+    )
     yield CounterMetricFamily(
-        "pyetcd_migrate_errors", "Troubles the replacement had and dealt with.", value=replacement.troubles.count
+        "pyetcd_migrate_errors", "Number of errors that the replacement has handled.", value=replacement.troubles.count
     )
     yield from standstills(status)

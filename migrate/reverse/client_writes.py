@@ -23,9 +23,9 @@ Changes = Sequence[tuple[bool, bytes]]
 def write(cluster: ClusterClient, operations: list[rpc.RequestOp]) -> int:
     """Write operations as client transactions, and return the cluster's resulting revision.
 
-    Raises Touched if the cluster has changed unexpectedly, in which case the failing transaction wrote nothing. Raises
-    Unanswered if the outcome is unknown. An immediate retry could then apply the write twice, the second time after a
-    later write. etcd has abandoned the request after UNANSWERED_SECONDS.
+    Raises UnexpectedWrite if the cluster has changed unexpectedly, in which case the failing transaction wrote nothing.
+    Raises Unanswered if the outcome is unknown. An immediate retry could then apply the write twice, the second time
+    after a later write. etcd has abandoned the request after UNANSWERED_SECONDS.
     """
     revision = 0
     for part in parts(operations):
@@ -38,7 +38,7 @@ def write(cluster: ClusterClient, operations: list[rpc.RequestOp]) -> int:
             raise
         if not answer.succeeded:
             cluster.identity.refused()
-            raise UnexpectedWrite(f"{cluster.endpoint} is not as it was left: somebody else writes there")
+            raise UnexpectedWrite(f"{cluster.endpoint} changed unexpectedly; another client is writing to that cluster")
         revision = answer.header.revision
         cluster.identity.wrote(part, revision)
     return revision

@@ -40,16 +40,16 @@ DELETE = 1
 COMPACTION_SECONDS = 2.0
 NOTE_SECONDS = 1.0
 CANNOT = (
-    "users and roles: no client may write a password hash",
-    "the remaining time of leases: they are kept alive as long as they live at the source",
-    "transactions of more than 128 operations: they are cut, and revisions differ from then on",
-    "out of lockstep also create and mod revisions, versions and the history",
+    "users and roles, because clients cannot write password hashes",
+    "the remaining TTLs of leases, which are instead renewed for as long as they exist on the source",
+    "the atomicity of transactions with more than 128 operations, which are split and make the revisions diverge",
+    "create and mod revisions, versions and the history, if the revision numbers have diverged",
 )
-REMEDY = "Check the address; with --overwrite this cluster is taken all the same, and what the target holds is replaced"
+REMEDY = "Check the URL, or pass --overwrite to accept that cluster and replace the keys in the target"
 
 
 class SourceMember:
-    """Adapts a source cluster to the ``Original`` interface, which a member normally implements."""
+    """Adapts a source cluster to the ``ReplicationSource`` interface, which a member normally implements."""
 
     def __init__(self, source: ClusterClient) -> None:
         self.source = source
@@ -173,7 +173,7 @@ class Export:
         except WrongCluster as problem:
             if not self.overwrite:
                 raise
-            self.log.warn("export: begins anew with another cluster", problem=str(problem))
+            self.log.warn("export: starting over with a different cluster", problem=str(problem))
             self.position, self.lockstep, self.target.identity = 0, False, AnyCluster()
             self.journal.note(target=None)
             source.forget()
@@ -203,7 +203,9 @@ class Export:
             self._note()
             return
         if fresh and not self.overwrite and self._holds_keys():
-            raise MigrateError("the target holds keys and is no copy of the source: give --overwrite to replace them")
+            raise MigrateError(
+                "the target already contains keys and is not a copy of the source; pass --overwrite to replace its keys"
+            )
         if fresh:
             self._know_target().settle()
         if self.lockstep or not self.position:
@@ -264,7 +266,11 @@ class Export:
             self.position = revision
             if got != revision:
                 self.lockstep = False
-                self.log.warn("export: revisions differ from now on", source=revision, target=got)
+                self.log.warn(
+                    "export: the revision numbers of the source and the target have diverged",
+                    source=revision,
+                    target=got,
+                )
                 return changes[done:]
         return []
 

@@ -39,7 +39,7 @@ SOON = 6  # "soon" as a multiple of TREND_SECONDS
 IDLE_SECONDS = 0.02
 NOTE_SECONDS = 1.0
 REPLACED = "replaced.jsonl"
-FOREIGN = "its revision is not what this mirror made it"
+FOREIGN = "the old cluster has an unexpected revision"
 
 
 class Reverse:
@@ -76,7 +76,7 @@ class Reverse:
         self._work.stop()
         self.leases.stop()
         if not self._work.has_ended(30):
-            raise MigrateError("the reverse mirror does not stop")
+            raise MigrateError("replication to the old cluster did not stop within 30 seconds")
         self._note()
 
     @property
@@ -112,7 +112,7 @@ class Reverse:
     def _find_place(self) -> None:
         """Find the old cluster's position. In lockstep, this is its revision if its hash matches."""
         if self.unmended:
-            self._reconcile("that was begun and not finished")
+            self._reconcile("the previous reconciliation was interrupted")
         if not self.lockstep:
             return
         self.source.identity.owns(self.position)
@@ -159,7 +159,7 @@ class Reverse:
         try:
             changes = self.member.changes(self.position, BATCH)
         except Compacted:
-            self._reconcile("this member has compacted what the old cluster has not got")
+            self._reconcile("this member has compacted revisions that the old cluster has not received")
             return
         if not changes:
             self._work.stopped.wait(IDLE_SECONDS)
@@ -203,7 +203,9 @@ class Reverse:
             self.lockstep = False
             self.unmended = self.unmended or foreign != 0
             self.foreign_writes += max(foreign, 0)
-            self.log.warn("mirror: revisions of the old cluster differ from now on", foreign_writes=self.foreign_writes)
+            self.log.warn(
+                "mirror: the revision numbers of the old cluster have diverged", foreign_writes=self.foreign_writes
+            )
             self._note()
 
     def _reconcile_after(self, foreign: int) -> None:
@@ -212,7 +214,7 @@ class Reverse:
         self._reconcile(FOREIGN)
 
     def _reconcile(self, reason: str) -> None:
-        self.log.warn("mirror: the old cluster is compared and mended", reason=reason)
+        self.log.warn("mirror: reconciling all keys of the old cluster", reason=reason)
         self._leave_lockstep(0)
         self.unmended = True
         self._note()

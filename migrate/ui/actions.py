@@ -54,7 +54,7 @@ class Actions:
         request = checked(self._offered, name, given)
         with self._lock:
             if self._last.get("running"):
-                raise MigrateError(f"{self._last['name']} is still running")
+                raise MigrateError(f"the action {self._last['name']!r} is still running; wait for it to finish")
             self._last = {"name": name, "running": True, "began": time.time()}
         threading.Thread(target=self._run, args=(name, request), name=f"ui {name}", daemon=True).start()
 
@@ -76,12 +76,12 @@ class Actions:
 def checked(offered: Mapping[str, ActionSpec], name: str, given: Any) -> dict[str, Any]:
     """Validate an action and return the request for its command. Raises MigrateError if it is not offered."""
     if name not in offered or not isinstance(given, dict):
-        raise MigrateError(f"there is no action {name!r}")
+        raise MigrateError(f"unknown action {name!r}, or its arguments are not a JSON object")
     offer = offered[name]
     for field, value in given.items():
         kind = offer.may.get(field)
         if kind is None or not isinstance(value, (int, float) if kind is float else kind):
-            raise MigrateError(f"{name} does not take {field!r} that way")
+            raise MigrateError(f"the action {name!r} does not accept the argument {field!r} with this value")
     if given.get("fence", "auth") not in FENCES:
-        raise MigrateError(f"the page offers these fences: {', '.join(FENCES)}")
+        raise MigrateError(f"the web UI supports only these fences: {', '.join(FENCES)}")
     return {"verb": offer.verb, **given, **offer.always}

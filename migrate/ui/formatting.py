@@ -45,9 +45,9 @@ def verified(verify: dict[str, float]) -> str:
     if verify["running"]:
         return f"running, {verify['compared']:,} of {verify['total']:,} keys"
     if "passed" not in verify:
-        return "not finished, start it again" if "unfinished" in verify else "never"
+        return "interrupted; run it again to resume" if "unfinished" in verify else "not run yet"
     when = f"{duration(verify['age_seconds'])} ago, {verify['compared']:,} keys"
     if verify["passed"]:
-        return f"no difference, {when}"
+        return f"no differences, {when}"
     found = ", ".join(f"{verify[kind]:,} {kind}" for kind in ("missing", "extra", "different"))
-    return f"DIFFERENT, {when}: {found}"
+    return f"DIFFERENCES FOUND, {when}: {found}"

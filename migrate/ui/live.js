@@ -1,9 +1,9 @@
-/* A page that the server keeps current: its connection, and what such pages show. draw() is the page's own. */
+/* Shared code for pages with live updates: the event stream and common widgets. Each page defines draw(). */
 const SILENCE_MS = 6000, AGAIN_MS = 1000, WINDOW_S = 300;
 const sleep = ms => new Promise(done => setTimeout(done, ms));
 let points = [], picture = null, heard = 0, stream = null, sending = false;
 
-/* ---- what comes from the server ---- */
+/* ---- server connection ---- */
 async function listen() {
   stream = new AbortController();
   heard = Date.now();
@@ -17,13 +17,13 @@ async function listen() {
     heard = Date.now();
     events.forEach(take);
   }
-  throw new Error('the process has ended, or starts again');
+  throw new Error('the process has exited or is restarting');
 }
 function take(event) {
   const [name, data] = event.split('\n').map(line => line.slice(line.indexOf(': ') + 2));
   if (name === 'points') { points = JSON.parse(data); return; }
   const news = JSON.parse(data);
-  if (!news.status) { connected('the server cannot look: ' + news.problem); return; }
+  if (!news.status) { connected('the server cannot read the status: ' + news.problem); return; }
   picture = news;
   points = [...points.filter(([at]) => at > picture.at - WINDOW_S), picture.point];
   connected('');
@@ -31,20 +31,20 @@ function take(event) {
 }
 async function follow() {
   for (;;) {
-    try { await listen(); } catch (error) { connected(error.name === 'AbortError' ? 'nothing was heard for some seconds' : error.message); }
+    try { await listen(); } catch (error) { connected(error.name === 'AbortError' ? 'the server has not responded for several seconds' : error.message); }
     await sleep(AGAIN_MS);
   }
 }
 function connected(problem) {
   if (problem && picture?.is_last) {  // a later command may use the same address
-    $('connection').textContent = 'the command has ended, ' + clock(picture.at);
+    $('connection').textContent = 'the command exited at ' + clock(picture.at);
     return;
   }
   document.body.classList.toggle('stale', Boolean(problem));
   $('main').inert = Boolean(problem);
   show('lost', problem);
-  $('lost').textContent = problem && `Connection lost, trying again: ${problem}.` + (picture ? ` What is shown is of ${clock(picture.at)}.` : '');
-  $('connection').textContent = problem ? 'not connected' : 'live, ' + clock(picture.at);
+  $('lost').textContent = problem && `Connection lost, retrying: ${problem}.` + (picture ? ` Showing data from ${clock(picture.at)}.` : '');
+  $('connection').textContent = problem ? 'not connected' : 'live, updated ' + clock(picture.at);
   if (problem) document.title = 'connection lost · pyetcd migrate';
 }
 async function send(action, given) {
@@ -53,12 +53,12 @@ async function send(action, given) {
   const request = {method: 'POST', headers: {...headers(), 'Content-Type': 'application/json'}, body: JSON.stringify(given)};
   try {
     const answer = await fetch('/do/' + action, request);
-    if (!answer.ok) outcome(`${action} was refused`, (await answer.json()).error, 'bad');
-  } catch { outcome(`${action} did not reach the server`, 'Try again when the page is connected.', 'bad'); }
+    if (!answer.ok) outcome(`The ${action} request was rejected`, (await answer.json()).error, 'bad');
+  } catch { outcome(`The ${action} request did not reach the server`, 'Try again when the page is connected.', 'bad'); }
   sending = false;
 }
 
-/* ---- what is seen ---- */
+/* ---- rendering ---- */
 function mark(met) {
   const made = make('span', met ? '✓' : '✗', met ? 'good' : 'bad');
   Object.assign(made, {role: 'img', ariaLabel: met ? 'met' : 'not met'});
@@ -66,12 +66,12 @@ function mark(met) {
 }
 function drawStanding(parts) {
   show('standing', parts.length);
-  const lines = parts.map(({what, since, why}) => `Stands still since ${clock(since)}, tried again all the time: ${what}. ${why}`);
-  if ($('standing').dataset.shown === String(lines)) return;  // an alert is read out whenever it changes
+  const lines = parts.map(({what, since, why}) => `Stalled since ${clock(since)}, retrying: ${what}: ${why}`);
+  if ($('standing').dataset.shown === String(lines)) return;  // screen readers announce an alert whenever it changes
   $('standing').dataset.shown = lines;
   $('standing').replaceChildren(...lines.map(line => make('p', line)));
 }
-/* [seconds since 1970, value, ...] as a line; a null in that column is left out. */
+/* Plot one column of [Unix time, value, ...] rows as a line. Null values are skipped. */
 function plot(id, found, column, unit, written) {
   const points = found.filter(each => each[column] !== null), last = points.at(-1);
   if (!last) return;
@@ -100,11 +100,11 @@ function plot(id, found, column, unit, written) {
 const nearest = (points, at) => points.reduce((best, each) => Math.abs(each[0] - at) < Math.abs(best[0] - at) ? each : best);
 
 let answered = '';
-/* ``names``: of the actions, as people say them; of one that shows elsewhere that it runs there is none. */
+/* Show the last action. `names` has the display names, except for actions that have their own progress display. */
 function drawAction(names) {
   const {name, running, began, error, ended} = picture.action;
-  if (running && names[name]) outcome(`${names[name]} is under way`, `since ${duration(picture.at - began)}`, '');
-  else if (error && answered !== name + ended) outcome(`${names[name] || name} did not succeed`, error, 'bad');
+  if (running && names[name]) outcome(`${names[name]} is in progress`, `Started ${duration(picture.at - began)} ago`, '');
+  else if (error && answered !== name + ended) outcome(`${names[name] || name} failed`, error, 'bad');
   else if (!running && !error && answered !== name + ended) show('outcome', false);
   answered = name + ended;
 }
@@ -114,7 +114,7 @@ function outcome(head, text, classes) {
   $('outcome-head').className = classes;
   $('outcome-text').textContent = text;
 }
-/* ``now``: what is wrong at this moment. */
+/* Show the current errors in `now`, followed by the recent errors. */
 function drawTroubles(now) {
   const found = [...now.filter(Boolean).map(text => ({text, at: picture.at, times: 1})), ...picture.troubles];
   show('troubles', found.length);
@@ -122,7 +122,7 @@ function drawTroubles(now) {
     make('li', '', '', make('span', clock(at) + (times > 1 ? `, ${times} times ` : ' '), 'soft'), make('span', text))));
 }
 
-/* ---- what can be done ---- */
+/* ---- actions ---- */
 async function confirmed(head, text, button, fence) {
   $('dialog-head').textContent = head;
   $('dialog-text').textContent = text;

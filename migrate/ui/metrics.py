@@ -21,18 +21,24 @@ if TYPE_CHECKING:
     from ..migration import Migration
 
 GAUGES: dict[str, tuple[str, Callable[[dict[str, Any]], Any]]] = {
-    "revision": ("Revision the mirror has on disk.", lambda s: s.get("revision")),
+    "revision": ("Latest revision that the mirror has on disk.", lambda s: s.get("revision")),
     "source_revision": ("Last known revision of the source.", lambda s: s.get("source_revision")),
-    "lag_revisions": ("Revisions the mirror is behind the source.", lambda s: s.get("lag_revisions")),
-    "lag_seconds": ("Seconds the mirror is behind the source.", lambda s: s.get("lag_seconds")),
+    "lag_revisions": ("Replication lag of the mirror, in revisions.", lambda s: s.get("lag_revisions")),
+    "lag_seconds": ("Replication lag of the mirror, in seconds.", lambda s: s.get("lag_seconds")),
     "reverse_lag_revisions": (
-        "Revisions the old cluster is behind since the cutover.",
+        "Replication lag of the old cluster after the cutover, in revisions.",
         lambda s: s.get("reverse", {}).get("lag_revisions"),
     ),
-    "leases": ("Leases of the source in the mirror.", lambda s: s.get("leases")),
-    "copy_expected_bytes": ("Size of what is being copied.", lambda s: s.get("copy", {}).get("total") or None),
-    "verify_passed": ("1 when the last verify found no difference.", lambda s: s.get("verify", {}).get("passed")),
-    "verify_age_seconds": ("Seconds since the last verify ended.", lambda s: s.get("verify", {}).get("age_seconds")),
+    "leases": ("Number of the source's leases in the mirror.", lambda s: s.get("leases")),
+    "copy_expected_bytes": (
+        "Expected size of the initial copy, in bytes.",
+        lambda s: s.get("copy", {}).get("total") or None,
+    ),
+    "verify_passed": ("1 if the last verification found no differences.", lambda s: s.get("verify", {}).get("passed")),
+    "verify_age_seconds": (
+        "Seconds since the last verification finished.",
+        lambda s: s.get("verify", {}).get("age_seconds"),
+    ),
 }
 """The help text of each gauge, and a function that reads its value from the status.
 
@@ -77,9 +83,9 @@ def _of_migration(migration: Migration) -> Iterator[Metric]:
 
 def _counters(migration: Migration, status: dict[str, Any]) -> Iterator[Metric]:
     counted = {
-        "transactions": ("Transactions mirrored since the process began.", status.get("transactions")),
-        "copied_bytes": ("Bytes copied since the process began.", migration.progress.carried),
-        "errors": ("Troubles the mirror had and dealt with.", migration.troubles.count),
+        "transactions": ("Number of transactions replicated since startup.", status.get("transactions")),
+        "copied_bytes": ("Number of bytes copied since startup.", migration.progress.carried),
+        "errors": ("Number of errors that the migration has handled.", migration.troubles.count),
     }
     for name, (text, value) in counted.items():
         if value is not None:
@@ -87,7 +93,11 @@ def _counters(migration: Migration, status: dict[str, Any]) -> Iterator[Metric]:
 
 
 def _state(now: str) -> Metric:
-    family = GaugeMetricFamily("pyetcd_migrate_state", "1 for the state the migration is in.", labels=["state"])
+    family = GaugeMetricFamily(
+        "pyetcd_migrate_state",
+        "1 for the current state of the migration, and 0 for the other states.",
+        labels=["state"],
+    )
     for each in State:
         family.add_metric([each.value], float(each.value == now))
     return family
@@ -95,7 +105,7 @@ def _state(now: str) -> Metric:
 
 def _differences(verify: dict[str, Any]) -> Iterator[Metric]:
     if "missing" in verify:
-        text = "Keys the last verify found missing, extra or different in the mirror."
+        text = "Number of keys that the last verification found missing, extra or different in the mirror."
         family = GaugeMetricFamily("pyetcd_migrate_verify_differences", text, labels=["kind"])
         for kind in ("missing", "extra", "different"):
             family.add_metric([kind], verify[kind])
@@ -103,7 +113,7 @@ def _differences(verify: dict[str, Any]) -> Iterator[Metric]:
 
 
 def standstills(status: dict[str, Any]) -> Iterator[Metric]:
-    text = "Seconds that a part of the migration has stood still; no samples while all go on."
+    text = "Seconds for which a component has been stalled. There are no samples if nothing is stalled."
     family = GaugeMetricFamily("pyetcd_migrate_standstill_seconds", text, labels=["part"])
     for each in status.get("stands_still", ()):
         family.add_metric([each["what"]], max(time.time() - each["since"], 0.0))
@@ -111,7 +121,7 @@ def standstills(status: dict[str, Any]) -> Iterator[Metric]:
 
 
 def _pauses(status: dict[str, Any]) -> Iterator[Metric]:
-    text = "Seconds without writes of the last cutover and rollback."
+    text = "Duration of the write pause in the last cutover or rollback, in seconds."
     family = GaugeMetricFamily("pyetcd_migrate_pause_seconds", text, labels=["switch"])
     for switch in ("cutover", "rollback"):
         if "pause_ms" in status.get(switch, {}):

@@ -1,13 +1,13 @@
 const STATES = {
-  planned: 'Nothing is copied yet.',
-  copying: 'A copy of the whole source is on its way.',
-  following: 'This member is the source\u2019s mirror. Writers still write to the source.',
-  'cutting over': 'The source is being fenced. Until the next state all of it can be undone.',
-  reversing: 'This member takes the writes. The old cluster is kept current, so that there is a way back.',
-  done: 'This member is on its own: from the next start on it is an ordinary server.',
-  failed: 'The copy did not work: give the same command again when its reason is gone.',
+  planned: 'The initial copy has not started yet.',
+  copying: 'The source cluster is being copied.',
+  following: 'This member replicates the source. The source is still the primary.',
+  'cutting over': 'The source is being fenced. If a step fails, the cutover is undone.',
+  reversing: 'This member is the primary. It replicates its writes to the old cluster, so you can roll back.',
+  done: 'Replication has stopped. From its next start, run this member as an ordinary server.',
+  failed: 'The initial copy failed. Fix the error, and run the same command again.',
 };
-const STEPS = {reversing: 'switched, way back open'};  // where a state's own word says little; people live there for days
+const STEPS = {reversing: 'primary, can roll back'};  // labels for states whose names are not self-explanatory
 const word = state => STEPS[state] || state;
 const NAMES = {cutover: 'Cutover', rollback: 'Rollback', complete: 'Completion'};
 
@@ -15,7 +15,7 @@ function draw() {
   const {status} = picture, state = status.state;
   const switched = state === 'reversing' || state === 'done', busy = sending || Boolean(picture.action.running);
   show('main', true);
-  $('headline').textContent = {reversing: 'This member takes the writes', done: 'The migration is complete'}[state] || `Mirror of ${status.source.join(', ')}`;
+  $('headline').textContent = {reversing: 'This member is the primary', done: 'The migration is complete'}[state] || `Mirror of ${status.source.join(', ')}`;
   $('explained').textContent = STATES[state];
   $('steps').replaceChildren(...Object.keys(STATES).filter(each => each !== 'failed' || each === state).map(each => {
     const step = make('li', word(each));
@@ -41,7 +41,7 @@ function drawCopy(copy) {
   const percent = copy.total ? Math.floor(100 * copy.done / copy.total) + ' %' : '';
   $('copy-step').textContent = copy.what || 'waiting for the source';
   $('copy-figure').textContent = percent || duration(copy.seconds);
-  $('copy-left').textContent = !copy.total ? 'so far' : 'eta_seconds' in copy ? `${duration(copy.eta_seconds)} left` : '';
+  $('copy-left').textContent = !copy.total ? 'elapsed' : 'eta_seconds' in copy ? `${duration(copy.eta_seconds)} left` : '';
   $('copy-text').textContent = copy.total ? `${size(copy.done)} of ${size(copy.total)}, ${size(copy.rate)}/s` : '';
   document.title = `${copy.what} ${percent} · pyetcd migrate`;
 }
@@ -50,11 +50,11 @@ function drawLag(status, state) {
   show('lag', reverse || revision !== undefined);
   if ($('lag').hidden) return;
   const behind = reverse ? reverse.lag_revisions : status.lag_revisions;
-  $('lag-head').textContent = reverse ? 'The old cluster is behind' : 'Behind the source';
-  $('revisions').textContent = reverse ? `has revision ${number(reverse.position)}` : `revision ${number(revision)} of ${number(there)}`;
-  if (!status.copy) document.title = `${word(state)}, ${number(behind)} behind · pyetcd migrate`;
+  $('lag-head').textContent = reverse ? 'Replication lag of the old cluster' : 'Replication lag';
+  $('revisions').textContent = reverse ? `at revision ${number(reverse.position)}` : `revision ${number(revision)} of ${number(there)}`;
+  if (!status.copy) document.title = `${word(state)}, lag ${number(behind)} · pyetcd migrate`;
   const switched = Math.max(0, ...[status.cutover, status.rollback].map(each => each ? each.at : 0));
-  const since = points.filter(([at]) => at > switched);  // before it somebody else was behind
+  const since = points.filter(([at]) => at > switched);  // earlier points show the lag of the other cluster
   plot('plot-revisions', since, 1, 'revisions', number);
   show('plot-seconds', !reverse);
   if (!reverse) plot('plot-seconds', since, 2, 'seconds', value => value.toFixed(value < 10 ? 1 : 0));
@@ -69,13 +69,13 @@ function drawVerify(status, state, busy) {
   if (now.total) { $('verify-bar').max = now.total; $('verify-bar').value = now.compared; } else $('verify-bar').removeAttribute('value');
   const text = $('verify-text'), done = 'passed' in now && !now.running;
   text.className = done ? (now.passed ? 'good' : 'bad') : '';
-  text.textContent = now.running ? `comparing: ${number(now.compared)} of ${number(now.total)} keys`
-    : !done ? ('unfinished' in now ? `Cut short after ${number(now.unfinished)} keys; it goes on there.` : 'Nothing has been compared yet.')
-    : (now.passed ? '✓ No difference in ' : '✗ The mirror differs: compared were ') + `${number(now.compared)} keys, ${duration(now.age_seconds)} ago`;
+  text.textContent = now.running ? `Compared ${number(now.compared)} of ${number(now.total)} keys`
+    : !done ? ('unfinished' in now ? `Interrupted after ${number(now.unfinished)} keys. The next verification resumes from there.` : 'No verification has run yet.')
+    : (now.passed ? '✓ No differences in ' : '✗ The mirror differs from the source. Compared ') + `${number(now.compared)} keys, ${duration(now.age_seconds)} ago`;
   const equal = yes => yes === null || yes === undefined ? ['not comparable', ''] : yes ? ['equal', ''] : ['different', 'bad'];
   list('verify-result', done && last.keys ? [
     ['Keys', `${number(now.missing)} missing, ${number(now.extra)} extra, ${number(now.different)} different`, now.missing + now.extra + now.different ? 'bad' : ''],
-    ['History', ...equal(last.hash.equal)], ['Leases', ...equal(last.leases.equal)], ['Users, roles', ...equal(last.auth.equal)]] : []);
+    ['History', ...equal(last.hash.equal)], ['Leases', ...equal(last.leases.equal)], ['Users and roles', ...equal(last.auth.equal)]] : []);
   const samples = (last.keys || last.progress || {samples: []}).samples;
   show('samples', samples.length);
   $('sample-rows').replaceChildren(...samples.map(({key, source, mirror}) =>
@@ -104,19 +104,19 @@ function drawSwitch(status, state, busy) {
   if ($('after').hidden) return;
   $('after-head').textContent = switched ? 'After the cutover' : 'After the rollback';
   $('pause').textContent = number(report.pause_ms) + ' ms';
-  $('pause-text').textContent = `without writes, at ${clock(report.at)}`;
+  $('pause-text').textContent = `write pause at ${clock(report.at)}`;
   const hash = report.hash, lockstep = status.reverse ? status.reverse.lockstep : report.lockstep;
   list('report', [
     ['Revision', number(report.revision)],
     ['Hashes', !hash || hash.equal === null ? 'not comparable' : `equal at revision ${number(hash.revision)}`],
     ...(report.fence ? [['Fence', report.fence]] : []),
-    ...(lockstep === undefined ? [] : [['Old cluster', status.reverse && status.reverse.last_error ? 'is not kept current' : lockstep ? 'has the same revisions' : 'has revisions of its own', lockstep ? '' : 'warn']]),
-    ...(switched && status.old_cluster ? [['Way in there', status.old_cluster]] : []),
-    ...(status.reverse && status.reverse.foreign_writes ? [['Foreign writes', number(status.reverse.foreign_writes), 'bad']] : [])]);
+    ...(lockstep === undefined ? [] : [['Old cluster', status.reverse && status.reverse.last_error ? 'replication is stalled' : lockstep ? 'has the same revision numbers' : 'has different revision numbers', lockstep ? '' : 'warn']]),
+    ...(switched && status.old_cluster ? [['Old cluster access', status.old_cluster]] : []),
+    ...(status.reverse && status.reverse.foreign_writes ? [['Writes by other clients', number(status.reverse.foreign_writes), 'bad']] : [])]);
   show('address-line', switched && status.serves);
   $('address').textContent = (status.serves || []).join(',');
   show('afterwards-line', switched && picture.afterwards);
-  $('afterwards-text').textContent = state === 'done' ? 'Start it from now on with' : 'Once the migration is complete, start it with';
+  $('afterwards-text').textContent = state === 'done' ? 'From now on, start this member with:' : 'After you complete the migration, start this member with:';
   $('afterwards').textContent = picture.afterwards;
   show('after-buttons', state === 'reversing');
   const obstacles = state === 'reversing' ? picture.conditions.filter(({met}) => !met) : [];
@@ -128,22 +128,22 @@ function drawSwitch(status, state, busy) {
 function drawAbout(status, switched) {
   list('about', [
     [switched ? 'Old cluster' : 'Source', status.source.join(', ')],
-    ...(status.source.length > 1 ? [[switched ? 'Written at' : 'Followed at', status.endpoint]] : []),
+    ...(status.source.length > 1 ? [['Current endpoint', status.endpoint]] : []),
     ...(status.leases === undefined ? [] : [['Leases', number(status.leases)]]),
-    ...(status.transactions === undefined ? [] : [['Transactions', `${number(status.transactions)} mirrored since the start`]])]);
+    ...(status.transactions === undefined ? [] : [['Transactions', `${number(status.transactions)} replicated since startup`]])]);
 }
 
 $('do-verify').onclick = () => send('verify', {});
 $('do-cutover').onclick = async () => {
   const fence = document.querySelector('input[name=fence]:checked').value, pause = Number($('max-pause').value) || 10;
-  const text = `Writers are kept away from ${picture.status.source.join(', ')}, and this member takes the writes. If the switch is not complete within ${pause} s, it is undone.`;
+  const text = `This blocks writes to ${picture.status.source.join(', ')} and makes this member the primary. If writes pause for more than ${pause} s, the cutover is undone.`;
   if (await confirmed('Cut over to this member?', text, 'Cut over', fence)) send('cutover', {fence, max_pause: pause});
 };
 $('do-rollback').onclick = async () => {
-  const text = 'This member is fenced, the old cluster gets what it lacks and takes the writes again. Then this member follows it.';
+  const text = 'This blocks writes to this member, waits for the old cluster to catch up, and makes the old cluster the primary. This member becomes a mirror again.';
   if (await confirmed('Roll back to the old cluster?', text, 'Roll back')) send('rollback', {max_pause: Number($('max-pause').value) || 10});
 };
 $('do-complete').onclick = async () => {
-  const text = 'The old cluster is no longer kept current, and there is no rollback any more. This member goes on serving.';
+  const text = 'This stops replication to the old cluster, so you can no longer roll back. This member keeps serving clients.';
   if (await confirmed('Complete the migration?', text, 'Complete')) send('complete', {});
 };

@@ -7,7 +7,7 @@ from functools import partial
 from pyetcd.webui.page import Page, read_part
 
 TITLE = "pyetcd migrate"
-KEY_PLACE = "what is in migrate/ui-key of the data directory"
+KEY_PLACE = "the contents of the file migrate/ui-key in the data directory"
 
 
 def live_page(name: str) -> Page:

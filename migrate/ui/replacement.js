@@ -1,16 +1,16 @@
 const STATES = {
-  replacing: 'New members join the cluster and vote in it, the old ones leave, one at a time. Clients go on reading and writing.',
-  over: 'Every member has been replaced. It is the same cluster: its revisions, leases, users and watches have stayed.',
-  completing: 'Members restart one after the other, and say from then on which release they are.',
-  complete: 'Every member says its own release. Those of older releases cannot return.',
+  replacing: 'New members join the cluster and old members are removed, one at a time. The cluster keeps serving reads and writes.',
+  over: 'Every member has been replaced. The cluster has kept its revisions, leases, users and watches.',
+  completing: 'The members restart one at a time so that they report their real version.',
+  complete: 'All members report their real version. Members of older etcd versions can no longer join.',
 };
-const NAMES = {stop: 'Stopping'};
+const NAMES = {stop: 'Shutdown'};
 
 function draw() {
   const {status, acts, members} = picture, {state} = status, ended = picture.is_last;
   show('main', true);
   $('headline').textContent = {over: 'Every member has been replaced', complete: 'The replacement is complete'}[state]
-    || `Members of ${status.towards === 'official' ? 'official etcd' : 'pyetcd'} take over the cluster`;
+    || `Replacing the members with ${status.towards === 'official' ? 'upstream etcd' : 'pyetcd'}`;
   $('explained').textContent = STATES[state];
   $('replaced').textContent = status.replaced;
   document.title = `${status.replaced} replaced · pyetcd migrate`;
@@ -32,10 +32,10 @@ function draw() {
   drawTroubles([]);
 }
 function drawExchange({leaves, joins, next}, acts) {
-  const done = next === '' ? acts.length : acts.indexOf(next);  // without a look at the cluster nothing is known
+  const done = next === '' ? acts.length : acts.indexOf(next);  // -1 if the cluster has not been polled yet
   const cells = acts.map((act, at) => {
     const cell = make('td', at < done ? '✓' : at === done ? '…' : '', at < done ? 'good' : '');
-    cell.ariaLabel = at < done ? 'done' : at === done ? 'next' : 'to come';
+    cell.ariaLabel = at < done ? 'done' : at === done ? 'next' : 'pending';
     return cell;
   });
   return make('tr', '', '', make('td', leaves), make('td', joins), ...cells);
@@ -43,13 +43,13 @@ function drawExchange({leaves, joins, next}, acts) {
 function drawNow(status, ended) {
   const {learner} = status;
   show('now', !ended);
-  $('step').textContent = status.step || 'looking at the cluster';
+  $('step').textContent = status.step || 'querying the cluster';
   show('learner-bar', learner);
   if (learner) { $('learner-bar').max = learner.of; $('learner-bar').value = learner.entry; }
-  $('learner').textContent = learner ? `${learner.name} has entry ${number(learner.entry)} of ${number(learner.of)}` : '';
-  $('waits').textContent = status.waits_for ? `waits: ${status.waits_for}` : '';
+  $('learner').textContent = learner ? `${learner.name} has applied entry ${number(learner.entry)} of ${number(learner.of)}` : '';
+  $('waits').textContent = status.waits_for ? `Waiting: ${status.waits_for}` : '';
 }
-/* From [time, last entry] to [time, entries a second], each over a second or more. */
+/* Convert [time, last entry] points to [time, entries per second], averaged over at least one second. */
 function ratesOf(points) {
   const known = points.filter(each => each[1] !== null), rates = [];
   for (let from = 0, to = 1; to < known.length; to++) {
@@ -61,6 +61,6 @@ function ratesOf(points) {
 }
 
 $('do-stop').onclick = async () => {
-  const text = 'The step under way is finished. Members go on as they are, and the same command goes on from there.';
+  const text = 'The replacement stops after the current step, and the members keep running. To resume, run the same command again.';
   if (await confirmed('Stop replacing members?', text, 'Stop after this step')) send('stop', {});
 };

@@ -74,13 +74,13 @@ class Site:
         self._work = Supervised("the web page", self._server.handle_request, troubles)
         self._work.start()
         self.url = page_url(self._server.host, self._server.port, key)
-        troubles.log.info("mirror: the web page, with the key to act", url=self.url)
+        troubles.log.info("mirror: serving the web UI; the URL contains the access token", url=self.url)
 
     def _handler(self, *arguments: Any) -> _Handler:
         return _Handler(self, self.subject.page, self._access, *arguments)
 
     def _tell(self, problem: BaseException | None) -> None:
-        self._log.error("mirror: the web page could not answer", problem=problem)
+        self._log.error("mirror: failed to handle an HTTP request", problem=problem)
 
     def close(self) -> None:
         """Send the final update to the open pages, and then stop serving."""
@@ -114,22 +114,22 @@ class _Handler(PageHandler):
         elif self.path.startswith("/plan/"):
             self.if_allowed(lambda: self.answer_json(self.site.subject.plan(self.path.removeprefix("/plan/"))))
         else:
-            self.refuse(HTTPStatus.NOT_FOUND, "nothing is here")
+            self.refuse(HTTPStatus.NOT_FOUND, "not found")
 
     def do_POST(self) -> None:
         if not self.path.startswith("/do/"):
-            self.refuse(HTTPStatus.NOT_FOUND, "nothing is here")
+            self.refuse(HTTPStatus.NOT_FOUND, "not found")
         else:
             self.if_allowed(self._act, JSON)
 
     def _act(self) -> None:
         size = self.headers.get("Content-Length", "")
         if not size.isdecimal() or int(size) > BODY_BYTES:
-            raise MigrateError("an action is a short piece of JSON")
+            raise MigrateError(f"the request requires a Content-Length of at most {BODY_BYTES} bytes")
         try:
             given = json.loads(self.rfile.read(int(size)))
         except ValueError:
-            raise MigrateError("this is no JSON") from None
+            raise MigrateError("the request body is not valid JSON") from None
         self.site.subject.actions.begin(self.path.removeprefix("/do/"), given)
         self.answer_json({"begun": True})
 
@@ -137,7 +137,10 @@ class _Handler(PageHandler):
 
     def _events(self) -> None:
         if not self.site.streams.acquire(blocking=False):
-            self.refuse(HTTPStatus.SERVICE_UNAVAILABLE, "too many pages are open")
+            self.refuse(
+                HTTPStatus.SERVICE_UNAVAILABLE,
+                f"the web UI is open in too many tabs (limit: {STREAMS}); close one of them",
+            )
             return
         try:
             self.send_head(HTTPStatus.OK, "text/event-stream")

@@ -41,7 +41,7 @@ class MigrationRows:
         if "copy" in status:
             parts.append(f"{status['copy']['what']} {copied(status['copy'])}")
         if "revision" in status:
-            parts.append(f"revision {status['revision']}, {status['lag_revisions']} behind")
+            parts.append(f"revision {status['revision']}, lag {status['lag_revisions']}")
         if "verify" in status:
             parts.append(f"verify: {verified(status['verify'])}")
         parts += standing(status)
@@ -63,12 +63,12 @@ def drawn(status: dict[str, Any], lags: list[int]) -> RenderableType:
         rows.add_row("revision", f"{status['revision']:,} of {status['source_revision']:,}")
         _add_lag(rows, lags, f"{status['lag_revisions']:,} revisions, {status['lag_seconds']:.1f} s")
     elif "reverse" in status:
-        _add_lag(rows, lags, f"the old cluster: {status['reverse']['lag_revisions']:,} revisions")
+        _add_lag(rows, lags, f"the old cluster is {status['reverse']['lag_revisions']:,} revisions behind")
     if "verify" in status:
         rows.add_row("verify", verified(status["verify"]))
     if "cutover" in status and "pause_ms" in status["cutover"]:
         since = duration(time.time() - status["cutover"]["at"])
-        rows.add_row("last cutover", f"{since} ago, a pause of {status['cutover']['pause_ms']} ms")
+        rows.add_row("last cutover", f"{since} ago; writes paused for {status['cutover']['pause_ms']} ms")
     add_standing(rows, status)
     if status.get("last_error"):
         rows.add_row(f"last error{when(status)}", Text(status["last_error"], style="red"))
@@ -88,5 +88,5 @@ def _add_copy(rows: Table, copy: dict[str, Any]) -> None:
 
 
 def _add_lag(rows: Table, lags: list[int], text: str) -> None:
-    rows.add_row("behind", text)
+    rows.add_row("lag", text)
     rows.add_row("", Text(sparkline(lags), style="cyan"))

@@ -48,7 +48,9 @@ def watch(look: Look, rows: Rows, as_json: bool) -> None:
 def _redraw(look: Look, rows: Rows) -> None:
     with Live(console=Console(), auto_refresh=False) as live:
         while True:
-            shown = Group(rows.drawn(look()), Text("Ctrl-C ends the view, not what it shows", style="dim"))
+            shown = Group(
+                rows.drawn(look()), Text("Press Ctrl-C to close this view. The migration keeps running.", style="dim")
+            )
             live.update(shown, refresh=True)
             time.sleep(SECONDS)
 
@@ -74,7 +76,7 @@ def state(status: dict[str, Any]) -> str:
 
 def standing(status: dict[str, Any]) -> list[str]:
     """Return one line for each stalled component, with the reason."""
-    return [f"stands still: {each['what']}: {each['why']}" for each in status.get("stands_still", ())]
+    return [f"stalled: {each['what']}: {each['why']}" for each in status.get("stands_still", ())]
 
 
 def grid() -> Table:
@@ -88,4 +90,4 @@ def grid() -> Table:
 def add_standing(rows: Table, status: dict[str, Any]) -> None:
     for each in status.get("stands_still", ()):
         since = duration(time.time() - each["since"])
-        rows.add_row("stands still", Text(f"{each['what']}, for {since}: {each['why']}", style="bold red"))
+        rows.add_row("stalled", Text(f"{each['what']}, for {since}: {each['why']}", style="bold red"))

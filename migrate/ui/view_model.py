@@ -60,7 +60,7 @@ def conditions(migration: Migration) -> list[dict[str, Any]]:
     switches = migration.switches
     reversing = migration.journal.state is State.REVERSING
     planned = switches.plan_rollback() if reversing else switches.plan_cutover(CutoverOptions())
-    return [{**each, "text": each["text"].replace(VERIFY, "press Verify now")} for each in planned["conditions"]]
+    return [{**each, "text": each["text"].replace(VERIFY, "click Verify now")} for each in planned["conditions"]]
 
 
 def fences(migration: Migration) -> dict[str, str]:

@@ -17,7 +17,7 @@ from tests.servers import NotReady
 FULL_SECONDS = 3.0
 DAY = 86_400
 NO_MEMBER = ("planned", "copying", "failed")
-NAMED = re.compile("is not the cluster of this migration|nothing proves that")
+NAMED = re.compile("is not the cluster of this migration|cannot verify that")
 
 
 def killed(life: Life, _: Bystanders) -> None:

@@ -122,15 +122,18 @@ def test_status_reports_corrupt_state_file_in_one_line(
     file.write_text(text)
     assert main(["status", f"--data-dir={tmp_path}"]) == 1
     (line,) = capsys.readouterr().err.splitlines()
-    assert line.startswith(f"Error: {file} does not say how far the migration is")
+    assert line.startswith(f"Error: cannot read the migration state from {file}")
 
 
 @pytest.mark.parametrize(
     ("given", "told"),
     [
-        ({"fence": "none", "speed": 3}, "a cutover has no 'speed': its terms are fence, command, undo, max_lag"),
-        ({"max_pause": "10"}, "max_pause of a cutover cannot be '10'"),
-        ({"max_lag": True}, "max_lag of a cutover cannot be True"),
+        (
+            {"fence": "none", "speed": 3},
+            "unknown cutover option 'speed': expected one of fence, command, undo, max_lag",
+        ),
+        ({"max_pause": "10"}, "invalid value '10' for the cutover option max_pause"),
+        ({"max_lag": True}, "invalid value True for the cutover option max_lag"),
     ],
 )
 def test_invalid_cutover_options_are_rejected(given: dict[str, object], told: str) -> None:
@@ -176,4 +179,4 @@ def test_plan_for_unreachable_source_tries_each_endpoint_once(tmp_path: Path) ->
     source = ClusterClient(["127.0.0.1:9", "127.0.0.1:10"])
     plan = make_plan(source, tmp_path, 0, "auth")
     assert [each.what for each in plan.findings] == ["member 127.0.0.1:9", "member 127.0.0.1:10", "source"]
-    assert not plan.possible and "is --from right" in plan.text()
+    assert not plan.possible and "check --from" in plan.text()

@@ -86,7 +86,10 @@ def test_client_certificate_without_key_fails_with_clear_error(guarded: Guarded,
 
 @pytest.mark.parametrize(
     ("login", "reason"),
-    [(["--user=root:wrong"], "another password"), ([], "give --user NAME of a user with the role root")],
+    [
+        (["--user=root:wrong"], "check the user name and password"),
+        ([], "pass --user with a user that has the root role"),
+    ],
 )
 def test_plan_reports_authentication_failure_as_blocker(
     guarded: Guarded, tmp_path: Path, login: list[str], reason: str

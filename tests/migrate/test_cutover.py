@@ -163,7 +163,9 @@ def test_external_write_to_old_cluster_is_detected_and_repaired(source: Server, 
     assert not back["lockstep"]
     assert until(lambda: mirror.has(there.put(b"again", b"3")))
     assert here.get_all(there.revision()).kvs == there.get_all().kvs
-    assert "no verify" in verb("cutover", mirror.data_dir, "--dry-run")["obstacles"][0]  # that was before the new copy
+    assert (
+        "no verification" in verb("cutover", mirror.data_dir, "--dry-run")["obstacles"][0]
+    )  # that was before the new copy
     with pytest.raises(grpc.RpcError):
         here.put(b"k", b"2")
 

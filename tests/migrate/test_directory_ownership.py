@@ -188,21 +188,19 @@ def test_config_that_conflicts_with_migration_flags_is_rejected(source: Server, 
     mirror.write(file, data_dir=elsewhere)
     for status, told in (run(*asked, f"--config-file={file}"), run(*asked, environment=named)):
         assert status == 1
-        assert (
-            f"--data-dir is {mirror.data_dir}, but the configuration file {file} has the member in {elsewhere}" in told
-        )
+        assert f"--data-dir is {mirror.data_dir}, but the configuration file {file} specifies {elsewhere}" in told
     plan = run("migrate", "plan", f"--from={source.endpoint}", f"--data-dir={mirror.data_dir}", environment=named)
     assert plan[0] == 1 and str(elsewhere) in plan[1]
     mirror.write(file)
     status, told = run(*asked, environment=named)
-    assert status == 1 and "has the member in named.etcd" in told
+    assert status == 1 and "specifies named.etcd" in told
     mirror.write(file, data_dir=mirror.data_dir, wal_dir=elsewhere)
     status, told = run(*asked, environment=named)
-    assert status == 1 and f"leave --wal-dir ({elsewhere}) out" in told
+    assert status == 1 and f"does not support --wal-dir ({elsewhere})" in told
     status, told = run(*asked, environment={"ETCD_DATA_DIR": str(elsewhere)})
-    assert status == 1 and f"ETCD_DATA_DIR has the member in {elsewhere}" in told
+    assert status == 1 and f"ETCD_DATA_DIR specifies {elsewhere}" in told
     status, told = run(*asked, "--initial-cluster=default=http://localhost:2380,b=http://b:2380")
-    assert status == 1 and "--initial-cluster names 2 members" in told
+    assert status == 1 and "--initial-cluster lists 2 members" in told
     assert not mirror.data_dir.exists() and not elsewhere.exists()
 
 

@@ -40,7 +40,7 @@ def test_unfencing_restores_auth_settings_of_old_cluster(source: Server, mirror:
     assert verb("verify", mirror.data_dir)["passed"]
     verb("cutover", mirror.data_dir)
     report = verb(way_back, mirror.data_dir, *(("--complete", "--unfence") if way_back == "stop" else ()))
-    assert report["old_cluster"] == "takes the writes of whoever has its address"
+    assert report["old_cluster"] == "not fenced, and accepts writes from clients"
     Client(source.endpoint).put(b"k", b"2")
     assert etcdctl(source.endpoint, "user", "list").stdout == b""
     assert not (mirror.data_dir / "migrate" / "old-cluster-root-password").exists()

@@ -84,7 +84,7 @@ def settled(mirror: Mirror) -> str:
     """Return the state once nothing stands still any more, and the next switch may begin."""
     assert until(lambda: is_settled(look(mirror))), look(mirror)
     state = str(look(mirror)["state"])
-    if state == "following" and "no verify" in str(ask(mirror.data_dir, "cutover", dry_run=True)["obstacles"]):
+    if state == "following" and "no verification" in str(ask(mirror.data_dir, "cutover", dry_run=True)["obstacles"]):
         assert ask(mirror.data_dir, "verify")["passed"]
     return state
 

@@ -92,7 +92,7 @@ def test_wrong_cluster_is_rejected_at_startup_in_every_state(source: Server, bys
     before = state_of(bystander)
     right = Mirror([source.endpoint], tmp_path / "mirror")
     wrong = Mirror([bystander.endpoint], tmp_path / "mirror")
-    named = (bystander.endpoint, "cluster id", "--overwrite")
+    named = (bystander.endpoint, "cluster ID", "--overwrite")
 
     slow = Mirror([source.endpoint], tmp_path / "mirror", "--max-rate=100")
     slow.launch()
@@ -178,7 +178,7 @@ def test_endpoint_list_with_two_clusters_is_rejected(source: Server, bystander: 
     before = state_of(bystander), state_of(source)
     for number, mixed in enumerate(([source, bystander], [bystander, source])):
         mirror = Mirror([each.endpoint for each in mixed], tmp_path / f"mirror{number}")
-        refused(mirror, mixed[1].endpoint, "cluster id")
+        refused(mirror, mixed[1].endpoint, "cluster ID")
     mirror = Mirror([source.endpoint], tmp_path / "mirror1")  # what was tried there is forgotten
     mirror.start()
     mirror.kill()
@@ -229,7 +229,7 @@ def test_overwrite_accepts_a_different_cluster(source: Server, twin: Server, tmp
         assert etcdctl(each.endpoint, "alarm", "disarm").returncode == 0
     verb("cutover", other.data_dir, "--fence", "corrupt")
     other.kill()
-    refused(right, source.endpoint, "replaced by what this member holds")
+    refused(right, source.endpoint, "replace its keys with the keys of this member")
     back = Mirror([source.endpoint], tmp_path / "mirror", "--overwrite")
     back.start()
     try:
@@ -259,7 +259,7 @@ def test_compacted_source_is_recognized_only_while_one_known_key_remains(source:
         client.put(b"app/%d" % n, b"3")
     client.compact(client.revision())
     mirror.start()
-    assert until(lambda: "nothing proves" in mirror.status().get("last_error", ""))
+    assert until(lambda: "cannot verify that" in mirror.status().get("last_error", ""))
     mirror.kill()
     told = Mirror([source.endpoint], tmp_path / "mirror", "--overwrite")
     told.start()

@@ -110,7 +110,7 @@ def test_graceful_stop_during_cutover_unfences_source_and_reports_it(
     mirror.process.wait(60)
     assert stopped is None or stopped.result(60)["state"] in ("cutting over", "following")
     assert not gate.closed.exists()
-    assert "undone" in said.result(60)["stderr"] and "told to end" in said.result()["stderr"]
+    assert "undone" in said.result(60)["stderr"] and "is shutting down" in said.result()["stderr"]
     assert status(mirror.data_dir)["state"] == "following"
 
 
@@ -123,12 +123,12 @@ def test_failed_unfence_is_reported_at_exit_and_by_later_commands(
     assert mirror.stop() != -9
     assert "undone" in said.result(60)["stderr"]
     last = json.loads(mirror.log.read_text().splitlines()[-1])
-    assert "may be closed to its writers since" in last["msg"]
+    assert "an interrupted cutover or rollback at 20" in last["msg"]
     first = status(mirror.data_dir)
-    assert "may be closed to its writers since" in first["stderr"] and "no way back" in first["stderr"]
+    assert "an interrupted cutover or rollback at 20" in first["stderr"] and "no way back" in first["stderr"]
     assert gate.closed.exists()
     gate.key.touch()
-    assert "It is open again" in status(mirror.data_dir)["stderr"]
+    assert "The fence has been removed" in status(mirror.data_dir)["stderr"]
     assert not gate.closed.exists()
     assert status(mirror.data_dir)["stderr"] == ""
 
@@ -154,13 +154,16 @@ def test_any_command_unfences_the_source_after_sigkill(
         arguments = [f"--from={source.endpoint}"] if name == "plan" else []
         main([name, f"--data-dir={mirror.data_dir}", *arguments])
         told = capsys.readouterr().err
-        assert source.endpoint in told and "since 20" in told and "It is open again" in told, (name, told)
+        assert source.endpoint in told and "rollback at 20" in told and "The fence has been removed" in told, (
+            name,
+            told,
+        )
         assert not gate.closed.exists(), name
     shutil.copy(kept, journal)
     gate.closed.touch()
     mirror.start()
     assert until(lambda: not gate.closed.exists() and mirror.status()["state"] == "following")
-    assert "may be closed to its writers since" in mirror.log.read_text()[mirror.log_start :]
+    assert "an interrupted cutover or rollback at 20" in mirror.log.read_text()[mirror.log_start :]
 
 
 @pytest.mark.all
@@ -188,7 +191,7 @@ def test_command_removes_auth_fence_after_crash_without_stored_password(tmp_path
         network.cut()
         network.mend()
         told = status(mirror.data_dir)
-        assert "It is open again" in told["stderr"] and "secret" not in json.dumps(told)
+        assert "The fence has been removed" in told["stderr"] and "secret" not in json.dumps(told)
         assert may_write(source, "ann")
         assert "secret" not in (mirror.data_dir / "migrate" / "state.json").read_text()
     finally:
@@ -217,7 +220,7 @@ def test_status_unfences_source_recorded_in_older_state_file(
     journal.write_text(json.dumps({"state": "cutting over", "source": ["http://127.0.0.1:1"], "fence": fence}))
     assert main(["status", f"--data-dir={tmp_path}", "--json"]) == 0
     said = capsys.readouterr()
-    assert "http://127.0.0.1:1 may be closed" in said.err and "It is open again" in said.err
+    assert "may have left the source http://127.0.0.1:1 fenced" in said.err and "The fence has been removed" in said.err
     assert not closed.exists() and json.loads(said.out)["state"] == "following"
 
 
@@ -252,4 +255,4 @@ def test_stop_ends_the_process_during_the_initial_copy(tmp_path: Path) -> None:
 
 def test_status_without_migration_prints_no_fence_warning(tmp_path: Path) -> None:
     done = subprocess.run([*our_command(), "migrate", "status", f"--data-dir={tmp_path}"], capture_output=True)
-    assert done.stderr.decode() == f"Error: {tmp_path} knows of no migration\n"
+    assert done.stderr.decode() == f"Error: no migration found in {tmp_path}\n"

@@ -62,8 +62,8 @@ def test_second_cutover_is_rejected_and_names_the_lock_holder(
         switch.result(120)
     afterwards = verb("cutover", second.data_dir, *OPEN, check=False)["stderr"]
     for said in (in_the_pause, afterwards):
-        assert "claimed by the member default at http://127.0.0.1:2379 since 20" in said, said
-    assert "is claimed by" in verb("cutover", second.data_dir, "--dry-run")["obstacles"][0]
+        assert "held by the member default at http://127.0.0.1:2379 since 20" in said, said
+    assert "is held by" in verb("cutover", second.data_dir, "--dry-run")["obstacles"][0]
     assert Ledger({"first": first.endpoint, "second": second.endpoint}).writable() == "first"
 
     first.kill()  # the same directory goes on with its own claim
@@ -122,7 +122,7 @@ def test_copy_of_primary_data_directory_cannot_start_while_original_runs(source:
         assert until(lambda: lives(source))
         copy.launch()
         assert copy.process is not None and copy.process.wait(120) == 1
-        assert "this directory is a copy: the member default takes the writes on another one" in copy.log.read_text()
+        assert "is a copy, and the member default is already running as the primary" in copy.log.read_text()
         revision = Client(first.endpoint).put(b"k", b"1")
         assert until(lambda: first.status()["reverse"]["position"] == revision)
         assert first.status()["reverse"]["lockstep"]

@@ -92,9 +92,9 @@ def test_nospace_alarm_blocks_cutover_and_rollback(source: Server, mirror: Mirro
     [
         ({}, []),
         ({"errors": ["etcdserver: no leader"]}, ["has no leader"]),
-        ({"errors": ["memberID:7  alarm:CORRUPT"]}, ["is damaged"]),
+        ({"errors": ["memberID:7  alarm:CORRUPT"]}, ["is corrupt"]),
         ({"errors": ["memberID:7 alarm:NOSPACE"], "dbSize": 9, "dbSizeQuota": 8}, ["is full (NOSPACE"]),
-        ({"dbSize": 9, "dbSizeQuota": 8}, ["is full: it holds 9 bytes, and its quota is 8"]),
+        ({"dbSize": 9, "dbSizeQuota": 8}, ["is full: its database has 9 bytes, and its quota is 8 bytes"]),
         ({"dbSize": 9, "dbSizeQuota": 0}, []),
     ],
 )
@@ -134,7 +134,7 @@ def test_only_temporary_blockers_are_waited_for() -> None:
 
 def test_migration_lock_seen_in_mirror_is_a_temporary_blocker() -> None:
     """The source deletes the previous process's lock before the deletion reaches the mirror."""
-    health = SimpleNamespace(here=[], there=[], claimed="the cluster is claimed by another one")
+    health = SimpleNamespace(here=[], there=[], claimed="another migration holds the lock")
     follower = SimpleNamespace(lag=SimpleNamespace(revisions=0, seconds=0.0))
     replication: Any = SimpleNamespace(follower=follower, health=health, troubles=SimpleNamespace(standing=list))
     verification: Any = SimpleNamespace(last=lambda: {"passed": True, "finished": time.time()})

@@ -40,17 +40,17 @@ class Sides:
 def test_reverted_rollback_stops_reverse_replication_before_restarting_it() -> None:
     """Otherwise two replicators would write to the old cluster."""
     sides = Sides(lambda: None)
-    with pytest.raises(MigrateError, match=r"undone after .* longer than --max-pause"):
+    with pytest.raises(MigrateError, match=r"undone after .* exceeded --max-pause"):
         sides.roll_back(max_pause=0.0)
     assert sides.did == ["close", "open", "stop", "start"]
 
 
 def test_rollback_interrupted_during_write_pause_keeps_mirror_as_primary() -> None:
-    def told_to_end() -> None:
+    def abort_during_pause() -> None:
         if "close" in sides.did:
-            raise MigrateError("the process was told to end")
+            raise MigrateError("the migration process is shutting down")
 
-    sides = Sides(told_to_end)
-    with pytest.raises(MigrateError, match=r"undone after .* told to end"):
+    sides = Sides(abort_during_pause)
+    with pytest.raises(MigrateError, match=r"undone after .* is shutting down"):
         sides.roll_back(max_pause=3600.0)
     assert sides.did == ["close", "open", "stop", "start"]

@@ -70,7 +70,7 @@ def test_failed_fence_command_is_reported_without_its_arguments(source: Server, 
         assert verb("verify", mirror.data_dir)["passed"]
         fence = f"--fence-command=false --password {SECRET}"
         refused = verb("cutover", mirror.data_dir, "--fence=command", fence, check=False)
-        assert "the command false … ended with status 1" in refused["stderr"]
+        assert "the command false … exited with status 1" in refused["stderr"]
         assert places_of_the_secret(mirror) == []
     finally:
         mirror.kill()
@@ -105,7 +105,7 @@ def test_mirror_keeps_password_when_it_restarts_on_new_copy(source: Server, tmp_
         told.say()
         mirror.start()
         assert until(lambda: mirror.has(root.put(b"d", b"4")))
-        assert "starting again on the new copy" in mirror.log_text()
+        assert "restarting to load the new copy" in mirror.log_text()
         assert places_of_the_secret(mirror) == []
     finally:
         mirror.kill()

@@ -109,8 +109,10 @@ def test_failed_action_is_reported_in_the_event_stream(owner: Visitor) -> None:
     with owner.listen() as stream:
         while "error" not in (picture := next_picture(stream))["action"]:
             pass
-    assert picture["action"]["error"] == "the migration is copying, not following"
-    assert picture["conditions"] == [{"met": False, "text": "the migration is copying, not following"}]
+    assert picture["action"]["error"] == "a cutover requires the state 'following', but the state is 'copying'"
+    assert picture["conditions"] == [
+        {"met": False, "text": "a cutover requires the state 'following', but the state is 'copying'"}
+    ]
     assert "waiting for the source" in picture["troubles"][0]["text"]
 
 
@@ -172,7 +174,7 @@ def test_watch_shows_live_view_on_a_terminal(waiting: Mirror) -> None:
     ours, theirs = pty.openpty()
     with subprocess.Popen(watch(waiting), stdout=theirs, stderr=subprocess.PIPE) as view:
         seen = b""
-        while b"Ctrl-C ends the view" not in seen:
+        while b"Press Ctrl-C to close" not in seen:
             seen += os.read(ours, 4096)
         view.send_signal(signal.SIGINT)
         assert view.stderr is not None
@@ -187,7 +189,7 @@ def test_web_ui_url_is_printed_on_its_own_line_on_a_terminal(tmp_path: Path) -> 
     ours, theirs = pty.openpty()
     with subprocess.Popen(mirror.arguments(), stdout=theirs, stderr=subprocess.DEVNULL) as start:
         seen = b""
-        while not (b"The page of this migration:\r\nhttp://" in seen and seen.endswith(b"\r\n\r\n")):
+        while not (b"Web UI of this migration:\r\nhttp://" in seen and seen.endswith(b"\r\n\r\n")):
             seen += os.read(ours, 4096)
         start.send_signal(signal.SIGKILL)
     key = (mirror.data_dir / "migrate" / "ui-key").read_bytes().strip()

@@ -70,7 +70,7 @@ def test_corrupt_result_file_counts_as_no_verification(tmp_path: Path, text: str
     leases = cast(Leases, SimpleNamespace(source=None, member=None))
     verification = Verification(journal, leases, cast(Users, None), troubles)
     assert verification.last() == {} and verification.status() == {"running": False}
-    assert "the last verification counts as none" in troubles.last and "verify.json is damaged" in troubles.last
+    assert "ignoring the last verification" in troubles.last and "verify.json is corrupt" in troubles.last
 
 
 @pytest.mark.all

@@ -54,11 +54,11 @@ def test_entire_migration_can_be_run_from_the_web_ui(source: Server, browser: Br
         proxy.mend()
         browser.wait(f"{STATE} === 'following'")
         browser.wait(
-            "document.getElementById('conditions').innerText.includes('no verify has passed: press Verify now')"
+            "document.getElementById('conditions').innerText.includes('no verification has passed: click Verify now')"
         )
         assert browser.run("document.getElementById('do-cutover').disabled")
         browser.click("#do-verify")
-        browser.wait("document.getElementById('verify-text').innerText.includes('No difference in 4,000 keys')")
+        browser.wait("document.getElementById('verify-text').innerText.includes('No differences in 4,000 keys')")
         browser.pictures("ready", tmp_path)
         browser.run("document.getElementById('max-pause').value = 60")
         press(browser, "#do-cutover", "reversing")
@@ -66,8 +66,8 @@ def test_entire_migration_can_be_run_from_the_web_ui(source: Server, browser: Br
         pause = mirror.status()["cutover"]["pause_ms"]
         browser.wait(f"document.getElementById('pause').innerText === '{pause:,} ms'")
         revision = Client(mirror.endpoint).put(b"new", b"1")
-        browser.wait(f"document.getElementById('revisions').innerText === 'has revision {revision}'")
-        assert browser.run("document.querySelector('[aria-current]').innerText") == "switched, way back open"
+        browser.wait(f"document.getElementById('revisions').innerText === 'at revision {revision}'")
+        assert browser.run("document.querySelector('[aria-current]').innerText") == "primary, can roll back"
         assert browser.run("document.getElementById('address').innerText") == "http://127.0.0.1:2379"
         command = shlex.split(browser.run("document.getElementById('afterwards').innerText").replace("\\\n", ""))
         assert command[:2] == ["pyetcd", f"--data-dir={mirror.data_dir}"]
@@ -90,4 +90,4 @@ def test_entire_migration_can_be_run_from_the_web_ui(source: Server, browser: Br
 def address(mirror: Mirror) -> str:
     """Return the page's address, as the log has it."""
     lines = (json.loads(line) for line in mirror.log.read_text().split("\n")[:-1])
-    return next(str(line["url"]) for line in lines if "web page" in line["msg"])
+    return next(str(line["url"]) for line in lines if "web UI" in line["msg"])

@@ -211,11 +211,11 @@ def _start(given: argparse.Namespace, rest: list[str]) -> int:
     status = _run(migration, config, log)
     end_at_once_from_now_on()
     if migration.restart_needed and not migration.told_to_end and status == 0:
-        log.info("mirror: starting again on the new copy")
+        log.info("mirror: restarting to load the new copy")
         pass_on_lock(held)
         start_again(["migrate", *with_login(given.words, migration.options.access)])
     if closed := left_closed(migration.journal):
-        log.error(f"mirror: {closed}: give any command of pyetcd migrate to open it")
+        log.error(f"mirror: {closed}; run 'pyetcd migrate status' on this data directory to remove the fence")
     end_process(status)
 
 
@@ -255,7 +255,7 @@ def _run(migration: Migration, config: Config, log: Logger) -> int:
             site = Site(m.options.ui, subject(m, verbs), m.journal.folder, m.troubles)
             closing.callback(site.close)
             if sys.stdout.isatty():  # Scripts read the URL from the log instead.
-                show_page = partial(print, f"\nThe page of this migration:\n{site.url}\n", flush=True)
+                show_page = partial(print, f"\nWeb UI of this migration:\n{site.url}\n", flush=True)
         show_page()
         with bar(lambda: of_copy(m.progress.as_dict())):
             m.prepare()

@@ -29,7 +29,7 @@ def member_config(verb: str, data_dir: str, flags: Sequence[str], *, quiet: bool
     try:
         settings = parse_command_line(words)
     except (HelpWanted, UsageError) as error:
-        raise MigrateError(str(error) or "flags of the server: see pyetcd --help") from None
+        raise MigrateError(str(error) or "run 'pyetcd --help' for the server flags") from None
     path = settings.text("config-file") or os.environ.get("ETCD_CONFIG_FILE", "")
     environ = os.environ if path else _without_data_dir(os.environ, data_dir)
     kept = _Kept()
@@ -72,20 +72,25 @@ def _without_data_dir(environ: Mapping[str, str], data_dir: str) -> Mapping[str,
 def _must_be(data_dir: str, other: str, who: str) -> None:
     """Raise MigrateError if the setting ``who`` names a different directory than ``--data-dir``."""
     if os.path.realpath(data_dir) != os.path.realpath(other):
-        raise MigrateError(f"--data-dir is {data_dir}, but {who} has the member in {other}: name one directory in both")
+        raise MigrateError(f"--data-dir is {data_dir}, but {who} specifies {other}; use the same directory in both")
 
 
 def _must_fit(config: Config) -> None:
     """Raise MigrateError for unsupported settings, so that they fail before the source is copied."""
     if config.wal_dir:
-        raise MigrateError(f"a migration has its log in --data-dir: leave --wal-dir ({config.wal_dir}) out")
+        raise MigrateError(
+            f"a migration does not support --wal-dir ({config.wal_dir}); remove it to keep the WAL in --data-dir"
+        )
     try:
         cluster = parse_initial_cluster(config.initial_cluster)
         verify_bootstrap(cluster, config.name, config.initial_advertise_peer_urls)
     except ConfigError as error:
         raise MigrateError(str(error)) from None
     if len(cluster) > 1:
-        raise MigrateError(f"--initial-cluster names {len(cluster)} members: a migration has one, add others later")
+        raise MigrateError(
+            f"--initial-cluster lists {len(cluster)} members, but a mirror must be a single node; add the other "
+            "members after the migration"
+        )
 
 
 def claim_for(data_dir: str, allowed: frozenset[DirKind]) -> int:

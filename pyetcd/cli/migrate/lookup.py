@@ -77,8 +77,11 @@ def open_what_was_left_closed(data_dir: Path) -> None:
     try:
         journal = Journal(data_dir)  # Read the state again, now that the directory is locked.
         if closed := left_closed(journal):
-            print(f"Warning: {closed}: it is opened now", file=sys.stderr, flush=True)
+            print(f"Warning: {closed}; removing the fence", file=sys.stderr, flush=True)
             problem = open_again(journal, Logger(LogOutput(())))
-            print(f"Warning: it could not be opened: {problem}" if problem else "It is open again", file=sys.stderr)
+            print(
+                f"Warning: failed to remove the fence: {problem}" if problem else "The fence has been removed",
+                file=sys.stderr,
+            )
     finally:
         os.close(held)

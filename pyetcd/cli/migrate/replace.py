@@ -27,9 +27,9 @@ if TYPE_CHECKING:
     from pyetcd.migrate.ui.server import Site
 
 FAILED = 1
-OVER = "over: every member has been replaced"
-BACK = "over: the old members are there, and no others"
-COMPLETE = "complete: the cluster version rises to 3.7 within seconds"
+OVER = "finished: all members have been replaced"
+BACK = "finished: the cluster has only etcd members again"
+COMPLETE = "complete: the cluster version will rise to 3.7 within a few seconds"
 
 
 def replace_members(arguments: Sequence[str]) -> int:
@@ -77,9 +77,9 @@ def _program(settings: dict[str, Any], towards: str, exchanges: Sequence[Exchang
     name = "pyetcd" if is_ours else "etcd"
     words = words or (_found(name) if starts_here else [name])
     if not words:
-        raise MigrateError("official etcd is not in PATH: give --program /path/to/etcd")
+        raise MigrateError("etcd was not found in PATH; pass --program /path/to/etcd")
     if starts_here and shutil.which(words[0]) is None:
-        raise MigrateError(f"--program: there is no program {words[0]}")
+        raise MigrateError(f"cannot find the executable {words[0]}; check --program")
     return Program(words, is_ours, settings["flags"])
 
 
@@ -157,7 +157,7 @@ def _run(given: argparse.Namespace, rest: list[str], towards: str, begun: Begun 
         closing.enter_context(bar(replacement.progress))
         is_over = replacement.run()
     ends = COMPLETE if begun is _to_complete else OVER if towards == TO_OURS else BACK
-    _say(ends if is_over else "stopped: the same command goes on from here")
+    _say(ends if is_over else "stopped: run the same command again to resume")
     return 0
 
 
@@ -206,9 +206,15 @@ def _to_complete(
     from pyetcd.migrate.replace.state_file import exchanges_for
 
     if record.exchanges and record.towards != towards:
-        raise MigrateError("the old members were coming back: pyetcd migrate replace start turns round, and ends first")
+        raise MigrateError(
+            "cannot complete the migration after a rollback has started; run 'pyetcd migrate replace start' and wait "
+            "for it to finish first"
+        )
     if "{command}" not in (settings["run"] or "{command}") and not given.run:
-        raise MigrateError("--run, as remembered, starts members: give one that restarts them, as plain 3.7")
+        raise MigrateError(
+            "the saved --run command only starts members; pass a --run command that restarts a member without "
+            "--compat-release"
+        )
     view = membership.poll()
     exchanges = completed(view, exchanges_for(record, towards, view, given.new))
     exchanges = with_addresses(exchanges, view, membership.command_of)

@@ -24,7 +24,7 @@ def restart(command: Sequence[str]) -> int:
     """Replace this process with the member's command. The function returns only if that fails."""
     path = next((word.removeprefix(FLAG) for word in command if word.startswith(FLAG)), "")
     if not os.path.isdir(path):
-        print(f"Error: there is no member to restart: {FLAG}{path} is no directory", file=sys.stderr)
+        print(f"Error: cannot restart the member: {FLAG}{path} is not a directory", file=sys.stderr)
         return FAILED
     try:
         pass_on_lock(_freed(path))

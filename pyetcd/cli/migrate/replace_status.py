@@ -22,7 +22,7 @@ def membership_of(given: argparse.Namespace, record: ReplaceRecord) -> Membershi
 
     endpoints = record.way_in(given.source)
     if not endpoints:
-        raise MigrateError("which cluster? Give --from URL, a client URL of one of its members")
+        raise MigrateError("no cluster specified; pass --from with the client URL of a member")
     return Membership(endpoints, access_of(given), record.cluster_id)
 
 
@@ -61,7 +61,7 @@ def _looked_at(given: argparse.Namespace) -> dict[str, Any]:
 
     record = read_replacement(Path(given.data_dir))
     if not record.exchanges:
-        raise MigrateError(f"{given.data_dir} knows of no replacement")
+        raise MigrateError(f"no replacement found in {given.data_dir}")
     membership = membership_of(given, record)
     try:
         return summary(record, membership.poll())
@@ -79,4 +79,4 @@ def _plain(fact: Any) -> str:
 
 def _exchange(shown: dict[str, str]) -> str:
     following = f" (next: {shown['next']})" if shown.get("next") else ""
-    return f"{shown['joins']} for {shown['leaves'] or 'nobody'}{following}"
+    return f"{shown['joins']} replaces {shown['leaves'] or 'no member'}{following}"

@@ -93,7 +93,7 @@ def test_manual_start_instructions_for_remote_member_are_printed_once(tmp_path: 
     for _ in range(2):
         launcher.start(place("p", "192.0.2.1"), ["etcd", "--name=p"])
     assert len(told) == 1
-    assert "run this on 192.0.2.1" in told[0]
+    assert "run this command on 192.0.2.1" in told[0]
     assert "    etcd --name=p\n" in told[0]
 
 
@@ -109,16 +109,16 @@ def test_launcher_reports_unresponsive_or_exited_member(tmp_path: Path) -> None:
 
     assert not launcher.has_started(here, words)
     launcher.start(here, words)
-    assert told() == f"p was started, and does not answer yet ({tmp_path}/p.log)"
+    assert told() == f"p was started but does not respond yet (see {tmp_path}/p.log)"
     gate.write_text("go\n")
-    assert until(lambda: told() == f"p ended with status 1: no such flag ({tmp_path}/p.log)")
+    assert until(lambda: told() == f"p exited with status 1: no such flag (see {tmp_path}/p.log)")
     assert shlex.split((tmp_path / "p.command").read_text()) == words
     assert Launcher(tmp_path, "", print).has_started(here, words)
     assert not launcher.has_started(here, ["--data-dir=/d/p-2.etcd"])
 
 
 def test_missing_binary_is_named_in_error(tmp_path: Path) -> None:
-    with pytest.raises(MigrateError, match=r"/no/etcd cannot be started: No such file"):
+    with pytest.raises(MigrateError, match=r"cannot start /no/etcd: No such file"):
         Launcher(tmp_path, "", print).start(place("p", "127.0.0.1"), ["/no/etcd"])
 
 

@@ -38,7 +38,7 @@ def test_member_address_is_parsed_into_name_and_two_urls() -> None:
     ],
 )
 def test_invalid_member_address_is_rejected_with_an_example(text: str) -> None:
-    with pytest.raises(MigrateError, match=r"give NAME=CLIENT_URL,PEER_URL, such as"):
+    with pytest.raises(MigrateError, match=r"expected NAME=CLIENT_URL,PEER_URL, for example"):
         parse_place(text)
 
 
@@ -63,7 +63,7 @@ def test_pairs_are_rebuilt_from_cluster_when_state_file_is_lost() -> None:
 @pytest.mark.parametrize("names", ["p", "pqrs"])
 def test_wrong_number_of_new_members_is_rejected(names: str) -> None:
     with pytest.raises(
-        MigrateError, match=r"3 members are to leave \(a, b, c\) and . to join: give one --new for each"
+        MigrateError, match=r"3 members would leave \(a, b, c\), but . would join; pass one --new for each"
     ):
         exchanges_of(cluster("abc"), [place(name) for name in names])
 
@@ -73,12 +73,12 @@ def test_duplicate_name_or_url_of_new_members_is_rejected() -> None:
     first, second = "p=http://h:1,http://h:2", "q=http://h:3,http://h:4"
     assert [each.name for each in parse_places([first, second])] == ["p", "q"]
     for wrong, twice in (("q=http://h:3,http://h:2", "http://h:2"), ("p=http://h:3,http://h:4", "p")):
-        with pytest.raises(MigrateError, match=f"--new has {twice} twice"):
+        with pytest.raises(MigrateError, match=f"^{twice} appears twice in --new"):
             parse_places([first, wrong])
 
 
 def test_address_of_existing_member_is_rejected() -> None:
-    with pytest.raises(MigrateError, match="is member a's: p needs a port of its own"):
+    with pytest.raises(MigrateError, match="the member a already uses .*; choose another port for p"):
         exchanges_of(cluster("abc"), [replace(place("a"), name="p"), place("q"), place("r")])
 
 

@@ -48,7 +48,9 @@ def test_plan_warns_against_removing_stale_member_listed_by_etcd_3_6(tmp_path: P
         member.stop()
         bring_back(member.data_dir / "member/snap/db")
         member.start()
-        assert "plan says what to do about gone" in replacing.run("plan", *replacing.flags, status=1)
+        assert "do not respond: gone. 'pyetcd migrate replace plan' shows" in replacing.run(
+            "plan", *replacing.flags, status=1
+        )
         client, peer = (f"http://127.0.0.1:{port}" for port in (next(free_ports), next(free_ports)))
         replacing.flags.append(f"--new=p9={client},{peer}")
         assert "Do not remove it" in finding(replacing, "member gone")
@@ -61,7 +63,7 @@ def test_plan_suggests_removing_member_that_is_down(tmp_path: Path) -> None:
     with Cluster("666", tmp_path) as cluster, Replacing(cluster, tmp_path) as replacing:
         id = cluster.id_of("c")
         cluster.members["c"].kill()
-        assert f"or remove it ({id})" in finding(replacing, "member c")
+        assert f"or remove it (ID {id})" in finding(replacing, "member c")
         cluster.ask("a", "member", "remove", id)
         cluster.ask("a", "put", "a", "b")
 

@@ -39,7 +39,7 @@ def test_terminal_view_shows_finished_steps_of_each_member() -> None:
     while "remove" not in fake.acts:
         fake.turn()
     lines = [each.rstrip() for each in shown(summary(record, fake.view)).splitlines()]
-    assert lines[0].split(maxsplit=1) == ["state", "replacing, 1 of 2 over"]
+    assert lines[0].split(maxsplit=1) == ["state", "replacing, 1 of 2 replaced"]
     assert lines[-2:] == [
         "a       p      …",
         "b       q      ✓    ✓      ✓         ✓        ✓        ✓          ✓",
@@ -59,16 +59,16 @@ def test_web_ui_shows_replacement_progress_until_finished(browser: Browser, tmp_
         process = replacing.launch("start", *replacing.flags, f"--ui=:{port}")
         assert process.stdout is not None
         browser.open(process.stdout.readline().split("'")[1])
-        browser.wait(f"{STEP} === 'p0 starts'")
+        browser.wait(f"{STEP} === 'start p0'")
         assert "p0\thas not started" in browser.text()
         browser.pictures("replacing", tmp_path)
         browser.click("#do-stop")
         browser.click("#confirm")
-        browser.wait("document.getElementById('connection').innerText.startsWith('the command has ended')")
+        browser.wait("document.getElementById('connection').innerText.startsWith('the command exited')")
         assert process.wait(60) == 0
 
         process = replacing.launch("start", f"--ui=:{port}")
-        browser.wait(f"!picture.is_last && {STEP} === 'p0 starts'")
+        browser.wait(f"!picture.is_last && {STEP} === 'start p0'")
         may_start.touch()
         browser.wait("document.getElementById('headline').innerText === 'Every member has been replaced'")
         browser.wait("picture.is_last")

@@ -40,7 +40,7 @@ def test_replacement_and_rollback_resume_after_random_kills(kinds: str, tmp_path
     with Cluster(kinds, tmp_path) as cluster, Replacing(cluster, tmp_path) as replacing:
         with Load(replacing.old) as load:
             text = replacing.run_killed("start", [chance.uniform(0.5, 6) for _ in kinds * 2], *replacing.flags)
-            assert "over: every member has been replaced" in text
+            assert "finished: all members have been replaced" in text
             assert set(replacing.status()["members"]) == {f"p{number}" for number in range(len(kinds))}
             load.settle([*replacing.new, *replacing.old])
         with Load(replacing.old) as load:
@@ -52,7 +52,7 @@ def test_replacement_and_rollback_resume_after_random_kills(kinds: str, tmp_path
 def test_no_member_is_added_when_binary_is_missing(tmp_path: Path) -> None:
     with Cluster("ooo", tmp_path) as cluster, Replacing(cluster, tmp_path) as replacing:
         said = replacing.run("start", *replacing.flags, f"--program={tmp_path / 'mistyped'}", status=1)
-        assert "there is no program" in said
+        assert "cannot find the executable" in said
         assert len(cluster.ask("a", "member", "list").splitlines()) == 3
 
 
@@ -60,11 +60,11 @@ def test_rollback_of_partial_replacement_restores_original_members(tmp_path: Pat
     with Cluster("ooo", tmp_path) as cluster, Replacing(cluster, tmp_path) as replacing:
         process = replacing.launch("start", *replacing.flags)
         assert process.stdout is not None
-        while "is removed" not in process.stdout.readline():
+        while "which stops its process" not in process.stdout.readline():
             pass
-        while "is promoted" not in process.stdout.readline():
+        while "to a voting member" not in process.stdout.readline():
             pass
-        assert "over" in replacing.run("rollback", program("o"))  # ends the one that runs
+        assert "finished: " in replacing.run("rollback", program("o"))  # ends the one that runs
         assert process.poll() == 0
         assert set(replacing.status()["members"]) == set("abc")
 
@@ -80,8 +80,8 @@ def test_old_listen_addresses_work_after_replacement_and_rollback(tmp_path: Path
         eventually(lambda: etcdctl(local, "put", "key", "there").returncode == 0)
         replacing.run("rollback", program("o"))
         assert etcdctl(local, "get", "key", "--print-value-only").stdout == b"there\n"
-        assert "over: the old members are there" in replacing.run("rollback")
-        assert "the old members were coming back" in replacing.run("complete", status=1)
+        assert "finished: the cluster has only etcd members again" in replacing.run("rollback")
+        assert "after a rollback has started" in replacing.run("complete", status=1)
 
 
 @pytest.mark.all
@@ -90,8 +90,8 @@ def test_replacement_requires_root_when_auth_is_enabled(tmp_path: Path) -> None:
     with Cluster("o", tmp_path) as cluster, Replacing(cluster, tmp_path) as replacing:
         for words in ("user add root:word", "user grant-role root root", "put key value", "auth enable"):
             cluster.ask("a", *words.split())
-        assert "give --user NAME of" in replacing.run("plan", *replacing.flags, status=1)
-        assert "over" in replacing.run("start", *replacing.flags, "--user=root:word")
+        assert "pass --user with" in replacing.run("plan", *replacing.flags, status=1)
+        assert "finished: " in replacing.run("start", *replacing.flags, "--user=root:word")
         found = etcdctl(replacing.new[0], "--user=root:word", "get", "key", "--print-value-only")
         assert found.stdout == b"value\n"
 
@@ -103,11 +103,11 @@ def test_complete_raises_the_cluster_version(tmp_path: Path) -> None:
     with Cluster("666", tmp_path) as cluster, Replacing(cluster, tmp_path) as replacing:
         process = replacing.launch("start", *replacing.flags)
         assert process.stdout is not None
-        while "is removed" not in process.stdout.readline():
+        while "which stops its process" not in process.stdout.readline():
             pass
         replacing.run("stop")
         assert process.poll() == 0
-        assert "official members are still there: " in replacing.run("complete", status=1)
+        assert "etcd members remain: " in replacing.run("complete", status=1)
         replacing.run("start")
         assert cluster_version(replacing.new[0]) == "3.6.0"
         with Load(replacing.new) as load:

@@ -42,8 +42,8 @@ def test_replacement_and_rollback_work_with_mtls_and_auth(tmp_path: Path) -> Non
             cluster.ask("a", *access, *words.split())
         access.append("--user=root:word")
         with Load(replacing.old, credentials) as load:
-            assert "over" in replacing.run("start", *replacing.flags, *access)
+            assert "finished: " in replacing.run("start", *replacing.flags, *access)
             assert set(replacing.status(*access)["members"]) == {"p0", "p1", "p2"}
-            assert "over" in replacing.run("rollback", f"--program={need('etcd')}", *access, *flags)
+            assert "finished: " in replacing.run("rollback", f"--program={need('etcd')}", *access, *flags)
             assert set(replacing.status(*access)["members"]) == {"a", "b", "c"}
             load.settle(replacing.old)

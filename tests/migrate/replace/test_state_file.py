@@ -28,7 +28,7 @@ def test_state_file_accepts_only_known_addresses_of_the_cluster(tmp_path: Path) 
     (left,), remaining = place("a").client_urls, list(place("b").client_urls)
     for known in ([], [named], [left], ["node-1:2379"]):
         assert record.way_in(known) == remaining
-    with pytest.raises(MigrateError, match="http://copy:2379 is no address of the cluster"):
+    with pytest.raises(MigrateError, match="http://copy:2379 is not an address of the cluster"):
         record.way_in([named, "http://copy:2379"])
 
 

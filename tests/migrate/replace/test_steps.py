@@ -89,10 +89,10 @@ def test_no_member_is_added_while_another_is_down_or_a_learner() -> None:
     fake = _fake(5)
     fake.fail(2)
     fake.fail(3)
-    assert fake.turn() == "c does not answer"
+    assert fake.turn() == "c does not respond"
     fake = _fake(3)
     fake.view = replace(fake.view, members=(*fake.view.members, member(9, place("x"), is_learner=True)))
-    assert fake.turn() == "x is a learner: promote or remove it first"
+    assert fake.turn() == "x is a learner; promote or remove it first"
 
 
 def test_member_is_not_removed_if_the_rest_would_lose_quorum() -> None:
@@ -105,7 +105,9 @@ def test_member_is_not_removed_if_the_rest_would_lose_quorum() -> None:
     exchange = next(each for each in fake.exchanges if each.newcomer(fake.view))
     step = next_step(fake.view, exchange)
     assert step is not None and step.act is Action.REMOVE
-    assert step.obstacle(fake.view, exchange) == "the others would have no quorum: a, c must come back"
+    assert (
+        step.obstacle(fake.view, exchange) == "removing the member would lose quorum; members that do not respond: a, c"
+    )
 
 
 def test_failed_new_member_is_restarted_before_other_steps() -> None:
@@ -155,9 +157,9 @@ def test_completion_fails_while_etcd_members_remain_or_a_member_is_down() -> Non
     fake = _fake(3)
     while "remove" not in fake.acts:
         fake.turn()
-    with pytest.raises(MigrateError, match="official members are still there: a, c"):
+    with pytest.raises(MigrateError, match="etcd members remain: a, c"):
         completed(fake.view, fake.exchanges)
     fake = _over()
     fake.change(fake.view.members[0].id, answers=False)
-    with pytest.raises(MigrateError, match="must answer first"):
+    with pytest.raises(MigrateError, match="while these members do not respond"):
         completed(fake.view, fake.exchanges)
