@@ -90,7 +90,8 @@ def test_cutover_checks_preconditions_and_is_reverted_on_failure(
         mirror.kill()
     mirror.start()
     assert until(lambda: not up.exists())
-    assert until(lambda: mirror.has(client.put(b"after", b"1")))
+    revision = client.put(b"after", b"1")
+    assert until(lambda: mirror.has(revision))
     assert mirror.status()["state"] == "following"
 
 
@@ -161,7 +162,8 @@ def test_external_write_to_old_cluster_is_detected_and_repaired(source: Server, 
     )
     back = verb("rollback", mirror.data_dir)
     assert not back["lockstep"]
-    assert until(lambda: mirror.has(there.put(b"again", b"3")))
+    revision = there.put(b"again", b"3")
+    assert until(lambda: mirror.has(revision))
     assert here.get_all(there.revision()).kvs == there.get_all().kvs
     assert (
         "no verification" in verb("cutover", mirror.data_dir, "--dry-run")["obstacles"][0]

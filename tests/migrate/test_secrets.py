@@ -98,13 +98,15 @@ def test_mirror_keeps_password_when_it_restarts_on_new_copy(source: Server, tmp_
     mirror.start()
     try:
         root = User(source.endpoint, "root", SECRET)
-        assert until(lambda: mirror.has(root.put(b"a", b"1")))
+        revision = root.put(b"a", b"1")
+        assert until(lambda: mirror.has(revision))
         mirror.kill()
         root.put(b"b", b"2")
         root.compact(root.put(b"c", b"3"))
         told.say()
         mirror.start()
-        assert until(lambda: mirror.has(root.put(b"d", b"4")))
+        revision = root.put(b"d", b"4")
+        assert until(lambda: mirror.has(revision))
         assert "restarting to load the new copy" in mirror.log_text()
         assert places_of_the_secret(mirror) == []
     finally:

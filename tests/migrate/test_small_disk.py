@@ -71,7 +71,8 @@ def test_migration_recovers_from_full_disk_in_every_state(source: Server, mirror
 
     disk.fill()  # following: what needs no new file goes on
     add_user(there, "somebody")
-    assert until(lambda: mirror.has(there.put(b"k", b"while it is full")))
+    revision = there.put(b"k", b"while it is full")
+    assert until(lambda: mirror.has(revision))
     assert until(lambda: "auth.part" in standing(mirror).get("users and roles of the source", ""))
     assert 'pyetcd_migrate_standstill_seconds{part="users and roles of the source"}' in metrics(mirror)
     disk.free()
@@ -83,7 +84,8 @@ def test_migration_recovers_from_full_disk_in_every_state(source: Server, mirror
     assert "verify.json" in standing(mirror)["the notes of the verification"]
     refused = verb("cutover", mirror.data_dir, check=False)
     assert is_full(refused, "state.json"), refused
-    assert until(lambda: mirror.has(there.put(b"k", b"not switched")))
+    revision = there.put(b"k", b"not switched")
+    assert until(lambda: mirror.has(revision))
     disk.free()
     assert until(lambda: not standing(mirror)) and mirror.status()["state"] == "following"
     verb("cutover", mirror.data_dir)
@@ -103,7 +105,8 @@ def test_migration_recovers_from_full_disk_in_every_state(source: Server, mirror
     disk.free()
     assert until(lambda: not standing(mirror)) and mirror.status()["state"] == "reversing"
     assert verb("rollback", mirror.data_dir)["lockstep"]
-    assert until(lambda: mirror.has(there.put(b"k", b"rolled back")))
+    revision = there.put(b"k", b"rolled back")
+    assert until(lambda: mirror.has(revision))
 
 
 @pytest.mark.all
@@ -118,7 +121,8 @@ def test_new_copy_waits_for_free_disk_space(source: Server, network: Proxy, mirr
     assert until(lambda: "No space left" in standing(mirror).get("the new copy of the source", ""))
     assert Client(mirror.endpoint).get_all().kvs  # the old state is served meanwhile
     disk.free()
-    assert until(lambda: mirror.has(client.put(b"k", b"3")))
+    revision = client.put(b"k", b"3")
+    assert until(lambda: mirror.has(revision))
 
 
 @pytest.mark.all

@@ -90,7 +90,8 @@ def test_users_and_passwords_are_replicated(source: Server, tmp_path: Path) -> N
         ask(root, "UserChangePassword", change)
         assert until(lambda: can_log_in(mirror.endpoint, "ann", "second"))
         assert not can_log_in(mirror.endpoint, "ann", "first")
-        assert until(lambda: mirror.has(User(source.endpoint, "ann", "second").put(b"/ann/2", b"2")))
+        revision = User(source.endpoint, "ann", "second").put(b"/ann/2", b"2")
+        assert until(lambda: mirror.has(revision))
         assert verb("verify", mirror.data_dir)["passed"]  # later than any token of the mirror lives
         report = verb("cutover", mirror.data_dir)
         with pytest.raises(grpc.RpcError) as refused:
