@@ -11,11 +11,11 @@ import pytest
 
 from tests import doc_pages
 from tests.clusters.cluster import Cluster, eventually
+from tests.clusters.python_versions import PYTHONS
 from tools.wheel import build
 
 pytestmark = pytest.mark.all  # the engine is compiled once more, for what other tests do in the clone
 
-PYTHONS = ("3.11", "3.12", "3.13")
 PAGE = Path(__file__).parents[2] / "docs" / "guides/testing/pytest.md"
 
 

@@ -28,7 +28,7 @@ from pyetcd.migrate.control_socket import NotRunning
 from tests.migrate.migration_process import Mirror, verb
 from tests.migrate.proxy import Proxy
 from tests.migrate.small_disk import SmallDisk
-from tests.migrate.test_three_members import cluster
+from tests.migrate.source_clusters import cluster
 from tests.migrate.unrelated_clusters import go_its_own_way
 from tests.migrate.workload import Client, Watcher, Writer, until
 from tests.servers import NotReady, Server

@@ -8,47 +8,10 @@ from pathlib import Path
 
 import pytest
 
-from pyetcd.launch.certificates import Authority
 from tests.clusters.cluster import eventually
-from tests.migrate.migration_process import official, verb
-from tests.servers import etcdctl, free_ports, our_command
-from tests.upstream_tools import need
-
-
-class Guarded:
-    """Official etcd that speaks TLS, asks for a certificate and knows one user, root."""
-
-    def __init__(self, folder: Path, password: str) -> None:
-        need("etcd")
-        authority = Authority(folder / "ca")
-        pair, own = authority.server(), authority.issue("own")
-        self.files = {"cacert": authority.file, "cert": own.cert, "key": own.key}
-        self.password = folder / "password"
-        self.password.write_text(password + "\n")
-        self.server = official(folder)
-        self.server.flags += (
-            *(f"--listen-client-urls=https://{self.endpoint}", f"--advertise-client-urls=https://{self.endpoint}"),
-            *(f"--cert-file={pair.cert}", f"--key-file={pair.key}", f"--trusted-ca-file={authority.file}"),
-            "--client-cert-auth",
-        )
-        self.server.start()
-        for words in (f"user add root:{password}", "user grant-role root root", "auth enable"):
-            assert self.etcdctl(*words.split(), login=False)
-
-    @property
-    def endpoint(self) -> str:
-        return self.server.endpoint
-
-    def flags(self, prefix: str = "") -> list[str]:
-        files = [f"--{prefix}{name}={file}" for name, file in self.files.items()]
-        return [*files, f"--{prefix}user=root", f"--{prefix}password-file={self.password}"]
-
-    def etcdctl(self, *words: str, login: bool = True) -> str:
-        user = ["--user=root", f"--password={self.password.read_text().strip()}"] if login else []
-        files = [f"--{name}={file}" for name, file in self.files.items()]
-        done = etcdctl(self.endpoint, *files, *user, *words)
-        assert done.returncode == 0, done.stderr
-        return done.stdout.decode()
+from tests.migrate.migration_process import verb
+from tests.migrate.source_clusters import Guarded
+from tests.servers import free_ports, our_command
 
 
 @pytest.fixture(scope="module")

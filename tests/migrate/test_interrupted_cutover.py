@@ -19,9 +19,9 @@ from pyetcd.migrate.errors import MigrateError
 from pyetcd.cli.migrate.command import main
 from pyetcd.cli.migrate.lookup import answer_of
 from pyetcd.pb import rpc_pb2 as rpc
+from tests.migrate.auth_client import AUTH, User, add_user, ask
 from tests.migrate.migration_process import Mirror, official, verb
 from tests.migrate.proxy import Proxy
-from tests.migrate.test_users import AUTH, User, add_user, ask
 from tests.migrate.workload import Client, until
 from tests.plugins.cleanup import after_test
 from tests.servers import Server, our_command

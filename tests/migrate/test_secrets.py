@@ -12,8 +12,8 @@ from pyetcd.migrate.status import without_passwords
 
 from pyetcd.pb import rpc_pb2 as rpc
 from tests.cli.test_argv_secrets import shown_by
+from tests.migrate.auth_client import User, add_user, ask
 from tests.migrate.migration_process import Mirror, official, verb
-from tests.migrate.test_users import User, add_user, ask
 from tests.migrate.workload import Client, until
 from tests.servers import Server
 from tests.upstream_tools import need

@@ -9,25 +9,10 @@ from pathlib import Path
 import pytest
 
 from tests.migrate.migration_process import Mirror
+from tests.migrate.source_clusters import cluster
 from tests.migrate.workload import Client, Watcher, Writer, until
 from tests.servers import Server
 from tests.upstream_tools import need
-
-
-def cluster(program: Path, folder: Path) -> list[Server]:
-    """Three members, not started."""
-    members = [Server((str(program),), folder / f"m{n}") for n in range(3)]
-    peers = ",".join(f"m{n}=http://127.0.0.1:{member.peer_port}" for n, member in enumerate(members))
-    for n, member in enumerate(members):
-        member.flags = (
-            f"--name=m{n}",
-            f"--initial-cluster={peers}",
-            f"--initial-advertise-peer-urls=http://127.0.0.1:{member.peer_port}",
-            f"--advertise-client-urls=http://{member.endpoint}",
-            "--heartbeat-interval=50",
-            "--election-timeout=500",
-        )
-    return members
 
 
 @pytest.fixture(params=["etcd-3.5"])

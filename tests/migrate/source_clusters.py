@@ -1,0 +1,62 @@
+"""Upstream etcd servers for use as a source: a three-member cluster, and a node with TLS and authentication."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+from pyetcd.launch.certificates import Authority
+from tests.migrate.migration_process import official
+from tests.servers import Server, etcdctl
+from tests.upstream_tools import need
+
+
+def cluster(program: Path, folder: Path) -> list[Server]:
+    """Three members, not started."""
+    members = [Server((str(program),), folder / f"m{n}") for n in range(3)]
+    peers = ",".join(f"m{n}=http://127.0.0.1:{member.peer_port}" for n, member in enumerate(members))
+    for n, member in enumerate(members):
+        member.flags = (
+            f"--name=m{n}",
+            f"--initial-cluster={peers}",
+            f"--initial-advertise-peer-urls=http://127.0.0.1:{member.peer_port}",
+            f"--advertise-client-urls=http://{member.endpoint}",
+            "--heartbeat-interval=50",
+            "--election-timeout=500",
+        )
+    return members
+
+
+class Guarded:
+    """Official etcd that speaks TLS, asks for a certificate and knows one user, root."""
+
+    def __init__(self, folder: Path, password: str) -> None:
+        need("etcd")
+        authority = Authority(folder / "ca")
+        pair, own = authority.server(), authority.issue("own")
+        self.files = {"cacert": authority.file, "cert": own.cert, "key": own.key}
+        self.password = folder / "password"
+        self.password.write_text(password + "\n")
+        self.server = official(folder)
+        self.server.flags += (
+            *(f"--listen-client-urls=https://{self.endpoint}", f"--advertise-client-urls=https://{self.endpoint}"),
+            *(f"--cert-file={pair.cert}", f"--key-file={pair.key}", f"--trusted-ca-file={authority.file}"),
+            "--client-cert-auth",
+        )
+        self.server.start()
+        for words in (f"user add root:{password}", "user grant-role root root", "auth enable"):
+            assert self.etcdctl(*words.split(), login=False)
+
+    @property
+    def endpoint(self) -> str:
+        return self.server.endpoint
+
+    def flags(self, prefix: str = "") -> list[str]:
+        files = [f"--{prefix}{name}={file}" for name, file in self.files.items()]
+        return [*files, f"--{prefix}user=root", f"--{prefix}password-file={self.password}"]
+
+    def etcdctl(self, *words: str, login: bool = True) -> str:
+        user = ["--user=root", f"--password={self.password.read_text().strip()}"] if login else []
+        files = [f"--{name}={file}" for name, file in self.files.items()]
+        done = etcdctl(self.endpoint, *files, *user, *words)
+        assert done.returncode == 0, done.stderr
+        return done.stdout.decode()
