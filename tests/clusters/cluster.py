@@ -1,4 +1,4 @@
-"""Clusters of real processes on loopback, ours and official ones, by name."""
+"""Test clusters of pyetcd and upstream etcd processes on the loopback interface."""
 
 from __future__ import annotations
 
@@ -15,22 +15,23 @@ from tests.upstream_tools import need
 
 T = TypeVar("T")
 RELEASES = {"o": OFFICIAL, "6": (f"{OFFICIAL[0]}-3.6",), "5": (f"{OFFICIAL[0]}-3.5",)}
-"""Official etcd by the letter of its kind: 3.7.1, 3.6 and 3.5."""
+"""The upstream etcd command for each kind letter: ``o`` is 3.7.1, ``6`` is 3.6 and ``5`` is 3.5."""
 
 
 def eventually(question: Callable[[], T], seconds: float = 60) -> T:
-    """The first answer that is true; whatever it takes, up to ``seconds``."""
+    """Call the function until it returns a true value, and return that value. Fail after ``seconds``."""
     end = time.monotonic() + seconds
     while not (answer := question()):
-        assert time.monotonic() < end, f"{question} stayed {answer!r} for {seconds} s"
+        assert time.monotonic() < end, f"{question} still returned {answer!r} after {seconds} s"
         time.sleep(0.1)
     return answer
 
 
 class Cluster:
-    """Members a, b, c …; ``kinds`` has ``p`` for pyetcd and letters of RELEASES for official etcd.
+    """A cluster with the members a, b, c and so on.
 
-    ``scheme``: of the peer URLs; ``cpu``: the one that all members are to run on.
+    ``kinds`` has one letter for each member: ``p`` for pyetcd, or a key of RELEASES for upstream etcd. ``scheme`` is
+    the scheme of the peer URLs. If ``cpu`` is set, all members are pinned to that CPU.
     """
 
     def __init__(
@@ -50,7 +51,7 @@ class Cluster:
         return Server(RELEASES.get(kind) or our_command(), self.folder / name, cpu=self._cpu)
 
     def _configure(self, name: str, state: str) -> None:
-        """Flags of a member that finds all present ones in --initial-cluster."""
+        """Set a member's flags, with all current members in --initial-cluster."""
         member = self.members[name]
         member.flags = (
             f"--name={name}",
@@ -75,22 +76,22 @@ class Cluster:
         return f"{self._scheme}://127.0.0.1:{self.members[name].peer_port}"
 
     def ask(self, name: str, *arguments: str, stdin: str | None = None) -> str:
-        """What etcdctl prints, asked at one member; it must succeed."""
+        """Run etcdctl against one member, assert that it succeeds, and return its output."""
         done = etcdctl(self.members[name].endpoint, *arguments, stdin=stdin)
         assert done.returncode == 0, done.stderr.decode()
         return done.stdout.decode().strip()
 
     def put_all(self, name: str, pairs: Iterable[tuple[str, str]]) -> None:
-        """Puts at one member."""
+        """Write key-value pairs through one member."""
         put_all(self.members[name].endpoint, pairs)
 
     def status(self, name: str) -> dict[str, Any]:
-        """Status of one member, as JSON."""
+        """Return the status of one member, parsed from JSON."""
         found: dict[str, Any] = json.loads(self.ask(name, "endpoint", "status", "-w", "json"))[0]["Status"]
         return found
 
     def leader(self) -> str:
-        """Name of the member that all running ones call their leader; waits until they agree."""
+        """Wait until all running members agree on a leader, and return the leader's name."""
 
         def agreed() -> str:
             running = [name for name, member in self.members.items() if member.process is not None]
@@ -102,16 +103,16 @@ class Cluster:
         return eventually(agreed)
 
     def move_leader(self, name: str) -> None:
-        """Have this member lead."""
+        """Transfer leadership to this member."""
         self.ask(self.leader(), "move-leader", self.id_of(name))
 
     def add(self, name: str, kind: str, *, learner: bool = False) -> None:
-        """A new member joins; waits until it serves, and all count it as healthy."""
+        """Add and start a new member, and wait until it serves clients."""
         self.announce(name, kind, learner=learner)
         self.members[name].start()
 
     def announce(self, name: str, kind: str, *, learner: bool = False) -> None:
-        """The others know of a new member, which is not started."""
+        """Add a member to the member list without starting it."""
         self.members[name] = self._member(kind, name)
         asked = next(iter(self.members))
         how = ("--learner",) if learner else ()
@@ -119,12 +120,12 @@ class Cluster:
         self._configure(name, "existing")
 
     def promote(self, name: str) -> None:
-        """As soon as the leader lets it; waits until the member itself has heard."""
+        """Promote a learner, retrying until the leader accepts, and wait until the learner applies the change."""
         eventually(lambda: self.is_done("a", "member", "promote", self.id_of(name)))
         eventually(lambda: not self.status(name).get("isLearner"))
 
     def remove(self, name: str) -> None:
-        """As soon as the others may be without it."""
+        """Remove a member, retrying until the cluster accepts the removal."""
         id = self.id_of(name)
         eventually(lambda: self.is_done("a", "member", "remove", id))
 
@@ -132,13 +133,13 @@ class Cluster:
         return f"{self.status(name)['header']['member_id']:x}"
 
     def is_done(self, name: str, *arguments: str) -> bool:
-        """Whether etcdctl succeeds, asked at one member."""
+        """Run etcdctl against one member, and return whether it succeeded."""
         return etcdctl(self.members[name].endpoint, *arguments).returncode == 0
 
     def in_step(self) -> bool:
-        """Whether all members have the same keys and history."""
+        """Return whether all members have the same keys and revision history."""
         return len({self.hash_kv(name) for name in self.members}) == 1
 
     def hash_kv(self, name: str) -> str:
-        """Of everything one member has, as a number."""
+        """Return the HashKV of one member as a decimal string."""
         return self.ask(name, "endpoint", "hashkv").split(", ")[1]

@@ -1,4 +1,4 @@
-"""What every cluster needs: official etcd and its tools, and the compiled engine."""
+"""Require upstream etcd, etcdctl and the Raft extension for all cluster tests."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ FOLDER = Path(__file__).parent
 
 
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
-    """Leave to ``make test-all`` the clusters of official members alone, and all but a test's first mixed one."""
+    """Run only in ``make test-all``: etcd-only clusters, and every mixed cluster of a test except the first."""
     first_mixed: dict[str, str] = {}
     for item in items:
         kinds = getattr(getattr(item, "callspec", None), "params", {}).get("kinds")

@@ -1,4 +1,4 @@
-"""A tiny DNS server, and programs that ask it in place of the machine's."""
+"""A minimal DNS server, and a way to make a process use it instead of the system resolver."""
 
 from __future__ import annotations
 
@@ -11,11 +11,11 @@ from pathlib import Path
 from twisted.names import dns
 
 IN_ITS_WORLD = 'mount --bind "$0" /etc/resolv.conf && exec "$@"'
-"""For ``unshare --mount sh -c``: the file with the server's address, then the program."""
+"""A script for ``unshare --mount sh -c``. Its arguments are a resolv.conf file and the command to run."""
 
 
 def can_redirect() -> bool:
-    """Whether this machine lets a test give a program another /etc/resolv.conf."""
+    """Return whether a test has permission to give a process its own /etc/resolv.conf."""
     words = ["unshare", "--mount", "sh", "-c", IN_ITS_WORLD, "/dev/null", "true"]
     try:
         return subprocess.run(words, capture_output=True).returncode == 0
@@ -24,9 +24,10 @@ def can_redirect() -> bool:
 
 
 class DnsServer:
-    """Every name below ``domain`` is 127.0.0.1; ``services`` has host and port of each SRV record by service.
+    """Resolves every name in ``domain`` to 127.0.0.1.
 
-    While it is ``silent`` it takes questions and says nothing.
+    ``services`` maps each service to the hosts and ports of its SRV records. While ``silent`` is true, the server
+    ignores queries.
     """
 
     def __init__(self, domain: str, services: Mapping[str, Sequence[tuple[str, int]]]) -> None:
@@ -54,13 +55,13 @@ class DnsServer:
         self._socket.close()
 
     def command(self, words: Sequence[str], folder: Path) -> tuple[str, ...]:
-        """``words`` as a command that asks this server."""
+        """Wrap a command so that it resolves names through this server."""
         resolvers = folder / "resolv.conf"
         resolvers.write_text(f"nameserver {self.address}\n")
         return ("unshare", "--mount", "sh", "-c", IN_ITS_WORLD, str(resolvers), *words)
 
     def _serve(self) -> None:
-        """Until an empty datagram comes."""
+        """Respond to queries until an empty datagram arrives."""
         while (received := self._socket.recvfrom(4096))[0]:
             if not self.silent:
                 self._socket.sendto(self._answer(received[0]), received[1])

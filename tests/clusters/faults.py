@@ -1,6 +1,6 @@
-"""``pyetcd conformance hunt`` on pyetcd and etcd members, with the outage that each fault causes.
+"""Run ``pyetcd conformance hunt`` on pyetcd and etcd members, and report the outage that each fault causes.
 
-usage: python -m tests.clusters.faults [--members ppp] [--only kill pause] [--folder DIR] [FLAGS OF THE HUNT]
+usage: python -m tests.clusters.faults [--members ppp] [--only kill pause] [--folder DIR] [HUNT OPTIONS]
 """
 
 from __future__ import annotations

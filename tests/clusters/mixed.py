@@ -1,8 +1,8 @@
-"""Official members of one release beside one of ours, through everything that may happen in a cluster's life.
+"""Test clusters of two upstream etcd members and one pyetcd member: requests, snapshots, restarts and downgrades.
 
 usage: python -m tests.clusters.mixed [--only 3.6] [--page docs/concepts/verification.md]
 
-``make mixed`` writes the table of docs/concepts/verification.md.
+``make mixed`` writes the table in docs/concepts/verification.md.
 """
 
 from __future__ import annotations
@@ -24,54 +24,54 @@ from tests.servers import Server, our_command
 OURS = "pyetcd"
 KINDS = {"3.7": "o", "3.6": "6", "3.5": "5"}
 BELOW = {"3.7": "3.6", "3.6": "3.5"}
-"""Where a release can be taken down to: 3.5 cannot."""
+"""The downgrade target of each version. Version 3.5 cannot be downgraded."""
 SHORT_LOG = ("--snapshot-catchup-entries=20",)
 SHORT_LOGS = {"5": ("--snapshot-count=100", "--experimental-snapshot-catchup-entries=20")}
 QUICK = ("--strict-reconfig-check=false",)
-"""Neither passwords nor members that came back a moment ago take seconds."""
+"""Allow membership changes without waiting several seconds for a restarted member to count as healthy."""
 ENTRIES = 300
-"""More than a short log holds."""
-AT_ONCE = 2  # clusters; most of the time they wait
+"""More entries than the shortened Raft log retains."""
+AT_ONCE = 2  # number of concurrent clusters, which are idle most of the time
 PAGE = Path("docs/concepts/verification.md")
 
 
 class MixedCluster(Cluster):
-    """Member a is ours, b and c are official ones of ``release``; ``led_by`` OURS or the release."""
+    """Member a runs pyetcd, and members b and c run etcd ``release``. ``led_by`` is OURS or that version."""
 
     def __init__(self, release: str, led_by: str, folder: Path) -> None:
         self.release = release
         self.first = "a" if led_by == OURS else "b"
         self.behind = "c" if led_by == OURS else "a"
-        """Who leads, and who is fed by it."""
+        """``first`` is the intended leader, and ``behind`` is a follower that runs the other implementation."""
         super().__init__("p" + 2 * KINDS[release], folder, QUICK)
 
     def _member(self, kind: str, name: str) -> Server:
         return Server(command(kind), self.folder / name)
 
     def lead(self) -> None:
-        """Whoever led before."""
+        """Transfer leadership to the intended leader if necessary."""
         if self.leader() != self.first:
             self.move_leader(self.first)
             eventually(lambda: self.leader() == self.first)
 
 
 def command(kind: str, release: str = "") -> tuple[str, ...]:
-    """Of a member with a short log; one of ours may show another ``release``."""
+    """Return the command of a member with a short Raft log. A pyetcd member can emulate ``release``."""
     shown = (f"--compat-release={release}",) if release else ()
     return (*(RELEASES.get(kind) or our_command()), *shown, *SHORT_LOGS.get(kind, SHORT_LOG))
 
 
-# -- steps: after each all members have the same keys and history -----------------------------------------------------
+# -- steps: after each step, all members have the same keys and history ------------------------------------------------
 
 
 def append(cluster: MixedCluster) -> None:
-    """Every member takes every call."""
+    """Send every kind of request through every member."""
     for name in cluster.members:
         every_call(cluster, name)
 
 
 def snapshot(cluster: MixedCluster) -> None:
-    """A member that missed too much gets the state, can use and keep it, and goes on with the membership in it."""
+    """A lagging member installs a snapshot, serves its data, applies a membership change and restarts."""
     member = cluster.members[cluster.behind]
     lease = cluster.ask(cluster.first, "lease", "grant", "1000").split()[1]
     member.kill()
@@ -87,13 +87,13 @@ def snapshot(cluster: MixedCluster) -> None:
 
 
 def _come_and_go(cluster: MixedCluster) -> None:
-    """A learner is added and removed: official members look for it in the v2 store they were sent."""
+    """Add and remove a learner. etcd members look it up in the v2 store of the snapshot that they received."""
     new = cluster.ask(cluster.first, "member", "add", "x", "--learner", "--peer-urls=http://127.0.0.1:9").split()[1]
     cluster.ask(cluster.behind, "member", "remove", new)
 
 
 def restart(cluster: MixedCluster) -> None:
-    """One after the other, and all at once; the file of an official member is in order."""
+    """Restart the members one at a time and then all together, and check the database of each etcd member."""
     for name, member in cluster.members.items():
         member.stop()
         if name != "a":
@@ -105,14 +105,14 @@ def restart(cluster: MixedCluster) -> None:
 
 
 def _judge_file(cluster: MixedCluster, member: Server) -> None:
-    """What etcdutl says of the keys on disk is what the members say."""
+    """Check that etcdutl computes the same hash from the database file as the running members report."""
     database = member.data_dir / "member" / "snap" / "db"
     assert tool("snapshot", "status", str(database))
     assert tool("hashkv", str(database)).split(", ")[0] == cluster.hash_kv("a")
 
 
 def downgrade(cluster: MixedCluster) -> None:
-    """Every member comes back as the release before, ours with --compat-release; then the leader ends it."""
+    """Restart every member as the previous version, and wait until the leader finishes the downgrade."""
     target = BELOW[cluster.release]
     eventually(lambda: cluster.is_done(cluster.behind, "downgrade", "validate", target))
     cluster.ask(cluster.behind, "downgrade", "enable", target)
@@ -123,7 +123,7 @@ def downgrade(cluster: MixedCluster) -> None:
         member.command = command("p", target) if name == "a" else command(KINDS[target])
         member.start()
     cluster.lead()
-    if "storageVersion" in cluster.status("a"):  # 3.5 does not tell
+    if "storageVersion" in cluster.status("a"):  # etcd 3.5 does not report this field
         eventually(lambda: not cluster.status("a")["downgradeInfo"].get("enabled"))
     for name in cluster.members:
         assert cluster.status(name)["version"].startswith(target)
@@ -155,7 +155,7 @@ def outcomes(release: str, led_by: str, folder: Path) -> Iterable[str]:
 
 
 def row(pair: tuple[str, str]) -> list[str]:
-    """Of the table."""
+    """Run all steps for one (version, leader) pair, and return its table row."""
     with tempfile.TemporaryDirectory(prefix="mixed-") as folder:
         return [*pair, *outcomes(*pair, Path(folder))]
 

@@ -1,4 +1,4 @@
-"""Single calls at single members, as raw gRPC and HTTP: status and text count here, and no client may repeat them."""
+"""Raw gRPC and HTTP requests to one member, without retries, for tests of exact status codes and messages."""
 
 from __future__ import annotations
 
@@ -17,7 +17,10 @@ OK = "OK"
 
 
 def call(endpoint: str, method: str, request: Any, metadata: Any = (), seconds: float = SECONDS) -> tuple[str, Any]:
-    """Name of the status, and the reply's bytes or the error's text; ``method`` as in ``KV/Range``."""
+    """Send a unary request to a method such as ``KV/Range``.
+
+    Return the status name, and the response bytes or the error message.
+    """
     with grpc.insecure_channel(endpoint) as channel:
         unary = channel.unary_unary(_path(method), type(request).SerializeToString, bytes)
         try:
@@ -27,7 +30,7 @@ def call(endpoint: str, method: str, request: Any, metadata: Any = (), seconds: 
 
 
 def stream(endpoint: str, method: str, request: Any, metadata: Any = (), seconds: float = SECONDS) -> tuple[str, Any]:
-    """The same of a stream: its first message, or how it ended without one."""
+    """Open a stream. Return the status name, and the first response or the error message."""
     with grpc.insecure_channel(endpoint) as channel:
         opened = channel.stream_stream(_path(method), type(request).SerializeToString, bytes)
         try:
@@ -37,7 +40,7 @@ def stream(endpoint: str, method: str, request: Any, metadata: Any = (), seconds
 
 
 def end_of(endpoint: str, method: str, request: Any, metadata: Any = (), seconds: float = SECONDS) -> tuple[str, Any]:
-    """How a stream ends, whatever comes before."""
+    """Read a stream to its end, and return its final status name and error message."""
     with grpc.insecure_channel(endpoint) as channel:
         opened = channel.stream_stream(_path(method), type(request).SerializeToString, bytes)
         messages = opened(iter([request]), timeout=seconds, metadata=metadata)
@@ -50,7 +53,7 @@ def end_of(endpoint: str, method: str, request: Any, metadata: Any = (), seconds
 
 
 def put_all(endpoint: str, pairs: Iterable[tuple[str, str]]) -> None:
-    """Puts, one after the other; etcdctl would need 40 ms of CPU for each."""
+    """Write key-value pairs sequentially. etcdctl would use 40 ms of CPU time for each put."""
     with grpc.insecure_channel(endpoint) as channel:
         put = channel.unary_unary(_path("KV/Put"), rpc.PutRequest.SerializeToString)
         for key, value in pairs:
@@ -58,7 +61,7 @@ def put_all(endpoint: str, pairs: Iterable[tuple[str, str]]) -> None:
 
 
 def get(endpoint: str, path: str) -> tuple[int, str]:
-    """Status and body of a GET."""
+    """Send an HTTP GET request, and return the status code and the body."""
     try:
         with urllib.request.urlopen(f"http://{endpoint}{path}", timeout=SECONDS) as answer:
             return answer.status, answer.read().decode()

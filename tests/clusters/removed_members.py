@@ -1,4 +1,4 @@
-"""Databases of official etcd that list a member that was removed long ago, as those of 3.5 may."""
+"""Add a stale record of a removed member to an etcd database, as etcd 3.5 can leave behind."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ GONE = MemberInfo(0x8E9E05C52164694D, ("http://127.0.0.1:1",), "gone", ("http://
 
 
 def list_removed_member(data_dir: Path) -> None:
-    """In the database of a member that is stopped."""
+    """Add the stale member record to the database of a stopped member."""
     database = data_dir / "member" / "snap" / "db"
     with BboltReader(str(database)) as reader:
         rows = {name: dict(reader.rows(name)) for name in reader.buckets}

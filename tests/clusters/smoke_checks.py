@@ -1,4 +1,4 @@
-"""What clients call, each of it at one member, with official tools; whatever fails raises AssertionError."""
+"""Smoke checks that send each kind of request to one member with etcdctl. A failure raises AssertionError."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ get {key}
 
 
 def every_call(cluster: Cluster, name: str) -> None:
-    """Keys, transactions, leases, watches, users, alarms, members, a lock and a backup."""
+    """Check keys, transactions, leases, watches, users, alarms, the member list, a lock and a snapshot."""
     _keys(cluster, name)
     _lease(cluster, name)
     _users(cluster, name)
@@ -44,7 +44,7 @@ def _keys(cluster: Cluster, name: str) -> None:
 
 
 def _watched(cluster: Cluster, name: str, key: str) -> list[str]:
-    """Kind and key of the last change, told by a watcher that starts there."""
+    """Watch from the current revision, and return the type and key of the first event."""
     revision = cluster.status(name)["header"]["revision"]
     command = [str(need("etcdctl")), f"--endpoints={cluster.members[name].endpoint}", "watch", key, f"--rev={revision}"]
     with subprocess.Popen(command, stdout=subprocess.PIPE, text=True) as watching:
@@ -56,7 +56,7 @@ def _watched(cluster: Cluster, name: str, key: str) -> list[str]:
 
 
 def _lease(cluster: Cluster, name: str) -> None:
-    """Granted and revoked here; others renew it and know what hangs on it."""
+    """Grant and revoke a lease on this member. Every member must be able to renew it and list its keys."""
     lease = cluster.ask(name, "lease", "grant", "1000").split()[1]
     cluster.ask(name, "put", "leased", name, f"--lease={lease}")
     for other in cluster.members:
@@ -67,7 +67,7 @@ def _lease(cluster: Cluster, name: str) -> None:
 
 
 def _users(cluster: Cluster, name: str) -> None:
-    """Permissions count at every member as soon as it has heard of them."""
+    """Check that every member enforces users and permissions that were created through this member."""
     for step in (
         "user add root:root", "user grant-role root root", "role add some", "role grant-permission some readwrite k",
         "user add one:one", "user grant-role one some", "auth enable",
@@ -84,7 +84,7 @@ def _users(cluster: Cluster, name: str) -> None:
 
 
 def _backup(cluster: Cluster, name: str) -> None:
-    """Official etcdutl takes what the member gives."""
+    """Check that upstream etcdutl accepts a snapshot from the member."""
     path = cluster.folder / "backup"
     cluster.ask(name, "snapshot", "save", str(path))
     assert tool("snapshot", "status", str(path))
@@ -92,14 +92,14 @@ def _backup(cluster: Cluster, name: str) -> None:
 
 
 def tool(*arguments: str | Path) -> str:
-    """What etcdutl prints; it must succeed."""
+    """Run etcdutl, assert that it succeeds, and return its output."""
     done = subprocess.run([str(need("etcdutl")), *arguments], capture_output=True, text=True, check=False)
     assert done.returncode == 0, done.stderr
     return done.stdout.strip()
 
 
 def write(endpoint: str, count: int) -> None:
-    """Many small entries of the log."""
+    """Append ``count`` small entries to the Raft log."""
     with connect(endpoint) as channel, ThreadPoolExecutor(20) as pool:
         put = channel.unary_unary("/etcdserverpb.KV/Put")
         requests = [rpc.PutRequest(key=b"many/%d" % (n % 50), value=b"%d" % n) for n in range(count)]

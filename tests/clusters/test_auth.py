@@ -41,7 +41,7 @@ def test_simple_token_is_valid_on_every_member(kinds: str, tmp_path: Path) -> No
 
 
 def signing(folder: Path) -> str:
-    """A flag for all members: they share the key."""
+    """Return an --auth-token flag with a JWT signing key that all members share."""
     pair = Authority(folder / "ca").issue("tokens")
     return f"--auth-token=jwt,sign-method=ES256,pub-key={pair.cert},priv-key={pair.key},ttl=10m"
 
@@ -60,7 +60,7 @@ def test_jwt_is_valid_on_every_member_until_users_change(kinds: str, tmp_path: P
         endpoints = [member.endpoint for member in cluster.members.values()]
 
         def answers(token: tuple[tuple[str, str]]) -> set[tuple[str, str]]:
-            """Of all members, to a read and to a write: what is refused is refused where it is asked."""
+            """Return the distinct results of a read and a write on every member."""
             asked = [("KV/Range", rpc.RangeRequest(key=b"key")), ("KV/Put", rpc.PutRequest(key=b"key"))]
             done = [call(endpoint, method, request, token) for endpoint in endpoints for method, request in asked]
             return {(status, "" if status == OK else text) for status, text in done}
@@ -69,7 +69,7 @@ def test_jwt_is_valid_on_every_member_until_users_change(kinds: str, tmp_path: P
             return all(answers(token) == {(OK, "")} for token in tokens)
 
         old = [token_of(endpoint) for endpoint in endpoints]
-        eventually(lambda: are_good(old))  # a member that lags has another revision of users
+        eventually(lambda: are_good(old))  # a lagging member has an older auth revision
         cluster.members["c"].kill()
         cluster.members["c"].start()
         assert are_good(old)
@@ -106,7 +106,7 @@ def test_token_is_valid_across_etcd_and_pyetcd_members(tmp_path: Path) -> None:
         for here, there in (clients, reversed(clients)):
             login = rpc.AuthenticateRequest(name="root", password="word")
             token = here.call("/etcdserverpb.Auth/Authenticate", login, rpc.AuthenticateResponse).token
-            if there is clients[0]:  # official etcd waits only for the entry before the token's
+            if there is clients[0]:  # etcd waits only for the entry before the token's index
                 cluster.ask("a", "get", "key", ROOT)
             there.metadata = [("token", token)]
             assert there.put(b"key", b"value") > 1

@@ -18,7 +18,7 @@ AT_START = "--feature-gates=InitialCorruptCheck=true"
 
 
 def damage(member: Server) -> None:
-    """Change a value in the files of a stopped member, ours or official."""
+    """Corrupt a value in the database of a stopped pyetcd or etcd member."""
     snap = member.folder / "data" / "member" / "snap"
     if (snap / "db").exists():
         contents = (snap / "db").read_bytes()
@@ -34,7 +34,7 @@ def damage(member: Server) -> None:
 
 
 def with_damaged_follower(cluster: Cluster) -> str:
-    """Its name; it is stopped."""
+    """Stop a follower, corrupt its data, and return its name."""
     leader = cluster.leader()
     cluster.ask(leader, "put", "key", GOOD.decode())
     assert eventually(cluster.in_step)

@@ -23,7 +23,7 @@ def test_etcd_members_are_replaced_in_place_one_at_a_time(tmp_path: Path) -> Non
         for name, member in cluster.members.items():
             rest = next(other for other in cluster.members if other != name)
             member.stop()
-            cluster.leader()  # it may have been the stopped one
+            cluster.leader()  # the stopped member may have been the leader
             cluster.ask(rest, "put", "while-away", name)
             member.command = our_command()
             member.start()
@@ -64,7 +64,7 @@ def test_force_new_cluster_starts_one_member_that_can_add_members(kinds: str, tm
         survivor.flags = (*usual, "--force-new-cluster")
         survivor.start()
         found = cluster.ask("a", "get", "key", "--print-value-only")
-        assert found in ("18", "19")  # the last may not have been committed for this member
+        assert found in ("18", "19")  # this member may not have learned that the last write was committed
         assert len(json.loads(cluster.ask("a", "member", "list", "-w", "json"))["members"]) == 1
         survivor.flags = usual
         survivor.stop()

@@ -21,7 +21,7 @@ def without_list(flags: Sequence[str]) -> tuple[str, ...]:
 
 
 class Unlisted(Server):
-    """A member that is not told who the others are."""
+    """A member that starts without --initial-cluster."""
 
     def arguments(self) -> list[str]:
         return list(without_list(super().arguments()))
@@ -52,7 +52,7 @@ def test_cluster_bootstraps_through_discovery_service(kinds: str, service: str, 
 
 
 def secure_service(folder: Path, authority: Authority) -> Server:
-    """Official etcd that wants a certificate of ``authority``, and the password of a user."""
+    """Return an etcd server that requires a client certificate from ``authority``."""
     pair = authority.server()
     server = Server(OFFICIAL, folder)
     server.flags = (
@@ -79,7 +79,7 @@ def test_cluster_bootstraps_through_discovery_service_with_tls_and_auth(checked:
         for words in (f"put {SIZE} 2", "user add root:word", "user grant-role root root", "auth enable"):
             assert etcdctl(service.endpoint, *tls, *words.split()).returncode == 0
         flags = ["--discovery-token=secret", "--discovery-user=root", "--discovery-password=word"]
-        flags += ["--discovery-dial-timeout=60s"]  # a busy machine needs more than two
+        flags += ["--discovery-dial-timeout=60s"]  # the default of two seconds is too short on a busy machine
         flags += [f"--discovery-cert={own.cert}", f"--discovery-key={own.key}"]
         if checked:
             flags += [f"--discovery-endpoints=https://{service.endpoint}", f"--discovery-cacert={authority.file}"]
@@ -94,7 +94,7 @@ def test_cluster_bootstraps_through_discovery_service_with_tls_and_auth(checked:
         service.kill()
 
 
-@pytest.mark.parametrize("command", [OFFICIAL, our_command()], ids=["official", "ours"])
+@pytest.mark.parametrize("command", [OFFICIAL, our_command()], ids=["etcd", "pyetcd"])
 def test_discovery_fails_on_missing_or_invalid_size_or_full_cluster(command: Sequence[str], tmp_path: Path) -> None:
     with Cluster("o", tmp_path / "service") as meeting:
         endpoint = meeting.members["a"].endpoint
@@ -110,7 +110,7 @@ def test_discovery_fails_on_missing_or_invalid_size_or_full_cluster(command: Seq
 
 
 def peer_certificate(folder: Path) -> list[str]:
-    """It names all members' hosts, and the domain, which official members want to see."""
+    """Return the peer TLS flags. The certificate lists every member's host and the domain, which etcd requires."""
     authority = Authority(folder / "ca")
     names = ["cluster.test", *(f"{name}.cluster.test" for name in "abc")]
     pair = authority.issue("peer", "peer", dns=names, ips=["127.0.0.1"])
@@ -119,7 +119,7 @@ def peer_certificate(folder: Path) -> list[str]:
 
 
 @pytest.mark.all
-@pytest.mark.skipif(not can_redirect(), reason="only root may give a program another /etc/resolv.conf")
+@pytest.mark.skipif(not can_redirect(), reason="overriding /etc/resolv.conf for a process requires root")
 @pytest.mark.parametrize(("kinds", "scheme"), [("ppp", "http"), ("opo", "http"), ("opp", "https")])
 def test_cluster_bootstraps_through_dns_srv_records(kinds: str, scheme: str, tmp_path: Path) -> None:
     flags = peer_certificate(tmp_path) if scheme == "https" else []
@@ -135,8 +135,8 @@ def test_cluster_bootstraps_through_dns_srv_records(kinds: str, scheme: str, tmp
             assert eventually(cluster.in_step)
 
 
-@pytest.mark.skipif(not can_redirect(), reason="only root may give a program another /etc/resolv.conf")
-@pytest.mark.parametrize("command", [OFFICIAL, our_command()], ids=["official", "ours"])
+@pytest.mark.skipif(not can_redirect(), reason="overriding /etc/resolv.conf for a process requires root")
+@pytest.mark.parametrize("command", [OFFICIAL, our_command()], ids=["etcd", "pyetcd"])
 def test_startup_fails_when_srv_records_are_missing(command: Sequence[str], tmp_path: Path) -> None:
     with DnsServer("cluster.test", {}) as names:
         server = Unlisted(names.command(command, tmp_path), tmp_path, ["--discovery-srv=cluster.test"])

@@ -15,7 +15,7 @@ from tests.upstream_tools import ROOT
 @pytest.mark.all
 def test_no_acknowledged_write_is_lost_under_injected_faults(tmp_path: Path) -> None:
     if not possible(network=True):
-        pytest.skip("this machine lets us make no networks")
+        pytest.skip("cannot create network namespaces on this machine")
     command = [sys.executable, "-m", "tests.clusters.faults", "--seconds=40", f"--folder={tmp_path}"]
     done = subprocess.run(command, cwd=ROOT, capture_output=True, text=True, timeout=1500)
     assert done.returncode == 0, done.stdout + done.stderr

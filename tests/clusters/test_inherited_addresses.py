@@ -16,8 +16,8 @@ def test_address_is_inherited_after_member_removal_and_released_on_return(tmp_pa
     with cluster:
         own, heirs = cluster.id_of("a"), cluster.id_of("b")
         old.kill()
-        heir.restart()  # it looks before it serves
-        assert not _listens(old.client_port), "a member that is down will be back"
+        heir.restart()  # the member checks the inherited address before it serves clients
+        assert not _listens(old.client_port), "the address must not be inherited from a member that is only down"
 
         eventually(lambda: cluster.is_done("c", "member", "remove", own))
         eventually(lambda: cluster.is_done("a", "put", "key", "value"))

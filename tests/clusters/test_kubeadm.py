@@ -14,7 +14,7 @@ from tests.servers import OFFICIAL, Server, etcdctl, free_ports, our_command
 
 
 class Node(Server):
-    """``cluster``: the value of --initial-cluster, this node in it; empty on the first one."""
+    """An etcd member with kubeadm's flags. ``cluster`` is the value of --initial-cluster, or "" on the first node."""
 
     def __init__(self, kind: str, number: int, folder: Path, pki: Authority) -> None:
         super().__init__(OFFICIAL if kind == "o" else our_command(), folder / f"node{number}")
@@ -62,7 +62,7 @@ class Node(Server):
         return done.stdout.decode().strip() if done.returncode == 0 else ""
 
     def passes(self, probe: str) -> bool:
-        """What the kubelet asks."""
+        """Return whether a kubelet health probe succeeds."""
         try:
             with urlopen(f"http://127.0.0.1:{self.metrics_port}/{probe}", timeout=10) as answer:
                 return bool(answer.status == 200)
@@ -71,7 +71,7 @@ class Node(Server):
 
 
 def join(nodes: list[Node], new: Node) -> None:
-    """What ``kubeadm join --control-plane`` does: a learner, its manifest, its promotion."""
+    """Add a learner, start it and promote it, as ``kubeadm join --control-plane`` does."""
     first = nodes[0]
     added = eventually(
         lambda: first.ask("member", "add", new.name, f"--peer-urls={new.peer_url}", "--learner", "-w", "json")

@@ -11,7 +11,7 @@ from tests.clusters.cluster import Cluster, eventually
 
 
 def grant(cluster: Cluster, name: str, seconds: int) -> str:
-    """A lease with a key of its own; its id."""
+    """Grant a lease, attach a key to it, and return the lease ID."""
     lease = cluster.ask(name, "lease", "grant", str(seconds)).split()[1]
     cluster.ask(name, "put", "--lease", lease, f"of-{lease}", "value")
     return lease
@@ -35,7 +35,7 @@ def test_every_member_grants_renews_and_reports_leases(kinds: str, tmp_path: Pat
 def test_lease_expires_after_leader_crash(tmp_path: Path) -> None:
     with Cluster("ppp", tmp_path) as cluster:
         leader = cluster.leader()
-        lease = grant(cluster, leader, 10)  # seconds, in which the leader dies
+        lease = grant(cluster, leader, 10)  # long enough for the lease to outlive the leader
         cluster.members[leader].kill()
         rest = next(name for name in cluster.members if name != leader)
         assert cluster.ask(rest, "get", f"of-{lease}") != ""

@@ -27,7 +27,7 @@ def test_member_with_emptied_disk_fails_to_start_until_added_again(kinds: str, s
         emptied.flags = (*emptied.flags, f"--initial-cluster-state={state}")
         for _ in range(2):
             refusal = eventually(lambda: refused(emptied))
-        cluster.leader()  # it may have been the emptied one
+        cluster.leader()  # the emptied member may have been the leader
         cluster.ask("b", "put", "key", "value")
         if kinds[2] == "p":
             follow_advice(refusal)
@@ -38,7 +38,7 @@ def test_member_with_emptied_disk_fails_to_start_until_added_again(kinds: str, s
 
 
 def refused(emptied: Server) -> str:
-    """What it says; nothing when the others took too long to be asked, as on a busy machine."""
+    """Start the member and return its error, or "" if its requests to the other members timed out."""
     with pytest.raises(NotReady, match="exited with 1") as refusal:
         emptied.start()
     text = str(refusal.value)
@@ -49,7 +49,7 @@ def refused(emptied: Server) -> str:
 
 
 def follow_advice(text: str) -> None:
-    """Runs the commands of the refusal, word by word."""
+    """Run the etcdctl commands that the error message suggests, exactly as printed."""
     commands = re.findall(r"etcdctl (--endpoints=\S+ member .*?), then", text)
     assert [re.findall(r"member (\w+)", command)[0] for command in commands] == ["remove", "add"]
     need("etcdctl")

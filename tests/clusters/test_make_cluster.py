@@ -29,7 +29,7 @@ def new_members() -> list[Member]:
 
 
 def run_until_ready(members: list[Member], folder: Path) -> str:
-    """What the terminal has shown after a put and Ctrl-C."""
+    """Start the cluster, write a key, send Ctrl-C, and return the terminal output."""
     environment = {**os.environ, "PYTHONPATH": str(ROOT)}
     with (folder / "seen").open("w+") as seen:
         terminal = subprocess.Popen(words(members), cwd=folder, env=environment, stdout=seen, stderr=seen)

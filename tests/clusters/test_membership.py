@@ -28,7 +28,7 @@ def test_one_member_grows_to_three_and_shrinks_again(kinds: str, tmp_path: Path)
             cluster.remove(name)
             assert removed.process is not None and removed.process.wait(60) == 0
             del cluster.members[name]
-            cluster.leader()  # it may have been the removed one
+            cluster.leader()  # the removed member may have been the leader
             cluster.ask("a", "put", "without", name)
         assert cluster.ask("a", "get", "key", "--print-value-only") == "second"
 
@@ -71,7 +71,8 @@ def test_member_removed_while_down_exits_after_restart(kinds: str, tmp_path: Pat
         gone.stop()
         eventually(lambda: etcdctl(cluster.members["a"].endpoint, "member", "remove", id).returncode == 0)
         gone.launch()
-        assert gone.process is not None and gone.process.wait(60) in (0, 1)  # 0 when it had published itself before
+        # the status is 0 if the member had already published its attributes
+        assert gone.process is not None and gone.process.wait(60) in (0, 1)
         log = gone.log.read_text()
         assert "the member has been permanently removed from the cluster" in log
         assert "data-dir used by this member must be removed" in log

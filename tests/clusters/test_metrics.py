@@ -12,7 +12,7 @@ from tests.clusters.raw_requests import get
 
 
 def told(cluster: Cluster, name: str, *wanted: str) -> list[float]:
-    """Values of these metrics of the server."""
+    """Return the values of these ``etcd_server_`` metrics on one member."""
     lines = get(cluster.members[name].endpoint, "/metrics")[1].splitlines()
     values = dict(line.rsplit(" ", 1) for line in lines if not line.startswith("#"))
     return [float(values[f"etcd_server_{each}"]) for each in wanted]

@@ -17,7 +17,7 @@ from tests.servers import Server, etcdctl, our_command
 
 
 class Migrated(Cluster):
-    """One member, the mirror of another cluster at first."""
+    """A single-node cluster that starts as the mirror of another cluster."""
 
     def __init__(self, folder: Path) -> None:
         self.source = official(folder / "source")
@@ -38,18 +38,18 @@ class Migrated(Cluster):
         self.source.kill()
 
     def write(self, count: int) -> None:
-        """At the source."""
+        """Write ``count`` values to the source."""
         for number in range(count):
             assert etcdctl(self.source.endpoint, "put", "key", str(number)).returncode == 0
 
     def switch(self) -> None:
-        """The member takes the writes."""
+        """Verify the mirror and cut over."""
         data_dir = self.members["a"].data_dir
         assert verb("verify", data_dir)["passed"]
         verb("cutover", data_dir)
 
     def crash(self) -> Server:
-        """The same member without the word migrate, not started; its mirror's entries are still in the log."""
+        """Kill the member, and return an unstarted ordinary server for it. The WAL still has the mirror entries."""
         mirror = self.members["a"]
         mirror.kill()
         plain = self.members["a"] = Server(our_command(), mirror.folder, mirror.flags)
@@ -57,14 +57,14 @@ class Migrated(Cluster):
         return plain
 
     def knows_of_both(self) -> bool:
-        """Whether the first member, which serves no client without the second, lists it for those that join."""
+        """Return whether member a lists both members on its peer port. It serves no clients without member b."""
         try:
             return get(f"127.0.0.1:{self.members['a'].peer_port}", "/members")[1].count("peerURLs") == 2
-        except OSError:  # it does not listen yet
+        except OSError:  # the member is not listening yet
             return False
 
     def refuses_members(self) -> bool:
-        """Whether it says why, and what to do."""
+        """Return whether adding a member fails with advice to complete the migration."""
         done = etcdctl(self.members["a"].endpoint, "member", "add", "x", "--peer-urls=http://127.0.0.1:9")
         return done.returncode != 0 and b"pyetcd migrate stop --complete" in done.stderr
 

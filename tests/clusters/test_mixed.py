@@ -28,7 +28,7 @@ def test_etcd_and_pyetcd_members_catch_up_from_each_others_snapshots(release: st
         assert eventually(cluster.in_step)
 
 
-@pytest.mark.all  # with an earlier release
+@pytest.mark.all  # requires an earlier etcd version
 def test_entry_of_older_version_is_not_sent_to_newer_member(tmp_path: Path) -> None:
     """etcd 3.7.1 crashes on entries written by 3.5, so a new member gets a snapshot instead."""
     need("etcd-3.5")
@@ -39,7 +39,7 @@ def test_entry_of_older_version_is_not_sent_to_newer_member(tmp_path: Path) -> N
         _joins(cluster, "o")
 
 
-@pytest.mark.all  # with an earlier release
+@pytest.mark.all  # requires an earlier etcd version
 def test_newer_cluster_version_is_not_sent_to_older_member(tmp_path: Path) -> None:
     """etcd 3.6 crashes on an entry that sets version 3.7.0, even if the cluster was downgraded later."""
     need("etcd-3.6")
@@ -55,7 +55,7 @@ def test_newer_cluster_version_is_not_sent_to_older_member(tmp_path: Path) -> No
 
 
 def _joins(cluster: Cluster, kind: str) -> None:
-    """An official member, for good."""
+    """Add an etcd member, and check that it stays in sync across a restart."""
     cluster.add("d", kind)
     assert eventually(cluster.in_step)
     cluster.members["d"].restart()

@@ -13,7 +13,7 @@ KINDS = ("pp", "po", "op")
 
 
 def works(cluster: Cluster) -> None:
-    """Writes from either member, under either leader, and a restart."""
+    """Check writes through each member under each leader, and then a restart."""
     for leader in cluster.members:
         cluster.move_leader(leader)
         for asked in cluster.members:

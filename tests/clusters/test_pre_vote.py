@@ -13,10 +13,10 @@ FLAGS = ("--pre-vote=false", "--heartbeat-interval=10", "--election-timeout=100"
 
 
 def term(data_dir: Path) -> int:
-    """The last one that the log has whole."""
+    """Return the last term in the WAL, or 0 if the WAL cannot be read yet."""
     try:
         return read_wal(str(data_dir / "member" / "wal")).hard_state.term
-    except (CorruptWal, TornTail):  # it is being written
+    except (CorruptWal, TornTail):  # the member is writing to the WAL
         return 0
 
 

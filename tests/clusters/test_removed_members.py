@@ -13,12 +13,12 @@ from tests.servers import our_command
 
 
 def names(cluster: Cluster, asked: str) -> list[str]:
-    """Of the members that one of them lists."""
+    """Return the sorted names in one member's member list."""
     found = json.loads(cluster.ask(asked, "member", "list", "-w", "json"))
     return sorted(member["name"] for member in found["members"])
 
 
-@pytest.mark.all  # with an earlier release
+@pytest.mark.all  # requires an earlier etcd version
 def test_stale_member_in_etcd_3_5_directory_is_not_a_voter(tmp_path: Path) -> None:
     """With an extra voter, the remaining member could not elect itself."""
     with Cluster("5", tmp_path) as cluster:
@@ -34,11 +34,11 @@ def test_stale_member_in_etcd_3_5_directory_is_not_a_voter(tmp_path: Path) -> No
             member.stop()
 
 
-@pytest.mark.all  # with an earlier release
+@pytest.mark.all  # requires an earlier etcd version
 def test_stale_member_in_leader_snapshot_is_dropped(tmp_path: Path) -> None:
     """etcd 3.6 lists such members but does not count them. A new member would count them after a restart."""
     with Cluster("6", tmp_path, ["--strict-reconfig-check=false", "--snapshot-count=5"]) as cluster:
-        cluster.put_all("a", (("key", str(number)) for number in range(50)))  # its log begins anew at the next start
+        cluster.put_all("a", (("key", str(number)) for number in range(50)))  # the next start compacts the Raft log
         cluster.members["a"].stop()
         list_removed_member(cluster.members["a"].data_dir)
         cluster.members["a"].start()

@@ -52,14 +52,14 @@ RECEIVER_LINES = {
 
 
 def check_lines(members: Iterable[Server], expected: Mapping[str, Sequence[str]]) -> None:
-    """One of these members has logged each of the texts, with these fields in this order; official ones do, too."""
+    """Check that some member has logged each message with the same fields, in the same order, as etcd."""
     lines = [json.loads(line) for member in members for line in member.log.read_text().splitlines()]
     found = {line["msg"]: [name for name in line if name not in ("level", "ts", "caller", "msg")] for line in lines}
     assert {text: found.get(text) for text in expected} == {text: [*names] for text, names in expected.items()}
 
 
 def received(member: Server) -> str:
-    """Name of what the last state came as."""
+    """Return the file name of the last snapshot that the member received."""
     lines = [json.loads(line) for line in member.log.read_text().splitlines()]
     return Path([line["path"] for line in lines if line["msg"] == "saved database snapshot to disk"][-1]).name
 
@@ -109,11 +109,11 @@ def test_watchers_miss_no_events_when_member_installs_snapshot(tmp_path: Path) -
             cluster.ask("a", "put", "key", "first")
             eventually(lambda: b"first" in seen.read_bytes())
             os.kill(member.pid, signal.SIGSTOP)
-            # More than its sockets hold, and more messages than raft keeps for it: what follows is lost to it.
+            # Overflow the member's socket buffers and Raft's send queue, so that later messages are dropped.
             cluster.put_all("a", ((f"large/{number}", "x" * 1_000_000) for number in range(16)))
             eventually(lambda: "peer became inactive" in cluster.members["a"].log.read_text())
             cluster.put_all("a", (("key", str(number)) for number in range(MANY)))
-            # The leader cuts its log at one of its ticks, and there are many before it ends a lease.
+            # The leader compacts its Raft log on a tick. Many ticks pass before this lease expires.
             lease = cluster.ask("a", "lease", "grant", "1").split()[1]
             eventually(lambda: lease not in cluster.ask("a", "lease", "list"))
             os.kill(member.pid, signal.SIGCONT)

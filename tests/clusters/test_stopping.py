@@ -18,7 +18,7 @@ WRITES = 50  # before and after each change
 
 
 class Writer:
-    """One client of one member that puts again and again until it is refused; ``acknowledged`` counts."""
+    """Writes to one member until a write fails. ``acknowledged`` counts the successful writes."""
 
     def __init__(self, endpoint: str, stop: Event) -> None:
         self.acknowledged = 0
@@ -40,7 +40,7 @@ class Writer:
 
 @contextmanager
 def writing(cluster: Cluster, names: list[str]) -> Iterator[list[Writer]]:
-    """Two writers at each of these members; none of them may be refused anything."""
+    """Run two writers against each of these members, and assert that no write fails."""
     stop = Event()
     writers = [Writer(cluster.members[name].endpoint, stop) for name in names * 2]
     with ThreadPoolExecutor(len(writers)) as pool:
@@ -54,7 +54,7 @@ def writing(cluster: Cluster, names: list[str]) -> Iterator[list[Writer]]:
 
 
 def go_on(writers: list[Writer]) -> None:
-    """Until each has written some more, or was refused something."""
+    """Wait until each writer has completed WRITES more writes or has failed."""
     wanted = [writer.acknowledged + WRITES for writer in writers]
     eventually(lambda: all(w.refused or w.acknowledged >= goal for w, goal in zip(writers, wanted, strict=True)))
 

@@ -26,7 +26,7 @@ def failing_once(whole):
 
     return read
 
-peers.database, peers.pieces = map(failing_once, (peers.database, peers.pieces))  # for official members, and for ours
+peers.database, peers.pieces = map(failing_once, (peers.database, peers.pieces))  # for etcd and pyetcd receivers
 sys.exit(main())
 """
 

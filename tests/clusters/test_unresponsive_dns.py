@@ -14,7 +14,7 @@ SECONDS = 5
 
 
 @pytest.mark.all
-@pytest.mark.skipif(not can_redirect(), reason="only root may give a program another /etc/resolv.conf")
+@pytest.mark.skipif(not can_redirect(), reason="overriding /etc/resolv.conf for a process requires root")
 def test_lease_renewal_through_follower_works_during_dns_outage(tmp_path: Path) -> None:
     """The follower forwards the renewal to the leader, to which it is already connected."""
     cluster = Cluster("ppp", tmp_path, ["--discovery-srv=cluster.test", "--initial-cluster="])

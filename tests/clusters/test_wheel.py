@@ -14,7 +14,7 @@ from tests.clusters.cluster import Cluster, eventually
 from tests.clusters.python_versions import PYTHONS
 from tools.wheel import build
 
-pytestmark = pytest.mark.all  # the engine is compiled once more, for what other tests do in the clone
+pytestmark = pytest.mark.all  # builds the Raft extension again, and other tests cover the same behavior
 
 PAGE = Path(__file__).parents[2] / "docs" / "guides/testing/pytest.md"
 
@@ -26,22 +26,22 @@ def wheel(tmp_path_factory: pytest.TempPathFactory) -> Path:
 
 @pytest.fixture(scope="module", params=PYTHONS)
 def python(request: pytest.FixtureRequest, wheel: Path, tmp_path_factory: pytest.TempPathFactory) -> Path:
-    """Of an environment that has the wheel and pytest, and nothing that a developer would have."""
+    """Return the interpreter of a virtual environment that has only the wheel and pytest installed."""
     place = tmp_path_factory.mktemp("environment")
     subprocess.run([interpreter(request.param), "-m", "venv", "--without-pip", str(place)], check=True)
     pip = [sys.executable, "-m", "pip", "--disable-pip-version-check", "--python", str(place)]
-    # Without bytecode: most of it is of modules that no member uses.
+    # Skip bytecode compilation, because the members do not import most of the modules.
     subprocess.run([*pip, "install", "--quiet", "--no-compile", str(wheel), "pytest"], check=True)
     return place / "bin" / "python"
 
 
 def interpreter(version: str) -> str:
-    """Of this version; skips where there is none that runs."""
+    """Return a working interpreter of this Python version, or skip the test."""
     pyenv = Path.home().glob(f".pyenv/versions/{version}.*/bin/python")
     for found in (sys.executable, shutil.which(f"python{version}"), *map(str, pyenv)):
         if found is not None and _version_of(found) == version:
             return found
-    pytest.skip(f"Python {version} is not here")
+    pytest.skip(f"Python {version} is not installed")
 
 
 def _version_of(python: str) -> str:
