@@ -1,4 +1,4 @@
-"""What a recorded data directory holds, and the questions whose answers later versions must give alike."""
+"""The contents of the recorded data directories, and the requests whose responses must not change between versions."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from pyetcd.pb import rpc_pb2 as rpc
 from tests.clusters.raw_requests import OK, call
 
 ALL = {"key": b"\0", "range_end": b"\0"}
-LEASE, LEASE_SECONDS = 7001, 9_000_000_000  # the longest there is
+LEASE, LEASE_SECONDS = 7001, 9_000_000_000  # the maximum TTL
 ROOT = rpc.AuthenticateRequest(name="root", password="word")
 Metadata = tuple[tuple[str, str], ...]
 
@@ -43,19 +43,19 @@ QUESTIONS = (
 
 
 def ask(endpoint: str, method: str, request: Any, metadata: Metadata = ()) -> bytes:
-    """The reply to a call that must succeed."""
+    """Send a request, assert that it succeeds, and return the response bytes."""
     status, answer = call(endpoint, method, request, metadata)
     assert status == OK, f"{method}: {status} {answer}"
     return bytes(answer)
 
 
 def token(endpoint: str) -> Metadata:
-    """The administrator's, for the metadata of his calls."""
+    """Authenticate as root, and return the gRPC metadata with the auth token."""
     return (("token", rpc.AuthenticateResponse.FromString(ask(endpoint, "Auth/Authenticate", ROOT)).token),)
 
 
 def write_first(endpoint: str) -> None:
-    """Keys with a history that begins at a compaction, a lease, users."""
+    """Write keys with a compacted history, a lease, users and roles."""
     ask(endpoint, "Lease/LeaseGrant", rpc.LeaseGrantRequest(ID=LEASE, TTL=LEASE_SECONDS))
     for number in range(60):
         ask(endpoint, "KV/Put", rpc.PutRequest(key=b"key/%d" % (number % 20), value=b"value %d" % number))
@@ -67,7 +67,7 @@ def write_first(endpoint: str) -> None:
 
 
 def write_last(endpoint: str) -> None:
-    """What the log has and the state may not have yet, when the process is killed right behind it."""
+    """Write transactions that may be only in the WAL if the process is killed immediately afterward."""
     administrator = token(endpoint)
     for number in range(10):
         put = rpc.PutRequest(key=b"late/%d" % number, value=b"value")
@@ -77,7 +77,7 @@ def write_last(endpoint: str) -> None:
 
 
 def answers(endpoint: str) -> list[dict[str, Any]]:
-    """To every question, without what time and restarts change."""
+    """Return the response to every request in QUESTIONS, without the fields that time and restarts change."""
     administrator = token(endpoint)
     found = []
     for method, request, reply in QUESTIONS:
@@ -89,12 +89,12 @@ def answers(endpoint: str) -> list[dict[str, Any]]:
 
 
 def next_revision(endpoint: str) -> int:
-    """That of a new write."""
+    """Write a key, and return the revision of the write."""
     put = rpc.PutRequest(key=b"new", value=b"value")
     return int(rpc.PutResponse.FromString(ask(endpoint, "KV/Put", put, token(endpoint))).header.revision)
 
 
 def without_identity(found: list[dict[str, Any]]) -> list[dict[str, Any]]:
-    """The same answers without what depends on a member's URLs."""
+    """Return the responses without the parts that depend on a member's URLs."""
     kept = [answer for answer in found if answer["call"] != "Cluster/MemberList"]
     return [{**answer, "header": answer["header"].get("revision")} for answer in kept]

@@ -1,7 +1,7 @@
-"""Record data directories as earlier versions leave them: ``python -m tests.upgrades.record [COMMIT …]``.
+"""Record the data directories of earlier versions: ``python -m tests.upgrades.record [COMMIT …]``.
 
-Each version writes its own, and is killed with entries in its log that its state may not have.  What they all answer is
-recorded from official etcd, after the same calls.
+Each version writes its own directory, and is killed while its WAL has entries that may not be in its database yet. The
+expected responses are recorded from upstream etcd, after the same requests.
 """
 
 from __future__ import annotations
@@ -22,9 +22,9 @@ from tests.upgrades.versions import installed
 RECORDED = Path(__file__).with_name("recorded")
 ANSWERS = RECORDED / "answers.json"
 LANDED = ("8640cb0", "23369e8", "0e9b803", "ed6ae40", "64d4dd2", "afc8b6a", "4289078", "0b724d7", "6d66bbd")
-"""The versions that anyone could have had, and those between two larger pieces of work."""
+"""The commits that users could have installed, and the commits between major changes."""
 AMONG_OTHERS = LANDED[LANDED.index("4289078") :]
-"""Those of them that have clusters; the directory of one of three members is recorded, too."""
+"""The commits that support multi-node clusters. One member of a three-member cluster is also recorded for each."""
 
 
 def main() -> None:
@@ -33,14 +33,14 @@ def main() -> None:
     ANSWERS.write_text(json.dumps(told, indent=1) + "\n")
     for version in sys.argv[1:] or LANDED:
         archive = RECORDED / f"{version}.tar.xz"
-        assert record(installed(version), archive) == told, f"{version} answers otherwise"
+        assert record(installed(version), archive) == told, f"the responses of {version} differ from those of etcd"
         if version in AMONG_OTHERS:
             record_one_of_three(installed(version, engine=True), RECORDED / f"{version}-member.tar.xz")
         print(f"{version}: {archive.stat().st_size} bytes", flush=True)
 
 
 def record(command: Sequence[str], archive: Path | None = None) -> list[dict[str, Any]]:
-    """What a server answers about its new directory, which is then packed."""
+    """Fill a new server with data, pack its directory into ``archive``, and return its responses."""
     with tempfile.TemporaryDirectory(prefix="recorded-") as folder:
         server = Server(command, Path(folder))
         with server:
@@ -54,7 +54,7 @@ def record(command: Sequence[str], archive: Path | None = None) -> list[dict[str
 
 
 def record_one_of_three(command: tuple[str, ...], archive: Path) -> None:
-    """The same calls; all members are killed when this one has everything."""
+    """Fill a three-member cluster with the same data, kill all members, and pack the directory of member a."""
     with tempfile.TemporaryDirectory(prefix="recorded-") as folder:
         cluster = Cluster("ppp", Path(folder))
         for member in cluster.members.values():
@@ -68,7 +68,10 @@ def record_one_of_three(command: tuple[str, ...], archive: Path) -> None:
 
 
 def _pack(data: Path, archive: Path) -> None:
-    """Logs are mostly holes, which GNU tar leaves out; RocksDB's own notes tell of the machine."""
+    """Pack a data directory as a sparse archive.
+
+    RocksDB's LOG files are excluded, because they describe the machine.
+    """
     sparse = ("--sparse", "--hole-detection=raw")
     alike = ("--owner=0", "--group=0", "--sort=name", "--exclude=LOG", "--exclude=LOG.old.*")
     subprocess.run(

@@ -1,6 +1,6 @@
-"""Record an archive of `pyetcd backup` as this version leaves it: ``python -m tests.upgrades.record_archive COMMIT``.
+"""Record a backup archive of the current version: ``python -m tests.upgrades.record_archive COMMIT``.
 
-For the version in which the format has changed, or has something new.  COMMIT-encrypted records one with a key.
+Run this for each version that changes or extends the archive format. COMMIT-encrypted records an encrypted archive.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ STATES = {
     5: {b"c": b"1"},
     6: {b"c": b"1", b"on a lease": b"1"},
 }
-"""What the recorded cluster held at each revision."""
+"""The contents of the backed-up cluster at each revision."""
 
 
 def key_of(version: str) -> bytes:
@@ -33,7 +33,7 @@ def key_of(version: str) -> bytes:
 
 
 def write(client: Client) -> None:
-    """Make these states, the first two before the recorder comes."""
+    """Write revisions 4 to 6 of STATES. Revisions 2 and 3 are written before the backup starts."""
     client.txn({b"a": b"2", b"c": b"1"}, [b"b"])
     client.delete(b"a")
     client.put(b"on a lease", b"1", lease=client.grant(500, lease=7))

@@ -1,7 +1,7 @@
-"""Three members go from an earlier version to this one and back, one after the other, while clients write and watch.
+"""Test a rolling upgrade of three members from an earlier version, and its rollback, while clients write and watch.
 
-Whatever was acknowledged must be there, everything linearizable, every watcher told everything; and all members must
-have the same history.
+No acknowledged write may be lost, the operations must be linearizable, and watchers must receive every event. All
+members must have the same revision history.
 
 usage: python -m tests.upgrades.rolling [--from COMMIT] [--seconds 10] [--folder DIR]
 """
@@ -25,14 +25,14 @@ from tests.upgrades.record import LANDED
 from tests.upgrades.versions import installed
 
 HEALTH, SNAPSHOT = "endpoint health --cluster", "snapshot save before.db"
-"""As docs/guides/upgrades.md has them."""
+"""The etcdctl commands from docs/guides/upgrades.md."""
 
 
 def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("--from", dest="version", default=LANDED[-1], metavar="COMMIT", help="the earlier version")
-    parser.add_argument("--seconds", type=float, default=10, help="of load between two members")
-    parser.add_argument("--folder", type=Path, help="keep data and logs there")
+    parser.add_argument("--from", dest="version", default=LANDED[-1], metavar="COMMIT", help="Commit to upgrade from.")
+    parser.add_argument("--seconds", type=float, default=10, help="Seconds of load between two restarts (default: 10).")
+    parser.add_argument("--folder", type=Path, help="Keep the data and logs in this directory.")
     options = parser.parse_args()
     earlier = installed(options.version, engine=True)
     with tempfile.TemporaryDirectory(prefix="upgrade-") as folder:
@@ -46,19 +46,19 @@ def main() -> int:
 
 
 def roll(cluster: Cluster, title: str, command: Sequence[str], seconds: float) -> bool:
-    """Every member goes on as ``command``.  Whether nothing was lost."""
+    """Restart every member with ``command`` under load. Return whether all guarantees held."""
     print(title, flush=True)
     endpoints = [member.endpoint for member in cluster.members.values()]
     load = Load(clients=9, pause=0.02, prefix=b"%d/" % time.time_ns(), patience=3)
     seen = traffic(endpoints, None, load, lambda: replace_all(cluster, command, seconds))
     broken = verdicts(seen)
     same = eventually(cluster.in_step)
-    print(f"  {account(seen)}; HashKV equal: {same}; {broken or 'nothing lost, nothing wrong'}", flush=True)
+    print(f"  {account(seen)}; HashKV equal: {same}; {broken or 'no violations'}", flush=True)
     return not broken
 
 
 def replace_all(cluster: Cluster, command: Sequence[str], seconds: float) -> None:
-    """As docs/guides/upgrades.md says: followers first, the leader last, and the next one when all are healthy."""
+    """Restart the members as docs/guides/upgrades.md describes: one at a time with health checks, the leader last."""
     time.sleep(seconds)
     leader = cluster.leader()
     cluster.ask(leader, *HEALTH.split())
@@ -75,10 +75,10 @@ def replace_all(cluster: Cluster, command: Sequence[str], seconds: float) -> Non
 
 
 def account(seen: Run) -> str:
-    """What clients did, and how long the longest of them all had to wait."""
+    """Summarize the clients' requests and the longest gap between acknowledged writes."""
     writes = sorted(one.end for one in seen.history if one.kind == "put" and one.seen)
     gap = max(late - early for early, late in pairwise(writes))
-    return f"{len(seen.history)} calls, {len(writes)} acknowledged puts, at most {gap:.2f} s between two"
+    return f"{len(seen.history)} requests, {len(writes)} acknowledged puts, longest gap between puts {gap:.2f} s"
 
 
 if __name__ == "__main__":

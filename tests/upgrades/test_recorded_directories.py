@@ -20,12 +20,12 @@ BETWEEN = [pytest.param(version, marks=pytest.mark.all) for version in LANDED[1:
 
 @pytest.fixture
 def told() -> Any:
-    """What official etcd answers after the calls that all recorded directories had."""
+    """Return the responses of upstream etcd after the requests that filled every recorded directory."""
     return json.loads(ANSWERS.read_text())
 
 
 def unpacked(name: str, server: Server) -> Server:
-    """The server, which will start on a recorded directory."""
+    """Unpack a recorded directory into the server's data directory, and return the server."""
     with tarfile.open(RECORDED / f"{name}.tar.xz") as archive:
         unpack(archive, server.data_dir)
     return server
@@ -42,7 +42,7 @@ def test_directory_of_earlier_version_keeps_data_and_accepts_writes(version: str
 
 
 @pytest.mark.parametrize("version", AMONG_OTHERS)
-@pytest.mark.parametrize("command", [our_command(), WITHOUT_ENGINE], ids=["as installed", "without the engine"])
+@pytest.mark.parametrize("command", [our_command(), WITHOUT_ENGINE], ids=["as installed", "without the Raft extension"])
 def test_cluster_member_of_earlier_version_starts_with_force_new_cluster(
     version: str, command: Sequence[str], told: Any, tmp_path: Path
 ) -> None:

@@ -1,4 +1,4 @@
-"""Earlier versions of pyetcd, installed below ``build/versions`` from their commits."""
+"""Install earlier commits of pyetcd under ``build/versions``."""
 
 from __future__ import annotations
 
@@ -19,9 +19,10 @@ ENGINE = ROOT / "pyetcd" / "consensus" / "raft" / "raftcore.abi3.so"
 
 
 def installed(version: str, *, engine: bool = False) -> tuple[str, ...]:
-    """The command ``pyetcd`` of a commit, in this Python with the libraries of today.
+    """Return the ``pyetcd`` command of a commit, which uses the current interpreter and dependencies.
 
-    ``engine``: with its raft engine.  Unless that is the one of today, it takes some minutes of a core, once.
+    If ``engine`` is true, the installation includes the Raft extension. The first build takes a few minutes, unless the
+    extension's source is the same as in the working tree.
     """
     target = FOLDER / (f"{version}-engine" if engine else version)
     if not target.exists():
@@ -42,7 +43,7 @@ def _has_engine_of_today(version: str) -> bool:
 
 
 def _install(source: Path, engine: bool) -> Path:
-    """Beside its source."""
+    """Install a source tree into a sibling directory, and return that directory."""
     target = source.with_name("installed")
     pip = [sys.executable, "-m", "pip", "install", "--quiet", "--disable-pip-version-check", "--no-deps"]
     wish = {"PYETCD_ENGINE": "required" if engine else "without", "CARGO_TARGET_DIR": str(FOLDER / "engines")}
@@ -51,7 +52,7 @@ def _install(source: Path, engine: bool) -> Path:
 
 
 def _unpack(version: str, target: Path) -> None:
-    """What git has of a commit, without a branch or a worktree of its own."""
+    """Extract the files of a commit without creating a branch or a worktree."""
     packed = subprocess.run(["git", "archive", version], cwd=ROOT, stdout=subprocess.PIPE, check=True).stdout
     with tarfile.open(fileobj=io.BytesIO(packed)) as archive:
         unpack(archive, target)
