@@ -15,7 +15,7 @@ from tests.migrate.workload import until
 
 
 class Lines:
-    """What the log was told."""
+    """A log sink that collects the parsed log lines."""
 
     def __init__(self) -> None:
         self.all: list[dict[str, Any]] = []
