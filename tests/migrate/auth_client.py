@@ -13,7 +13,7 @@ AUTH = "/etcdserverpb.Auth/"
 
 
 class User(Client):
-    """Logs in, and again when the token has ended: a busy machine may let a call begin later than that."""
+    """A client that authenticates, and authenticates again if its token expires on a busy machine."""
 
     def __init__(self, endpoint: str, name: str, password: str) -> None:
         super().__init__(endpoint)
@@ -35,7 +35,7 @@ class User(Client):
 
 
 def ask(client: Client, name: str, request: Any, answer: Any = rpc.AuthEnableResponse) -> Any:
-    """Make a call; the answer's kind matters only to callers who read it."""
+    """Send an Auth request. The response type matters only if the caller reads the response."""
     return client.call(AUTH + name, request, answer)
 
 

@@ -1,4 +1,4 @@
-"""A large source there and back under load: copy rate beside make-mirror, pauses, what the writers say.
+"""Benchmark a migration and rollback under load: copy rate compared with make-mirror, write pauses and lost writes.
 
 usage: python -m tests.migrate.bench [--keys 300000] [--fence auth]
 """
@@ -16,20 +16,20 @@ from tests.migrate.workload import Client, Writer, until
 from tests.servers import Server
 from tests.upstream_tools import FOLDER
 
-TXN = 120  # keys written at a time
+TXN = 120  # keys per transaction
 MAKE_MIRROR_SECONDS = 10
-WRITERS, PAUSE = 12, 0.02  # about 500 writes a second, as far as the machine has them
+WRITERS, PAUSE = 12, 0.02  # about 500 writes per second, if the machine is fast enough
 
 
 def fill(client: Client, keys: int) -> None:
-    """Values of 256 bytes, as in a small cluster of Kubernetes."""
+    """Write keys with 256-byte values, as in a small Kubernetes cluster."""
     for start in range(0, keys, TXN):
         names = range(start, min(start + TXN, keys))
         client.txn({b"/registry/pods/%07d" % n: b"v" * 256 for n in names}, [])
 
 
 def make_mirror_rate(source: Server, folder: Path) -> float:
-    """Keys a second of etcdctl make-mirror into a fresh official cluster."""
+    """Return the keys per second that ``etcdctl make-mirror`` copies to an empty etcd server."""
     target = official(folder)
     target.start()
     mirror = subprocess.Popen(
@@ -46,7 +46,7 @@ def make_mirror_rate(source: Server, folder: Path) -> float:
 
 
 def copy_rate(source: Server, folder: Path, keys: int, *flags: str) -> float:
-    """Keys a second from the command to a member that serves them all."""
+    """Return the keys copied per second, from starting the command until the mirror serves all keys."""
     mirror = Mirror([source.endpoint], folder, *flags)
     last = Client(source.endpoint).revision()
     begun = time.monotonic()
@@ -76,7 +76,7 @@ def there_and_back(source: Server, folder: Path, fence: str) -> None:
     before, begun = sum(writer.acknowledged for writer in writers), time.monotonic()
     time.sleep(3)
     rate = (sum(writer.acknowledged for writer in writers) - before) / (time.monotonic() - begun)
-    print(f"load: {rate:.0f} acknowledged writes/s, reverse mirror: {mirror.status()['reverse']}")
+    print(f"load: {rate:.0f} acknowledged writes/s, reverse replication: {mirror.status()['reverse']}")
     report = verb("rollback", mirror.data_dir)
     print(f"rollback: pause {report['pause_ms']} ms, lockstep {report['lockstep']}")
     time.sleep(2)
@@ -88,7 +88,7 @@ def there_and_back(source: Server, folder: Path, fence: str) -> None:
     lost = sum(len(writer.lost(answer)) for writer in writers)
     assert until(lambda: mirror.has(last), 60)
     same = Client(mirror.endpoint).get_all(last).kvs == answer.kvs
-    print(f"writers: {sum(writer.acknowledged for writer in writers)} acknowledged, {lost} lost; states equal: {same}")
+    print(f"writers: {sum(writer.acknowledged for writer in writers)} acknowledged, {lost} lost; data equal: {same}")
     mirror.kill()
 
 
@@ -99,7 +99,8 @@ def main() -> None:
     given = parser.parse_args()
     with tempfile.TemporaryDirectory(prefix="migrate-bench-") as name:
         folder = Path(name)
-        source = official(folder / "source", "--bcrypt-cost=10")  # as users have it: the fence adds a user
+        # etcd's default cost, which matters because the fence adds a user
+        source = official(folder / "source", "--bcrypt-cost=10")
         source.start()
         try:
             fill(Client(source.endpoint), given.keys)
@@ -107,7 +108,7 @@ def main() -> None:
             print(f"make-mirror: {slow:.0f} keys/s")
             for way in ("snapshot", "range"):
                 rate = copy_rate(source, folder / way, given.keys, f"--copy={way}")
-                print(f"copy by {way}, served and followed: {rate:.0f} keys/s, {rate / slow:.0f}x")
+                print(f"{way} copy, until the mirror serves all keys: {rate:.0f} keys/s, {rate / slow:.0f}x")
             there_and_back(source, folder / "mirror", given.fence)
         finally:
             source.kill()

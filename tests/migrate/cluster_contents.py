@@ -1,4 +1,4 @@
-"""Read everything that a client can see of a cluster, so that a test can say: nobody has touched it."""
+"""Capture everything that a client can see in a cluster, so that a test can check that nothing changed."""
 
 from __future__ import annotations
 
@@ -11,26 +11,29 @@ from tests.migrate.workload import LEASE, Client
 AUTH = "/etcdserverpb.Auth/"
 ALARM = "/etcdserverpb.Maintenance/Alarm"
 People = tuple[bool, dict[str, list[str]], dict[str, list[str]]]
-"""Whether authentication is on, roles by user, permissions by role."""
+"""Whether authentication is enabled, the roles of each user, and the permissions of each role."""
 
 
 @dataclass(frozen=True)
 class Picture:
-    """Two are equal when nothing was written, deleted, granted, revoked, compacted or raised in between."""
+    """The contents of a cluster.
+
+    Any change to its keys, leases, users, compaction or alarms makes two captures unequal.
+    """
 
     cluster: int
     revision: int
     compacted: int
     keys: list[str]
-    leases: dict[int, tuple[int, list[bytes]]]  # granted seconds and keys by id
+    leases: dict[int, tuple[int, list[bytes]]]  # the granted TTL and the keys, by lease ID
     people: People
     auth_revision: int
     alarms: list[str]
-    seconds_left: dict[int, int] = field(compare=False)  # these run down by themselves
+    seconds_left: dict[int, int] = field(compare=False)  # remaining TTLs, which decrease on their own
 
 
 class Bystander:
-    """A cluster that nobody has any business with from now on."""
+    """An unrelated cluster that must not change after this object is created."""
 
     def __init__(self, endpoint: str) -> None:
         self.endpoint = endpoint
@@ -40,9 +43,9 @@ class Bystander:
         now = picture(Client(self.endpoint))
         names = [each.name for each in fields(Picture) if each.compare and each.name != "keys"]
         told = {name: (getattr(self._before, name), getattr(now, name)) for name in names}
-        assert now == self._before, f"somebody has changed the cluster at {self.endpoint}: {told}"
+        assert now == self._before, f"the cluster at {self.endpoint} was modified: {told}"
         renewed = [each for each, left in now.seconds_left.items() if left > self._before.seconds_left[each]]
-        assert not renewed, f"somebody keeps leases alive at {self.endpoint}: {renewed}"
+        assert not renewed, f"leases were renewed in the cluster at {self.endpoint}: {renewed}"
 
 
 def picture(client: Client) -> Picture:
@@ -83,7 +86,7 @@ def alarms(client: Client) -> list[str]:
 
 
 def furnish(client: Client, name: str, keys: int) -> None:
-    """Something of everything: keys with a past, a lease that holds one, a user with a role."""
+    """Write sample data: keys with several versions, a lease with a key, and a user with a role."""
     for n in range(keys):
         client.put(b"/%s/%d" % (name.encode(), n % 50), b"%s %d" % (name.encode(), n))
     lease = client.grant(3600)

@@ -1,4 +1,4 @@
-"""A source and its mirror; clients and browsers, which end with their test, also when it fails."""
+"""Fixtures for a source, its mirror and a browser, and cleanup of client threads after each test."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from tests.upstream_tools import need
 
 @pytest.fixture(autouse=True)
 def clients_end() -> Iterator[None]:
-    """Else they call servers that are gone for the rest of the run, which makes all tests that follow slow."""
+    """Stop leftover client threads, which would keep retrying against stopped servers and slow down later tests."""
     yield
     for thread in threading.enumerate():
         if isinstance(thread, Writer | Watcher):
@@ -26,7 +26,7 @@ def clients_end() -> Iterator[None]:
 
 @pytest.fixture
 def source(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[Server]:
-    """Return official etcd, of another release where a test asks for one."""
+    """Return a running upstream etcd server. A test can select the version with an indirect parameter."""
     server = official(tmp_path / "source", program=(str(need(getattr(request, "param", "etcd"))),))
     server.start()
     yield server
@@ -35,7 +35,7 @@ def source(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[Server]:
 
 @pytest.fixture
 def mirror(source: Server, tmp_path: Path) -> Iterator[Mirror]:
-    """Return a migration that follows the source."""
+    """Return a running mirror of the source."""
     server = Mirror([source.endpoint], tmp_path / "mirror")
     server.start()
     yield server

@@ -1,4 +1,4 @@
-"""The events of a migration.  One is over when the operator has done everything possible: given the command again."""
+"""The events in the table of test_lifecycle.py. Each event includes the user's recovery, such as a restart."""
 
 from __future__ import annotations
 
@@ -26,12 +26,12 @@ def killed(life: Life, _: Bystanders) -> None:
 
 
 def stopped(life: Life, _: Bystanders) -> None:
-    assert life.mirror.stop() != -9, "it had to be killed"
+    assert life.mirror.stop() != -9, "the process did not stop on SIGTERM and was killed"
     life.start_again()
 
 
 def disk_full(life: Life, _: Bystanders) -> None:
-    """Fill the disk for seconds; clients go on writing, and a switch under way comes to its end."""
+    """Fill the disk for a few seconds while clients keep writing. A cutover in progress finishes or fails."""
     with life.disk.full():
         if life.state in NO_MEMBER:
             life.copy_now()
@@ -55,7 +55,7 @@ def the_same_id(life: Life, bystanders: Bystanders) -> None:
 
 
 def nobody_there(life: Life, bystanders: Bystanders) -> None:
-    """Start it with an address at which nobody listens: it may wait, or end."""
+    """Restart the migration with an address on which nothing listens. The process may wait or exit."""
     life.mirror.kill()
     mistyped = life.command(bystanders.nobody)
     mistyped.launch()
@@ -65,12 +65,15 @@ def nobody_there(life: Life, bystanders: Bystanders) -> None:
 
 
 def _mistyped(life: Life, address: str) -> None:
-    """Refused in words; then the right address.  Whose migration is over hears that."""
+    """Check that a restart with a wrong address fails with a clear error, and then restart with the right address.
+
+    A completed migration reports that it is complete instead.
+    """
     life.mirror.kill()
     mistyped = life.command(address)
     log_start = mistyped.launch()
     try:
-        assert until(lambda: has_ended(mistyped)), "it runs on the address of another cluster"
+        assert until(lambda: has_ended(mistyped)), "the migration kept running with the address of another cluster"
         text = mistyped.log.read_bytes()[log_start:].decode()
         assert life.state == "done" or (address in text and NAMED.search(text)), text[-1000:]
     finally:
@@ -79,7 +82,7 @@ def _mistyped(life: Life, address: str) -> None:
 
 
 def led_elsewhere(life: Life, bystanders: Bystanders) -> None:
-    """Lead the source's address to another cluster with the same id for a while; nobody starts anything."""
+    """Temporarily route the source's address to another cluster with the same ID, without a restart."""
     log_start = life.mirror.log.stat().st_size
     life.proxy.lead(bystanders.twin.endpoint)
     life.proxy.mend()
@@ -87,14 +90,16 @@ def led_elsewhere(life: Life, bystanders: Bystanders) -> None:
         life.copy_now()
     life.ledger.writable()
     if life.state != "done":
-        assert until(lambda: NAMED.search(life.mirror.log.read_bytes()[log_start:].decode())), "nobody noticed"
+        assert until(lambda: NAMED.search(life.mirror.log.read_bytes()[log_start:].decode())), (
+            "the migration did not report the wrong cluster"
+        )
     life.proxy.lead(life.source.endpoint)
     if life.state == "copying":
         life.see_the_copy_through()
 
 
 def second_process(life: Life, _: Bystanders) -> None:
-    """Start a second process on the same directory: it is refused, and the first one does not notice."""
+    """Start a second process on the same directory. That process fails, and the first process is unaffected."""
     second = life.command()
     second.folder = life.folder / "second"
     second.log = second.folder / "log"
@@ -106,7 +111,7 @@ def second_process(life: Life, _: Bystanders) -> None:
 
 
 def source_gone(life: Life, _: Bystanders) -> None:
-    """And back, some time after it was missed."""
+    """Kill the source, and restart it after the migration has noticed the outage."""
     life.source.kill()
     log_start = life.mirror.log.stat().st_size if life.mirror.log.exists() else 0
     if life.state in NO_MEMBER:
@@ -121,7 +126,7 @@ def source_gone(life: Life, _: Bystanders) -> None:
 
 
 def compacted(life: Life, _: Bystanders) -> None:
-    """Whoever takes the writes has forgotten some that the other one has not got."""
+    """Make the primary compact revisions that the other side has not received."""
     side, away = ("mirror", life.source) if life.state == "reversing" else ("source", life.mirror)
     away.kill()
     assert life.ledger.write(side) and life.ledger.write(side)
@@ -135,7 +140,7 @@ def compacted(life: Life, _: Bystanders) -> None:
 
 
 def clock_jumps(life: Life, _: Bystanders) -> None:
-    """Set the clock a day on, and back."""
+    """Move the clock forward by one day, and then back."""
     life.clock.write_text(str(DAY))
     if life.state == "copying":
         life.mirror.kill()
@@ -146,7 +151,7 @@ def clock_jumps(life: Life, _: Bystanders) -> None:
 
 
 def again(life: Life, _: Bystanders) -> None:
-    """Give the command that led here once more."""
+    """Repeat the command that led to the current state."""
     if life.state == "planned":
         assert verb("plan", life.data_dir, f"--from={life.source.endpoint}")["possible"]
     elif life.state == "cutting over":

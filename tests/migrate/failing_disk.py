@@ -1,9 +1,9 @@
-"""``pyetcd`` whose disk stops taking the migration's own files at the moment a test has chosen.
+"""Run ``pyetcd`` with injected disk-full errors on the migration's own files.
 
-usage: PYETCD_DISK=FOLDER python -m tests.migrate.failing_disk migrate start ...
+usage: PYETCD_DISK=DIR python -m tests.migrate.failing_disk migrate start ...
 
-While FOLDER/full exists it says how many operations that write one of these files are let through yet; FOLDER/refused
-is there once one was not.
+If the file DIR/full exists, it contains the number of write operations that still succeed. DIR/refused is created when
+an operation fails.
 """
 
 from __future__ import annotations
@@ -20,10 +20,10 @@ from pyetcd.cli.main import main
 
 
 class GuardedDisk:
-    """Stands in for ``os``, and asks ``change`` before each operation that writes a file."""
+    """Replaces the ``os`` module, and calls ``change`` before each operation that writes a file."""
 
     def change(self) -> None:
-        """Let the operation pass.  Raises OSError."""
+        """Return to allow the operation, or raise OSError to make it fail."""
         raise NotImplementedError
 
     def __getattr__(self, name: str) -> Any:
@@ -44,7 +44,7 @@ class GuardedDisk:
 
 
 class FailingDisk(GuardedDisk):
-    """Refuses operations while a file of the test's says so."""
+    """Fails write operations when the counter in the file ``full`` has reached zero."""
 
     def __init__(self, folder: Path) -> None:
         self.full, self.refused = folder / "full", folder / "refused"

@@ -1,13 +1,14 @@
-"""A migration there and back while everything fails at random: the migrator, its disk, the source, the network, people.
+"""Test a migration and its rollback with random faults in the process, its disk, the source, the network and --from.
 
 usage: python -m tests.migrate.faults [--seeds 20] [--first 1]
 
-Each seed: three members of official etcd behind a network that can be cut, writers and a watcher, a migration, a
-cutover, a rollback.  Beside them stands a bystander: a copy of the source, with the same cluster id, that has gone its
-own way since.  What must hold at the end: no acknowledged write lost, no watch event lost or doubled, equal hashes, and
-nobody has touched the bystander.  A seed that fails leaves its folder.
+Each seed runs three etcd members behind proxies, with writers and watchers, through a migration, a cutover and a
+rollback. A bystander cluster is a diverged copy of the source with the same cluster ID.
 
-Root may mount a small disk for the migrator, which is full for seconds; without the right to do so none is ever full.
+At the end, no acknowledged write may be lost, and no watch event may be lost or duplicated. The two sides must have
+equal keys, and the bystander must be unchanged. A failed seed keeps its directory.
+
+The disk-full fault mounts a small file system, so it is skipped without root privileges.
 """
 
 from __future__ import annotations
@@ -35,11 +36,11 @@ from tests.servers import NotReady, Server
 from tests.upstream_tools import FOLDER
 
 FAULTS = 4  # in each phase
-DISK_MEGABYTES = 400  # two logs of 61 MB while the source is copied anew, and the states
+DISK_MEGABYTES = 400  # two 61 MB WAL segments during a new copy, plus the databases
 
 
 class World:
-    """One seed's processes and what may happen to them."""
+    """The processes of one seed, and the faults that can be injected into them."""
 
     def __init__(self, seed: int, folder: Path) -> None:
         self.random = random.Random(seed)
@@ -51,7 +52,8 @@ class World:
             self.there().txn({b"/base/%d/%d" % (n, m): b"x" * 100 for m in range(100)}, [])
         member = self.random.choice(self.members)
         self.copy = Server(member.command, folder / "copy", [*member.flags, "--force-new-cluster"])
-        self.bystander = go_its_own_way(self.copy, member, self.random.choice((1, 3000)))  # behind it, or before it
+        # the copy's revision is lower or higher than the source's
+        self.bystander = go_its_own_way(self.copy, member, self.random.choice((1, 3000)))
         self.proxies = [Proxy(endpoint) for endpoint in self.endpoints]
         self.disk = SmallDisk(folder / "disk", DISK_MEGABYTES, or_folder=True)
         self.folder = folder
@@ -61,7 +63,7 @@ class World:
         self.log: list[str] = []
 
     def migration(self, *source: str) -> Mirror:
-        """``migrate start`` from there."""
+        """Return an unstarted ``migrate start`` process with these source endpoints."""
         mirror = Mirror(source, self.folder / "mirror")
         mirror.data_dir = self.disk.path / "data"
         return mirror
@@ -118,7 +120,7 @@ class World:
             time.sleep(self.random.uniform(1.0, 4.0))
 
     def mistype(self) -> None:
-        """Restart with the bystander among the addresses, or as the only one; then with the right ones."""
+        """Check that a restart with the bystander in --from fails, and then restart with the right addresses."""
         self.mirror.kill()
         addresses = [proxy.endpoint for proxy in self.proxies]
         for n in self.random.choice(((0,), (2,), (0, 1, 2))):
@@ -131,11 +133,11 @@ class World:
             assert "exited with 1" in str(refused), refused
         else:
             mistyped.kill()
-            raise AssertionError(f"it runs on the address of another cluster: {addresses}")
+            raise AssertionError(f"the migration started with the address of another cluster: {addresses}")
         self.mirror.start()
 
     def lead_astray(self) -> None:
-        """Names or routes change: some addresses of the source are the bystander's for a while."""
+        """Temporarily route some of the source's addresses to the bystander, as a DNS or routing change would."""
         led = self.random.sample(range(3), self.random.randint(1, 3))
         for n in led:
             self.proxies[n].lead(self.copy.endpoint)
@@ -150,7 +152,7 @@ class World:
     # -- steps ------------------------------------------------------------------------------------------------------
 
     def command(self, name: str, *arguments: str) -> dict[str, Any]:
-        """Repeat a verb until it works; once in a while kill its process while it is at it."""
+        """Retry a subcommand until it succeeds, and return its output."""
         give_up = time.monotonic() + 90
         while True:
             outcome = verb(name, self.mirror.data_dir, *arguments, check=False)
@@ -158,11 +160,11 @@ class World:
                 return outcome
             self.log.append(f"{name}: {outcome['stderr'].strip()[-160:]}")
             if time.monotonic() > give_up:
-                raise AssertionError(f"{name} does not work: {outcome}")
+                raise AssertionError(f"{name} kept failing: {outcome}")
             time.sleep(0.5)
 
     def killed_cutover(self, *arguments: str) -> None:
-        """Begin to switch and die."""
+        """Start a cutover, kill the migration process, and restart it."""
         with ThreadPoolExecutor() as beside:
             beside.submit(verb, "cutover", self.mirror.data_dir, *arguments, check=False)
             time.sleep(self.random.uniform(0.3, 0.9))
@@ -191,7 +193,7 @@ def play(world: World) -> str:
     there = world.there()
     start = there.revision() + 1
     places = [*world.endpoints, world.mirror.endpoint]
-    ttl = world.random.choice((4, 60))  # the old cluster ends short ones by itself while nobody reaches it
+    ttl = world.random.choice((4, 60))  # short leases expire in the old cluster while it is unreachable
     world.writers = [Writer(f"w{n}", *places[n:], *places[:n], seed=n, pause=0.01, ttl=ttl) for n in range(3)]
     watcher, steady = Watcher(world.endpoints[0], start), Watcher(world.endpoints[1], start)
     world.watchers = [watcher, steady]
@@ -226,22 +228,22 @@ def judge(world: World, watcher: Watcher, steady: Watcher, lockstep: bool) -> st
     last = settled(there)
     answer = there.get_all(last)
     assert until(lambda: mirrored(world, last), 60), world.mirror.status()
-    assert here.get_all(last).kvs == answer.kvs, "the two differ"
+    assert here.get_all(last).kvs == answer.kvs, "the mirror differs from the source"
     world.bystander.check()
     lost = [writer.lost(answer) for writer in world.writers]
-    assert lost == [[], [], []], f"acknowledged and lost: {lost}"
+    assert lost == [[], [], []], f"acknowledged writes were lost: {lost}"
     if lockstep:
         assert not watcher.problem, watcher.problem
         seen, expected = watcher.finish(last), steady.finish(last)
         assert seen == expected, f"{len(seen)} events instead of {len(expected)}"
     acknowledged = sum(writer.acknowledged for writer in world.writers)
     return (
-        f"{acknowledged} writes, revision {last}, {'lockstep' if lockstep else 'copied anew'}, {len(world.log)} events"
+        f"{acknowledged} writes, revision {last}, {'lockstep' if lockstep else 'copied again'}, {len(world.log)} events"
     )
 
 
 def settled(client: Client) -> int:
-    """Return the revision once the last short lease has ended."""
+    """Wait until the last short lease has expired, and return the revision."""
     last = 0
     while last != (now := client.revision()):
         last = now

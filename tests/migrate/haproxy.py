@@ -1,4 +1,4 @@
-"""A stable address in front of a store, as an operator has it: HAProxy, told by a reload where to go."""
+"""HAProxy as a stable address in front of etcd, with a backend that is changed by a reload."""
 
 from __future__ import annotations
 
@@ -27,9 +27,9 @@ GOODBYE_SECONDS = 60.0
 
 
 class HAProxy:
-    """Speaks HTTP/2, so a reload says goodbye: calls under way are answered, the next ones come on a new connection.
+    """An HTTP/2 proxy. A reload sends GOAWAY, so in-flight requests complete and new requests use a new connection.
 
-    Watches never end by themselves: ``hard-stop-after`` ends them, and their clients resume.
+    Watches never finish on their own. ``hard-stop-after`` closes them, and their clients resume.
     """
 
     def __init__(self, program: str, folder: Path, target: str) -> None:
@@ -39,13 +39,13 @@ class HAProxy:
         self._process = self._start(target)
 
     def lead(self, target: str) -> None:
-        """To another endpoint from now on.  Returns when nobody is connected to the one before any more."""
+        """Switch to another backend, and wait until all connections to the previous backend are closed."""
         old = self._process
         self._process = self._start(target, "-sf", str(old.pid))
         old.wait(GOODBYE_SECONDS)
 
     def _start(self, target: str, *flags: str) -> subprocess.Popen[bytes]:
-        """Start the program; return when it listens."""
+        """Start HAProxy, and wait until it listens."""
         self._folder.mkdir(parents=True, exist_ok=True)
         self._starts += 1
         socket = self._folder / f"{self._starts}.socket"

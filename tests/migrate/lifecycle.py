@@ -1,6 +1,7 @@
-"""A migration that a test can bring into any state of its life, with the source it belongs to.
+"""A migration and its source, which a test can put into any state.
 
-It reaches its source through a network that can be cut, stalled or led elsewhere, and keeps its data on a small disk.
+The migration reaches the source through a proxy that can drop, stall or reroute connections. Its data is on a small
+disk.
 """
 
 from __future__ import annotations
@@ -28,17 +29,17 @@ from tests.migrate.write_ledger import Ledger
 from tests.servers import NotReady, Server, our_command
 
 CLOCK = Path(__file__).parent / "clock"
-DISK_MEGABYTES = 500  # two logs of 61 MB while the source is copied anew, and what a start wants to be free
-TOO_SMALL = 1_000_000  # bytes a file may have: not enough for a log
+DISK_MEGABYTES = 500  # two 61 MB WAL segments during a new copy, plus the free space that a restart requires
+TOO_SMALL = 1_000_000  # a file size limit in bytes, which is too small for a WAL segment
 PATIENT = {"max_pause": 600.0, "max_lag": 100_000, "max_lag_seconds": 600.0}
 
 
 class Rules(NamedTuple):
-    """The rules of a state, whatever has happened before."""
+    """The invariants of a state, regardless of earlier events."""
 
     writable: str
-    process: str = ""  # the state it says it is in, when there has to be one
-    other: str = ""  # what the other side is to the one that takes the writes
+    process: str = ""  # the state that the process must report, or "" if no process needs to run
+    other: str = ""  # how the other side must compare with the primary
 
 
 RULES = {
@@ -63,7 +64,7 @@ COMES_AFTER = {
 
 
 class Life:
-    """``state``: the one it is in; "" when nobody knows, because a test has failed."""
+    """A migration under test. ``state`` is its current state, or "" if that is unknown after a failed test."""
 
     def __init__(self, folder: Path) -> None:
         self.folder = folder
@@ -71,8 +72,8 @@ class Life:
         self.data_dir = self.disk.path / "data"
         self.clock = folder / "clock"
         self.state = ""
-        self.source = self.mirror = Server(our_command(), folder)  # until there are any
-        self.switch: Future[Any] | None = None  # the cutover under way
+        self.source = self.mirror = Server(our_command(), folder)  # placeholders
+        self.switch: Future[Any] | None = None  # the cutover in progress
         self.beside = ThreadPoolExecutor()
         self._number = 0
         self._proxies = ExitStack()
@@ -84,10 +85,12 @@ class Life:
         self.beside.shutdown()
         self.disk.close()
 
-    # -- into a state -----------------------------------------------------------------------------------------------
+    # -- reaching a state ----------------------------------------------------------------------------------------------
 
     def reach(self, state: str) -> None:
-        """Go to a state from the present one when that leads there, else with a new migration."""
+        """Advance to ``state``, or start over with a new migration if that state is not reachable from the current
+        state.
+        """
         way = [state]
         while way[-1] != self.state and way[-1] in COMES_AFTER:
             way.append(COMES_AFTER[way[-1]])
@@ -108,7 +111,7 @@ class Life:
         self.state = state
 
     def _plan(self) -> None:
-        """Begin a new migration; of a new source, too, unless the old one is open and nobody's mirror."""
+        """Set up a new migration. The source is also replaced, unless it is known to be the unfenced primary."""
         self.mirror.kill()
         shutil.rmtree(self.data_dir, ignore_errors=True)
         if self.state not in ("planned", "copying", "failed", "following", "rolled back"):
@@ -122,17 +125,17 @@ class Life:
         self.clock.write_text("0")
         self.mirror = self.command()
         self.ledger = Ledger({"source": self.source.endpoint, "mirror": self.mirror.endpoint})
-        self.ledger.acknowledged[b"/source/held"] = b"1"  # as long as its lease lives
+        self.ledger.acknowledged[b"/source/held"] = b"1"  # exists for as long as its lease does
 
     def command(self, source: str = "") -> Mirror:
-        """``migrate start`` on the data directory, as the operator gives it; from another ``source``, by mistake."""
+        """Return an unstarted ``migrate start`` process on the data directory. ``source`` overrides --from."""
         mirror = Mirror([source or self.proxy.endpoint], self.folder / "member")
         mirror.data_dir = self.data_dir
         mirror.environment = {"PYTHONPATH": str(CLOCK), "WRONG_CLOCK": str(self.clock)}
         return mirror
 
     def _copy_for_ever(self) -> None:
-        """Copy one byte a second."""
+        """Start a copy that never finishes, because it is limited to one byte per second."""
         self.mirror.flags = ("--max-rate=1",)
         self.mirror.launch()
         self.mirror.flags = ()
@@ -147,7 +150,7 @@ class Life:
         assert Journal(self.data_dir).state is State.FAILED
 
     def _stall_in_the_switch(self) -> None:
-        """Fence the source, but keep its answer back."""
+        """Start a cutover, and hold back the response to the request that fences the source."""
         assert self.ask("verify")["passed"]
         self.proxy.stall_at(AUTH.encode() + b"AuthEnable")
         self.switch = self.beside.submit(self.ask, "cutover", fence="auth", **PATIENT)
@@ -161,41 +164,41 @@ class Life:
         self.ask("stop", complete=True)
         self.left = picture(self.there)
 
-    # -- what an operator does --------------------------------------------------------------------------------------
+    # -- user actions --------------------------------------------------------------------------------------------------
 
     def start_again(self) -> None:
-        """Give the same command; everything under way in the network is gone with the process."""
+        """Discard the old process's in-flight network traffic, and run the same command again."""
         self.proxy.cut()
         self.proxy.mend()
-        if self.state == "done":  # then it is an ordinary member
+        if self.state == "done":  # a completed migration starts as an ordinary member
             plain = Server(our_command(), self.mirror.folder)
             plain.data_dir, plain.client_port = self.data_dir, self.mirror.client_port
             self.mirror = plain
         self.mirror.start()
 
     def copy_now(self) -> None:
-        """Begin, or go on, without holding back; nobody waits for it."""
+        """Restart the process without a rate limit, and do not wait for it."""
         self.mirror.kill()
         self.mirror.launch()
 
     def see_the_copy_through(self) -> None:
-        """Give the command again whenever it has ended, until the member follows."""
+        """Restart the process whenever it exits, until the mirror is replicating."""
 
         def follows() -> bool:
             if has_ended(self.mirror):
                 self.mirror.start()
             status = self.status()
-            return status.get("state") == "following" and "revision" in status  # and the member serves
+            return status.get("state") == "following" and "revision" in status  # the member is also serving
 
         assert until(follows)
 
-    # -- what it says -----------------------------------------------------------------------------------------------
+    # -- status --------------------------------------------------------------------------------------------------------
 
     def ask(self, verb: str, **arguments: Any) -> dict[str, Any]:
         return ask(self.data_dir, verb, timeout=300, **arguments)
 
     def status(self) -> dict[str, Any]:
-        """Return the status; empty while no process answers."""
+        """Return the status, or an empty dictionary if no process responds."""
         try:
             return self.ask("status")
         except NotRunning:
@@ -207,23 +210,25 @@ class Life:
 
     @property
     def there(self) -> Client:
-        """The source; while it is fenced, as the user root that the fence has made."""
+        """A client for the source. While the source is fenced, it authenticates as the fence's root user."""
         client = Client(self.source.endpoint)
         if password := Journal(self.data_dir).get("fence", {}).get("password"):
             request = rpc.AuthenticateRequest(name="root", password=password)
-            with suppress(grpc.RpcError):  # authentication is off again
+            with suppress(grpc.RpcError):  # authentication has been disabled again
                 token = client.call(AUTH + "Authenticate", request, rpc.AuthenticateResponse).token
                 client.metadata = [("token", token)]
         return client
 
-    # -- what must hold ---------------------------------------------------------------------------------------------
+    # -- invariants ----------------------------------------------------------------------------------------------------
 
     def check(self, state: str) -> None:
-        """Check all RULES and every promise to the clients."""
+        """Check the RULES of ``state``, and check that no acknowledged write was lost."""
         rules = RULES[state]
         if rules.process:
             assert until(lambda: self.status().get("state") == rules.process), self.status()
-        assert until(lambda: self.ledger.writable() == rules.writable), f"not the {rules.writable} takes the writes"
+        assert until(lambda: self.ledger.writable() == rules.writable), (
+            f"expected writes to be accepted by: {rules.writable}"
+        )
         main = self.here if rules.writable == "mirror" else self.there
         assert self.ledger.lost(main) == []
         if rules.writable == "source":
@@ -238,17 +243,17 @@ class Life:
         self.state = state
 
     def _is_as_before(self) -> bool:
-        """Return whether the source has its own users, and no alarm."""
+        """Return whether the source has its original users and no alarms."""
         try:
             return (people(self.there), alarms(self.there)) == (self.people, [])
-        except grpc.RpcError:  # our user is just going
+        except grpc.RpcError:  # the fence's root user is being deleted
             return False
 
     def _are_equal(self) -> bool:
-        """Revisions too, unless the reverse mirror says that they differ."""
+        """Return whether both sides have the same keys. In lockstep, the revisions are also compared."""
         try:
             here, there = self.here.get_all().kvs, self.there.get_all().kvs
-        except grpc.RpcError:  # about to start again on a new copy
+        except grpc.RpcError:  # the process is restarting to load a new copy
             return False
         if self.status().get("reverse", {}).get("lockstep", True):
             return bool(here == there)

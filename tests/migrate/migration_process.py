@@ -1,4 +1,4 @@
-"""A migration under test: the process, and what its commands say."""
+"""Run a migration process and its subcommands in tests."""
 
 from __future__ import annotations
 
@@ -17,20 +17,20 @@ PATIENT = {
     "cutover": ("--max-pause=60", "--max-lag-seconds=60", "--max-lag=100000"),
     "rollback": ("--max-pause=60", "--max-lag=100000"),
 }
-"""However slow the machine is."""
+"""Limits that are high enough for a slow machine."""
 LEASES_ENDED, TRIES = b"although it was fenced", 5
-"""A cutover is undone when leases end in its last moment: on a slow machine the pause is longer than they live."""
+"""A cutover is undone if a lease expires during its last step. This happens on slow machines, so tests retry it."""
 
 
 class Mirror(Server):
-    """``pyetcd migrate start`` as a server."""
+    """A ``pyetcd migrate start`` process."""
 
     def __init__(self, source: Sequence[str], folder: Path, *flags: str) -> None:
         command = (*our_command(), "migrate", "start", f"--from={','.join(source)}")
         super().__init__(command, folder, (CHEAP_HASHES, *flags))
 
     def start(self, timeout: float = 60) -> float:
-        """Start as Server does, and wait until the source is followed: the member serves a moment before that."""
+        """Start the process and wait until it replicates, which happens shortly after it begins to serve."""
         took = super().start(timeout)
         assert until(self._has_begun)
         return took
@@ -38,7 +38,7 @@ class Mirror(Server):
     def _has_begun(self) -> bool:
         try:
             status = self.status()
-        except NotRunning:  # about to start again
+        except NotRunning:  # the process is restarting
             return False
         return status["state"] != "following" or "revision" in status
 
@@ -48,12 +48,12 @@ class Mirror(Server):
     def has(self, revision: int) -> bool:
         try:
             return bool(self.status().get("revision", 0) >= revision)
-        except NotRunning:  # about to start again
+        except NotRunning:  # the process is restarting
             return False
 
 
 def verb(name: str, data_dir: Path, *arguments: str, check: bool = True) -> dict[str, Any]:
-    """Return a command's output, read as JSON; its exit status is in ``exit_status``."""
+    """Run a subcommand, and return its JSON output with the additional fields ``exit_status`` and ``stderr``."""
     command = [*our_command(), "migrate", name, f"--data-dir={data_dir}", "--json", *PATIENT.get(name, ()), *arguments]
     for _ in range(TRIES):
         done = subprocess.run(command, capture_output=True, timeout=120)
@@ -65,5 +65,5 @@ def verb(name: str, data_dir: Path, *arguments: str, check: bool = True) -> dict
 
 
 def official(folder: Path, *flags: str, program: Sequence[str] = OFFICIAL) -> Server:
-    """Return a source of one member, with an identity of its own."""
+    """Return an unstarted single-node upstream etcd server."""
     return Server(program, folder, (CHEAP_HASHES, *flags))

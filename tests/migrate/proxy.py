@@ -1,4 +1,4 @@
-"""A network that can be cut, or led elsewhere: a TCP proxy in front of one endpoint."""
+"""A TCP proxy for one endpoint that can drop, stall or reroute connections."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ import threading
 
 
 class Proxy:
-    """Carries bytes both ways while it is not cut; a cut ends what is open and refuses what is new."""
+    """Forwards bytes in both directions. ``cut`` closes all connections and rejects new connections until ``mend``."""
 
     def __init__(self, target: str) -> None:
         self._target = _address(target)
@@ -34,16 +34,16 @@ class Proxy:
         self._passing.set()
 
     def stall_after(self, count: int) -> None:
-        """Stop every connection after so many bytes each way, until ``mend``."""
+        """Stall each connection after ``count`` bytes in either direction, until ``mend`` is called."""
         self._allowed = count
         self._passing.clear()
 
     def stall_at(self, words: bytes) -> None:
-        """Stop everything once ``words`` have gone by, until ``mend``: they arrive, the answer does not."""
+        """Deliver the data that contains these bytes, and then stall all traffic until ``mend`` is called."""
         self._last_words = words
 
     def lead(self, target: str) -> None:
-        """Lead to another endpoint from now on; clients have to connect again."""
+        """Switch to another endpoint, and close all connections."""
         self._target = _address(target)
         self._end_all()
 
@@ -77,10 +77,10 @@ class Proxy:
                 client.close()
                 continue
             for one, other in ((client, server), (server, client)):
-                one.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)  # as both ends have it
+                one.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)  # as the client and the server do
                 self._open.add(one)
                 threading.Thread(target=self._carry, args=(one, other), name="proxy", daemon=True).start()
-            if target != self._target:  # led elsewhere meanwhile
+            if target != self._target:  # the target changed while this connection was being opened
                 self._end_all()
 
     def _carry(self, source: socket.socket, target: socket.socket) -> None:
@@ -91,7 +91,7 @@ class Proxy:
                 if carried > self._allowed and not self._is_closed:
                     self._passing.wait()
                 if self._last_words and self._last_words in data:
-                    self.stall_after(0)  # first: the answer may be quicker than this thread
+                    self.stall_after(0)  # stall before sending, because the response can arrive immediately
                 target.sendall(data)
         for each in (source, target):
             with contextlib.suppress(OSError):

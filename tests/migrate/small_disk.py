@@ -1,4 +1,4 @@
-"""A file system of its own that a test can fill: only root may mount one."""
+"""A small file system that a test can fill. Mounting it requires root."""
 
 from __future__ import annotations
 
@@ -12,9 +12,10 @@ import pytest
 
 
 class SmallDisk:
-    """A file system that is mounted at ``path`` until ``close``.  The test is skipped if the user may not mount one.
+    """A file system that is mounted at ``path`` until ``close`` is called.
 
-    With ``or_folder`` it is an ordinary folder there, and only who wants it full skips.
+    The test is skipped if mounting is not permitted. With ``or_folder``, an ordinary directory is used instead, and
+    only a test that needs a full disk is skipped.
     """
 
     def __init__(self, path: Path, megabytes: int, *, or_folder: bool = False) -> None:
@@ -25,7 +26,7 @@ class SmallDisk:
             done = subprocess.run(command, capture_output=True, text=True)
             self.reason = done.stderr.strip() if done.returncode else ""
         except FileNotFoundError:
-            self.reason = "there is no command mount"
+            self.reason = "the mount command was not found"
         if not or_folder:
             self.need()
 
@@ -36,10 +37,10 @@ class SmallDisk:
     def need(self) -> None:
         if self.reason:
             is_required = os.geteuid() == 0 and os.environ.get("PYETCD_REQUIRE_TOOLS") == "1"
-            (pytest.fail if is_required else pytest.skip)(f"no file system to fill: {self.reason}")
+            (pytest.fail if is_required else pytest.skip)(f"cannot mount a small file system: {self.reason}")
 
     def fill(self) -> None:
-        """To the last byte."""
+        """Fill the file system completely."""
         with suppress(OSError), open(self.path / "filling", "ab", buffering=0) as file:
             while True:
                 file.write(bytes(4096))

@@ -11,7 +11,7 @@ from tests.upstream_tools import need
 
 
 def cluster(program: Path, folder: Path) -> list[Server]:
-    """Three members, not started."""
+    """Return the three members of a cluster, without starting them."""
     members = [Server((str(program),), folder / f"m{n}") for n in range(3)]
     peers = ",".join(f"m{n}=http://127.0.0.1:{member.peer_port}" for n, member in enumerate(members))
     for n, member in enumerate(members):
@@ -27,7 +27,7 @@ def cluster(program: Path, folder: Path) -> list[Server]:
 
 
 class Guarded:
-    """Official etcd that speaks TLS, asks for a certificate and knows one user, root."""
+    """An upstream etcd server that requires mutual TLS and has a single user, root."""
 
     def __init__(self, folder: Path, password: str) -> None:
         need("etcd")

@@ -41,7 +41,10 @@ def events_of(changes: list[Change]) -> list[kv.Event]:
 
 
 def play(store: Store, transactions: list[list[tuple[bytes, bytes | None, int]]]) -> list[tuple[int, list[kv.Event]]]:
-    """Carry out transactions (key, value or None for a delete, lease); their events by revision."""
+    """Apply transactions of (key, value, lease) operations, and return the events by revision.
+
+    A value of None is a deletion.
+    """
     told = []
     for operations in transactions:
         txn = store.begin()
@@ -88,7 +91,7 @@ def test_lag_in_seconds_is_correct_when_source_is_idle(monkeypatch: pytest.Monke
     assert lag.ask()
     now[0] += 1
     lag.answered(5)
-    assert (lag.revisions, lag.seconds) == (0, 1.0)  # the question was asked a second ago
+    assert (lag.revisions, lag.seconds) == (0, 1.0)  # the progress request was sent a second ago
     assert lag.ask() and not lag.ask()
     now[0] += 3
     lag.answered(8)
@@ -144,7 +147,7 @@ def test_invalid_cutover_options_are_rejected(given: dict[str, object], told: st
 
 @given(st.lists(st.tuples(keys, st.booleans()), min_size=1, max_size=8))
 def test_operations_leave_what_the_changes_left(changes: list[tuple[bytes, bool]]) -> None:
-    """A key stands there once, as it is at the end."""
+    """Each key appears once, with its final value."""
     bodies = [
         (deleted, kv.KeyValue(key=key, value=b"%d" % n).SerializeToString()) for n, (key, deleted) in enumerate(changes)
     ]

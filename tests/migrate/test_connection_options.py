@@ -23,7 +23,7 @@ def guarded(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Guarded]:
 
 @pytest.fixture
 def _proxies(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Name proxies in the environment: they lead nowhere, and are for browsers."""
+    """Set proxy environment variables to unreachable addresses. The commands must ignore them."""
     for name in ("http_proxy", "https_proxy", "grpc_proxy"):
         monkeypatch.setenv(name, f"http://127.0.0.1:{next(free_ports)}")
 

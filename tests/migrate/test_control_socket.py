@@ -56,7 +56,7 @@ def test_commands_fail_when_no_migration_is_running(tmp_path: Path) -> None:
 
 
 class Refused(grpc.RpcError):  # type: ignore[misc]
-    """The answer of a cluster that refuses a call; grpcio would write five lines of it."""
+    """A gRPC error from a cluster. grpcio's own string form of such an error has five lines."""
 
     def details(self) -> str:
         return "etcdserver: permission denied"

@@ -41,7 +41,8 @@ def test_cutover_and_rollback_under_load_lose_no_writes(source: Server, mirror: 
     assert 300 < here.time_to_live(lease).TTL <= 401
     assert until(lambda: mirror.status()["reverse"]["lag_revisions"] < 100)
     back = verb("rollback", mirror.data_dir)
-    assert not back["lockstep"] or back["hash"]["equal"] is True  # a slow machine lets leases end at the old cluster
+    # on a slow machine, leases can expire in the old cluster
+    assert not back["lockstep"] or back["hash"]["equal"] is True
     there = Client(source.endpoint)
     assert until(lambda: there.revision() > back["revision"] + 100)
     assert until(lambda: all(writer.acknowledged > 100 for writer in writers))
@@ -60,7 +61,7 @@ def test_cutover_and_rollback_under_load_lose_no_writes(source: Server, mirror: 
 
 
 def history(endpoint: str, start: int, last: int) -> list[tuple[int, int, bytes, bytes]]:
-    """Return the events of a watcher that never moved."""
+    """Return the events that a watcher receives from a single endpoint."""
     watcher = Watcher(endpoint, start)
     watcher.start()
     return watcher.finish(last)
@@ -118,7 +119,8 @@ def test_migration_with_alarm_fence_survives_crash_and_completes(source: Server,
     plain = Server((mirror.command[0],), mirror.folder)
     plain.start()
     try:
-        assert Client(plain.endpoint).get_all().header.revision == revision + 2  # the claim on the old cluster went
+        # one put, and the deletion of the migration lock
+        assert Client(plain.endpoint).get_all().header.revision == revision + 2
     finally:
         plain.kill()
 
@@ -137,7 +139,7 @@ def test_compactions_are_replicated_to_the_old_cluster(source: Server, mirror: M
     source.start()
     mirror.start()
     revision = here.put(b"k", b"after the restart")
-    assert until(lambda: "reverse" in mirror.status())  # it serves a moment before it looks after the old cluster
+    assert until(lambda: "reverse" in mirror.status())  # the member serves shortly before reverse replication starts
     assert until(lambda: mirror.status()["reverse"]["lag_revisions"] == 0)
     here.compact(revision)
     back = verb("rollback", mirror.data_dir)
@@ -167,7 +169,7 @@ def test_external_write_to_old_cluster_is_detected_and_repaired(source: Server, 
     assert here.get_all(there.revision()).kvs == there.get_all().kvs
     assert (
         "no verification" in verb("cutover", mirror.data_dir, "--dry-run")["obstacles"][0]
-    )  # that was before the new copy
+    )  # the new copy invalidated the last verification
     with pytest.raises(grpc.RpcError):
         here.put(b"k", b"2")
 

@@ -29,7 +29,7 @@ PATIENCE = 300
 
 @pytest.fixture
 def servers() -> Iterator[list[Server]]:
-    """Whatever a test puts in here is killed at its end."""
+    """Return a list of servers that are killed after the test."""
     started: list[Server] = []
     yield started
     for server in started:
@@ -46,7 +46,7 @@ def source(tmp_path: Path, servers: list[Server]) -> Server:
 
 
 def run(*words: object, environment: Mapping[str, str] | None = None) -> tuple[int, str]:
-    """Exit status and standard error of one of our commands."""
+    """Run a pyetcd command, and return its exit status and standard error."""
     command = [*our_command(), *map(str, words)]
     done = subprocess.run(
         command, capture_output=True, text=True, timeout=PATIENCE, env={**os.environ, **(environment or {})}
@@ -103,7 +103,7 @@ def test_export_requires_a_state_directory_of_its_own(source: Server, tmp_path: 
     source.stop()
     status, told = run(*words, f"--data-dir={source.data_dir}")
     assert status == 1 and "holds a member that is no mirror" in told
-    source.start()  # an export there would have fenced it
+    source.start()  # fails if the export left a fence marker in the directory
 
 
 def revision(state: Path) -> int:
@@ -163,7 +163,7 @@ def test_finished_copy_is_moved_into_place_without_copying_again(tmp_path: Path)
 
 
 class Configured(Mirror):
-    """A mirror whose member is described by a file, in which etcd then looks for everything."""
+    """A mirror that takes all its server settings from a configuration file."""
 
     def arguments(self) -> list[str]:
         return [*self.command, f"--data-dir={self.data_dir}", *self.flags]

@@ -25,7 +25,7 @@ def test_export_to_restored_cluster_stays_in_lockstep(tmp_path: Path) -> None:
     official = restored(ours, tmp_path)
     official.start()
     there = Client(official.endpoint)
-    writer = Writer("w", ours.endpoint, ttl=15)  # while no exporter runs nobody renews them at the other cluster
+    writer = Writer("w", ours.endpoint, ttl=15)  # long enough to survive in the target while the exporter is down
     writer.start()
     state = tmp_path / "state"
     command = [*our_command(), "migrate", "export", f"--from={ours.endpoint}", f"--to={official.endpoint}"]
@@ -41,7 +41,8 @@ def test_export_to_restored_cluster_stays_in_lockstep(tmp_path: Path) -> None:
         here.compact(200)
         assert until(lambda: there.hash_kv(there.revision()).compact_revision == 200)
         writer.finish()
-        assert until(lambda: not transient(here) and there.revision() == here.revision())  # in this order
+        # check for expiry first, because it adds revisions
+        assert until(lambda: not transient(here) and there.revision() == here.revision())
         last = here.revision()
         assert there.get_all(last).kvs == here.get_all(last).kvs
         assert there.hash_kv(last).hash == here.hash_kv(last).hash
@@ -80,7 +81,7 @@ def test_export_to_unrelated_cluster_requires_overwrite(tmp_path: Path) -> None:
 
 
 def restored(ours: Server, folder: Path) -> Server:
-    """Return an official member on a snapshot of ours."""
+    """Return an unstarted etcd server that is restored from a snapshot of the pyetcd server."""
     snapshot, data = folder / "snapshot.db", folder / "official" / "data"
     data.parent.mkdir()
     assert etcdctl(ours.endpoint, "snapshot", "save", str(snapshot)).returncode == 0
@@ -91,7 +92,7 @@ def restored(ours: Server, folder: Path) -> Server:
 
 
 def transient(client: Client) -> bool:
-    """Return whether short leases are still to end."""
+    """Return whether any keys with short leases still exist."""
     return any(kv.key.startswith(b"/leased/") for kv in client.get_all().kvs)
 
 

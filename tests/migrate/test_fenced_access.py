@@ -31,7 +31,7 @@ def test_fence_password_is_stored_only_in_owner_readable_file(source: Server, mi
         Client(source.endpoint).put(b"k", b"2")
     assert etcdctl(source.endpoint, f"--user=root:{password}", "get", "k").stdout == b"k\n1\n"
     mirror.kill()
-    reports.append(verb("status", mirror.data_dir))  # what is left when the process has ended
+    reports.append(verb("status", mirror.data_dir))  # the saved status, after the process has exited
     assert password not in json.dumps(reports) + mirror.log.read_text()
 
 

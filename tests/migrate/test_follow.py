@@ -21,7 +21,7 @@ def mirror(source: Server, tmp_path: Path) -> Iterator[Mirror]:
 
 
 def same(source: Server, mirror: Mirror) -> None:
-    """Compare everything that can be compared at the source's last revision."""
+    """Check that the keys and hashes of both sides are equal at the source's latest revision."""
     there, here = Client(source.endpoint), Client(mirror.endpoint)
     last = there.revision()
     assert until(lambda: mirror.has(last)), mirror.status()

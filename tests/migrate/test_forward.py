@@ -35,7 +35,7 @@ def test_forwarded_writes_never_fail_during_cutover_and_rollback(source: Server,
     assert there.get_all().kvs == here.get_all().kvs
     lease = here.grant(500)
     assert here.renew(lease).TTL == 500
-    # Leases a busy machine lets end at the old cluster cost the lockstep, and then the mirror has to start once more.
+    # Use a long TTL. A lease that expires in the old cluster would end lockstep and force a restart of the mirror.
     writers = [Writer(f"w{n}", mirror.endpoint, seed=n, ttl=20) for n in range(3)]
     watcher = Watcher(mirror.endpoint, revision)
     for thread in (*writers, watcher):
@@ -77,14 +77,14 @@ def test_mirror_reads_see_writes_acknowledged_by_the_source(source: Server, mirr
         answer = here.call(KV + "Txn", only_reads, rpc.TxnResponse)
         assert answer.responses[0].response_range.kvs[0].mod_revision == revision
     source.kill()
-    with pytest.raises(grpc.RpcError):  # nobody knows whether it is the present
+    with pytest.raises(grpc.RpcError):  # a linearizable read needs the source
         here.call(KV + "Range", request, rpc.RangeResponse, 1.0)
     request.serializable = True
     assert here.call(KV + "Range", request, rpc.RangeResponse).kvs[0].value == b"and again"
 
 
 LIFE = 12
-"""Seconds.  It is renewed three times in its life, and a busy machine may be late by some seconds."""
+"""The lease TTL in seconds. The lease is renewed three times per TTL, which leaves a margin for a busy machine."""
 
 
 def test_renewed_lease_survives_cutover_and_rollback(source: Server, mirror: Mirror) -> None:
@@ -99,7 +99,7 @@ def test_renewed_lease_survives_cutover_and_rollback(source: Server, mirror: Mir
         assert verb("verify", mirror.data_dir)["passed"]
         for switch in (("cutover", "--fence", "none"), ("rollback",)):
             verb(switch[0], mirror.data_dir, *switch[1:])
-            time.sleep(LIFE + 3)  # more than the lease lives by itself
+            time.sleep(LIFE + 3)  # longer than the TTL
             assert b"held" in {each.key for each in here.get_all().kvs}, switch
     finally:
         keeper.kill()
@@ -121,7 +121,7 @@ def test_lease_granted_just_before_rollback_exists_after_it(source: Server, mirr
         try:
             verb("rollback", mirror.data_dir)
         finally:
-            over.set()  # else a failure waits for it for ever
+            over.set()  # otherwise a failed test would wait for the thread forever
         granting.result()
     there = Client(source.endpoint)
     assert [lease for lease in granted if there.time_to_live(lease).TTL < 0] == []
@@ -154,7 +154,7 @@ def test_lockstep_holds_when_leases_expire_during_cutover(source: Server, mirror
 
 
 def some_have_ended(answer: rpc.RangeResponse) -> bool:
-    """Return whether keys are gone: each was written once, with a revision of its own."""
+    """Return whether any key has expired. Each key was written once, in its own revision."""
     return answer.count < answer.header.revision - 1
 
 
@@ -173,7 +173,7 @@ def test_writes_are_not_rejected_while_the_mirror_starts(source: Server, tmp_pat
 
 
 def first_answer(endpoint: str) -> grpc.StatusCode | None:
-    """Return the first answer to a client that tries to write until somebody is there; None when it was written."""
+    """Retry a write until the server is reachable. Return its error code, or None if the write succeeded."""
     while True:
         client = Client(endpoint)
         try:

@@ -25,7 +25,7 @@ PATIENT: dict[str, dict[str, Any]] = {
 
 
 class Disk:
-    """A disk that takes so many more operations of the migration's own files."""
+    """Controls the disk-full errors that tests/migrate/failing_disk.py injects."""
 
     def __init__(self, folder: Path) -> None:
         self.full, self.refused = folder / "full", folder / "refused"
@@ -37,7 +37,7 @@ class Disk:
         scratch.replace(self.full)
 
     def free(self) -> None:
-        """Let operations pass again; the file may just be counted there."""
+        """Allow writes again. This loops because the process may be rewriting the counter file."""
         while self.full.exists():
             self.full.unlink(missing_ok=True)
             time.sleep(0.01)
@@ -65,9 +65,9 @@ def mirror(source: Server, disk: Disk, tmp_path: Path) -> Iterator[Mirror]:
 
 
 def attempt(mirror: Mirror, verb: str) -> str:
-    """Switch; return the reason when it failed.
+    """Run a subcommand, and return its error message or "".
 
-    Leases that end in the pause of a slow machine are no fault of a disk.
+    The subcommand is retried if a lease expired during the write pause, because that is unrelated to the disk.
     """
     problem = LEASES_ENDED.decode()
     while LEASES_ENDED.decode() in problem:
@@ -81,7 +81,7 @@ def attempt(mirror: Mirror, verb: str) -> str:
 
 
 def settled(mirror: Mirror) -> str:
-    """Return the state once nothing stands still any more, and the next switch may begin."""
+    """Wait until nothing is stalled and the next operation can start, and return the state."""
     assert until(lambda: is_settled(look(mirror))), look(mirror)
     state = str(look(mirror)["state"])
     if state == "following" and "no verification" in str(ask(mirror.data_dir, "cutover", dry_run=True)["obstacles"]):
@@ -94,7 +94,7 @@ def is_settled(status: dict[str, Any]) -> bool:
 
 
 def look(mirror: Mirror) -> dict[str, Any]:
-    """Out of lockstep, where a slow machine gets, a rollback copies the source and the process starts again."""
+    """Return the status, or the state ``copying`` while the process restarts after a rollback without lockstep."""
     try:
         return mirror.status()
     except NotRunning:
@@ -137,10 +137,11 @@ def test_disk_full_at_any_write_leaves_cutover_finished_or_reverted(source: Serv
         writer.finish()
     answer = Client(mirror.endpoint).get_all()
     assert [writer.lost(answer) for writer in writers] == [[], []]
-    assert until(lambda: not (mirror.data_dir / "migrate" / "fenced").exists())  # the plain server takes it now
+    # an ordinary server can now use the directory
+    assert until(lambda: not (mirror.data_dir / "migrate" / "fenced").exists())
 
 
 def writing(writers: list[Writer]) -> Any:
-    """Return a function that says whether each writer has got an answer since now."""
+    """Return a function that reports whether every writer has completed a write since this call."""
     before = [writer.acknowledged for writer in writers]
     return lambda: all(writer.acknowledged > count for writer, count in zip(writers, before, strict=True))

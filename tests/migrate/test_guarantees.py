@@ -7,41 +7,42 @@ import re
 from tests.upstream_tools import ROOT
 
 PROMISES = {
-    "It never follows, writes to or deletes in a cluster that is not its own, whatever address it was "
-    "given, and although the cluster ids may be equal.": (
+    "A migration never replicates from, writes to or deletes from the wrong cluster, even if the address is wrong "
+    "and the cluster IDs are equal.": (
         "test_event_leads_to_expected_state test_wrong_cluster_is_rejected_at_startup_in_every_state "
         "test_export_checks_identity_of_source_and_target"
     ),
-    "It never has both sides take writes at once, nor two migrations of one cluster.": (
+    "The source and the new member never accept writes at the same time. Two migrations of one cluster never both "
+    "become the primary.": (
         "test_event_leads_to_expected_state test_second_cutover_is_rejected_and_names_the_lock_holder "
         "test_copy_of_primary_data_directory_cannot_start_while_original_runs"
     ),
-    "It never loses a write that was acknowledged, on whichever side.": (
+    "A migration never loses a write that either side has acknowledged.": (
         "test_event_leads_to_expected_state test_cutover_and_rollback_under_load_lose_no_writes"
     ),
-    "It never leaves its fence, its user root or an alarm at a source that takes the writes again.": (
+    "When the source becomes the primary again, the migration removes its fence, root user and alarms.": (
         "test_event_leads_to_expected_state"
     ),
-    "It never stays in the middle of a switch: what was interrupted is undone or finished.": (
+    "An interrupted cutover or rollback is always undone or finished.": (
         "test_event_leads_to_expected_state test_graceful_stop_during_cutover_unfences_source_and_reports_it"
     ),
-    "It never keeps writers out for a switch that is known to fail.": (
+    "A migration never blocks writes for a cutover or rollback that is known to fail.": (
         "test_nospace_alarm_blocks_cutover_and_rollback"
     ),
-    "It never gives up for good because a disk was full for a while.": (
+    "A migration recovers from a temporarily full disk.": (
         "test_event_leads_to_expected_state test_migration_recovers_from_full_disk_in_every_state"
     ),
-    "It never runs twice on one directory, nor in a directory that is somebody else's.": (
+    "Only one process uses a data directory, and a migration rejects a directory that contains other data.": (
         "test_event_leads_to_expected_state test_commands_cannot_use_directory_of_running_mirror "
         "test_migration_rejects_directory_of_imported_member"
     ),
-    "It never replaces the keys of a target that is no copy of the source without `--overwrite`.": (
+    "An export requires `--overwrite` to replace the keys of a target that is not a copy of the source.": (
         "test_export_to_unrelated_cluster_requires_overwrite"
     ),
-    "It never lets a mirror start as an ordinary member while another cluster takes the writes.": (
+    "A mirror cannot start as an ordinary member while another cluster is the primary.": (
         "test_fenced_mirror_rejects_writes_and_ordinary_start"
     ),
-    "It never touches the old cluster again once `stop --complete` is done.": "test_event_leads_to_expected_state",
+    "The old cluster is never modified after `stop --complete` has finished.": "test_event_leads_to_expected_state",
 }
 
 

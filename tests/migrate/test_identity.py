@@ -40,7 +40,7 @@ def bystander(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[Server
 
 @pytest.fixture
 def twin(tmp_path: Path) -> Iterator[Server]:
-    """Return a bystander with the source's cluster id."""
+    """Return a bystander that has the source's cluster ID."""
     yield from a_bystander(tmp_path / "bystander")
 
 
@@ -51,7 +51,7 @@ def a_bystander(folder: Path, *flags: str) -> Iterator[Server]:
     lease = client.grant(100_000, 99)
     client.grant(100_000, 98)  # without a key
     client.put(b"app/1", b"precious", lease)
-    for n in range(60):  # more than the source has, so that every revision of it means something here, too
+    for n in range(60):  # more revisions than the source has, so that every source revision also exists here
         client.put(b"staging/%d" % n, b"precious")
     assert etcdctl(server.endpoint, "user", "add", "somebody:secret").returncode == 0
     alarm = rpc.AlarmRequest(action=1, memberID=5, alarm=1)  # type: ignore[arg-type]
@@ -61,7 +61,7 @@ def a_bystander(folder: Path, *flags: str) -> Iterator[Server]:
 
 
 def state_of(server: Server) -> dict[str, Any]:
-    """Return everything that could have been changed there."""
+    """Return all the contents of a cluster that a migration could modify."""
     client = Client(server.endpoint)
     answer, hashes = client.get_all(), client.hash_kv()
     leases = client.call("/etcdserverpb.Lease/LeaseLeases", rpc.LeaseLeasesRequest(), rpc.LeaseLeasesResponse).leases
@@ -78,7 +78,7 @@ def state_of(server: Server) -> dict[str, Any]:
 
 
 def refused(mirror: Mirror, *named: str) -> None:
-    """Check that it does not start, and says why in one sentence that has these words."""
+    """Check that the mirror fails to start, with a one-line error that contains all these strings."""
     with pytest.raises(NotReady, match="exited with 1") as ending:
         mirror.start()
     last = str(ending.value).strip().splitlines()[-1]
@@ -179,7 +179,8 @@ def test_endpoint_list_with_two_clusters_is_rejected(source: Server, bystander: 
     for number, mixed in enumerate(([source, bystander], [bystander, source])):
         mirror = Mirror([each.endpoint for each in mixed], tmp_path / f"mirror{number}")
         refused(mirror, mixed[1].endpoint, "cluster ID")
-    mirror = Mirror([source.endpoint], tmp_path / "mirror1")  # what was tried there is forgotten
+    # the rejected attempt has left no identity in this directory
+    mirror = Mirror([source.endpoint], tmp_path / "mirror1")
     mirror.start()
     mirror.kill()
     assert (state_of(bystander), state_of(source)) == before
@@ -196,7 +197,7 @@ def test_restored_backup_of_source_is_rejected_as_different_cluster(source: Serv
     for n in range(40):
         Client(backup.endpoint).put(b"staging/%d" % n, b"precious")
         Client(source.endpoint).put(b"app/%d" % n, b"2")
-    for n in range(5):  # so that its revision is beyond that of the source, which the cutover will claim
+    for n in range(5):  # stay ahead of the source's revision, even after the cutover writes its lock
         Client(backup.endpoint).put(b"staging/more/%d" % n, b"precious")
     before = state_of(backup)
     right = Mirror([source.endpoint], tmp_path / "mirror")
@@ -225,7 +226,7 @@ def test_overwrite_accepts_a_different_cluster(source: Server, twin: Server, tmp
     other.start()
     assert Client(other.endpoint).get_all().kvs == Client(twin.endpoint).get_all().kvs
     assert verb("verify", other.data_dir)["passed"]
-    for each in (twin, other):  # its alarm was copied, too
+    for each in (twin, other):  # the alarm was also copied
         assert etcdctl(each.endpoint, "alarm", "disarm").returncode == 0
     verb("cutover", other.data_dir, "--fence", "corrupt")
     other.kill()
@@ -239,7 +240,7 @@ def test_overwrite_accepts_a_different_cluster(source: Server, twin: Server, tmp
         back.kill()
 
 
-# -- the honest operator is not refused ----------------------------------------------------------------------------
+# -- the right cluster is accepted -------------------------------------------------------------------------------------
 
 
 @pytest.mark.all
@@ -292,7 +293,7 @@ def test_old_cluster_is_recognized_after_lockstep_ends(source: Server, twin: Ser
     try:
         assert until(lambda: values(there) == values(here)), mirror.status()
         replaced = (mirror.data_dir / "migrate" / "replaced.jsonl").read_text()
-        assert b64encode(b"stray").decode() in replaced  # it was acknowledged to somebody
+        assert b64encode(b"stray").decode() in replaced  # the write had been acknowledged, so it is saved
     finally:
         mirror.kill()
 
@@ -343,7 +344,7 @@ def test_export_checks_identity_of_source_and_target(
     assert state_of(bystander) == before
     here.delete(b"app/1")
     here.put(b"app/2", b"2")
-    here.compact(here.revision())  # the target has to be compared and mended
+    here.compact(here.revision())  # forces a reconciliation of the target
     exporter = subprocess.Popen(export(source, target.endpoint, state))
     try:
         strays = {b"stray": b"not ours", b"another stray": b"not ours"}

@@ -29,7 +29,7 @@ from tests.upstream_tools import need
 
 
 class Gate:
-    """A fence command that waits in the pause until a test lets it go on, and its way back."""
+    """A fence command that blocks until the test releases it, and the matching unfence command."""
 
     def __init__(self, folder: Path) -> None:
         self.closed, self.held, self.key = folder / "closed", folder / "held", folder / "key"
@@ -56,7 +56,7 @@ def source(folder: Path) -> Iterator[Server]:
 
 @pytest.fixture(scope="module")
 def shared(source: Server, folder: Path) -> Iterator[Mirror]:
-    """Return one migration for all tests: each leaves it following, or killed."""
+    """Return a migration that all tests share. Each test leaves it either replicating or killed."""
     server = Mirror([source.endpoint], folder / "mirror")
     server.start()
     assert verb("verify", server.data_dir)["passed"]
@@ -83,7 +83,7 @@ def beside() -> Iterator[ThreadPoolExecutor]:
 
 
 def cut_over(mirror: Mirror, gate: Gate, beside: ThreadPoolExecutor) -> Future[dict[str, Any]]:
-    """Begin a cutover, and return in its pause, with the source closed."""
+    """Start a cutover, and return during its write pause, while the source is fenced."""
     gate.held.touch()
     said = beside.submit(verb, "cutover", mirror.data_dir, *gate.terms, check=False)
     assert until(lambda: gate.closed.exists() or said.done())
@@ -203,7 +203,7 @@ def may_write(source: Server, name: str) -> bool:
     try:
         User(source.endpoint, name, "secret").put(b"k", b"2")
     except grpc.RpcError as error:
-        if "revision of auth store is old" in error.details():  # rights have changed while the put was under way
+        if "revision of auth store is old" in error.details():  # permissions changed during the put
             return may_write(source, name)
         assert error.code() is grpc.StatusCode.PERMISSION_DENIED
         return False
@@ -231,7 +231,7 @@ def test_stop_takes_effect_while_process_restarts_on_new_copy(source: Server, tm
     try:
         assert verb("verify", mirror.data_dir)["passed"]
         verb("cutover", mirror.data_dir, "--fence=command", "--fence-command=true", "--unfence-command=true")
-        Client(source.endpoint).put(b"k", b"stray")  # so that the way back copies anew
+        Client(source.endpoint).put(b"k", b"stray")  # forces the rollback to copy the data again
         Client(mirror.endpoint).put(b"k", b"carried back")
         assert until(lambda: mirror.status()["reverse"].get("foreign_writes"))
         assert until(lambda: not verb("rollback", mirror.data_dir, "--dry-run")["obstacles"])

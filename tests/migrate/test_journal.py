@@ -21,7 +21,7 @@ from tests.migrate.workload import until
 
 
 class Disk(GuardedDisk):
-    """Refuses the ``fails``-th operation that changes files, and all behind it."""
+    """Allows ``fails`` write operations, and then fails all later ones."""
 
     def __init__(self, fails: int) -> None:
         self.left = fails
@@ -70,7 +70,7 @@ def test_state_changes_only_if_state_file_was_replaced(tmp_path: Path, monkeypat
         with pytest.raises(OSError, match=r"No space left on device: '.*state\.json'"):
             journal.decide(State.REVERSING)
         assert journal.state is State.CUTTING_OVER
-        patched.setattr(durable_files, "os", Disk(3))  # only the folder is not synced
+        patched.setattr(durable_files, "os", Disk(3))  # only the directory sync fails
         journal.decide(State.REVERSING)
     assert journal.state is Journal(tmp_path).state is State.REVERSING
 

@@ -1,8 +1,8 @@
 """A table of every migration state, every event that can occur in it, and the resulting state.
 
-life.RULES defines for each state which one cluster accepts writes, and the role of the other. After each cell, every
-acknowledged write exists, and a source that accepts writes has its own users and no alarms. Two unrelated clusters, one
-of them with the source's cluster ID, must be unchanged.
+lifecycle.RULES defines which cluster accepts writes in each state, and the role of the other cluster. After each cell,
+every acknowledged write exists, and a source that accepts writes has its own users and no alarms. Two unrelated
+clusters, one of them with the source's cluster ID, must be unchanged.
 """
 
 from __future__ import annotations
@@ -23,22 +23,22 @@ stopped                 | a         | following | b         | following | follow
 disk full for seconds   | following | following | following | following | following    | reversing | done | rolled back
 --from another id       | c         | following | following | following | following    | reversing | done | rolled back
 --from an equal id      | c         | following | following | following | following    | reversing | done | rolled back
---from nobody           | following | following | following | following | following    | reversing | done | rolled back
-address leads elsewhere | c         | following | b         | following | following    | reversing | done | rolled back
+--from unreachable      | following | following | following | following | following    | reversing | done | rolled back
+address is rerouted     | c         | following | b         | following | following    | reversing | done | rolled back
 a second process        | a         | copying   | b         | following | cutting over | reversing | done | rolled back
-source gone and back    | following | following | following | following | reversing    | reversing | done | rolled back
+source restarts         | following | following | following | following | reversing    | reversing | done | rolled back
 compacted too far       | d         | following | d         | following | e            | reversing | f    | rolled back
-clock a day on and back | a         | following | b         | following | cutting over | reversing | done | rolled back
+clock jumps by a day    | a         | following | b         | following | cutting over | reversing | done | rolled back
 the same command again  | planned   | g         | following | g         | reversing    | reversing | done | rolled back
 """
 CANNOT = {
-    "a": "nothing runs yet",
-    "b": "nothing runs any more: the copy has ended with an error",
-    "c": "no cluster is known yet: whoever is named first is the source",
-    "d": "nothing is mirrored yet",
-    "e": "both sides are closed: there is nothing new to compact",
-    "f": "nothing is mirrored any more",
-    "g": "it runs still: a second process",
+    "a": "no process is running yet",
+    "b": "no process is running, because the copy failed",
+    "c": "no cluster is known yet, so the first address defines the source",
+    "d": "replication has not started",
+    "e": "both sides are fenced, so there are no new revisions to compact",
+    "f": "replication has stopped",
+    "g": "the process is still running, so this is the same as a second process",
 }
 EVENTS = {
     "killed with -9": events.killed,
@@ -46,12 +46,12 @@ EVENTS = {
     "disk full for seconds": events.disk_full,
     "--from another id": events.another_cluster,
     "--from an equal id": events.the_same_id,
-    "--from nobody": events.nobody_there,
-    "address leads elsewhere": events.led_elsewhere,
+    "--from unreachable": events.nobody_there,
+    "address is rerouted": events.led_elsewhere,
     "a second process": events.second_process,
-    "source gone and back": events.source_gone,
+    "source restarts": events.source_gone,
     "compacted too far": events.compacted,
-    "clock a day on and back": events.clock_jumps,
+    "clock jumps by a day": events.clock_jumps,
     "the same command again": events.again,
 }
 
@@ -61,9 +61,9 @@ def rows() -> Iterator[list[str]]:
 
 
 def cells() -> list[Any]:
-    """(state, event, state afterwards), column by column: a migration is used as long as it is in the right state.
+    """Return the (state, event, resulting state) cases, grouped by state so that tests can reuse a migration.
 
-    ``make test`` runs every seventh diagonal, which has each state and each event.  ``make test-all`` runs all.
+    ``make test`` runs every seventh diagonal, which covers each state and each event. ``make test-all`` runs all cases.
     """
     (_, *states), *lines = rows()
     return [
@@ -97,12 +97,12 @@ def test_event_leads_to_expected_state(life: Life, bystanders: Bystanders, state
         life.check(after)
         bystanders.check()
     except BaseException:
-        life.state = ""  # the next one begins anew
+        life.state = ""  # the next test starts a new migration
         raise
 
 
 def closed(*states: str) -> set[str]:
-    """Return the sides that take no writes in any of these states."""
+    """Return the sides that must reject writes in all of these states."""
     return {"source", "mirror"} - {RULES[state].writable for state in states}
 
 

@@ -26,7 +26,7 @@ History = list[tuple[int, Changes]]
 
 
 class Cluster:
-    """A store without history that takes what comes together in any order; ``held``: modification revisions."""
+    """A fake cluster that applies pipelined transactions in random order. ``held`` maps keys to mod revisions."""
 
     identity = AnyCluster()
 
@@ -76,7 +76,7 @@ def way_to(cluster: Cluster) -> LockstepWriter:
 
 
 def history_of(transactions: list[list[tuple[bytes, bool]]]) -> tuple[History, dict[bytes, int]]:
-    """Real changes only, as a watch tells them, and the modification revisions at the end."""
+    """Return the effective changes, as a watch would report them, and the final mod revisions."""
     held: dict[bytes, int] = {}
     history: History = []
     for transaction in transactions:
@@ -105,7 +105,7 @@ def test_any_order_ends_in_the_same_history(transactions: list[list[tuple[bytes,
 
 
 class Recognised(AnyCluster):
-    """Names the cluster by a change that its copies lack."""
+    """An identity check whose guard requires a change that copies of the cluster do not have."""
 
     def condition(self) -> rpc.Compare:
         equal, mod = rpc.Compare.EQUAL, rpc.Compare.MOD
@@ -114,7 +114,7 @@ class Recognised(AnyCluster):
 
 @given(st.lists(st.lists(operation, min_size=1, max_size=3), max_size=40))
 def test_no_transaction_of_a_window_is_carried_out_by_a_copy(transactions: list[list[tuple[bytes, bool]]]) -> None:
-    """The connection may lead there from one to the next: each by itself has to be refused."""
+    """The connection can switch to a copy between two transactions, so the copy must reject each one on its own."""
     history, _ = history_of(transactions)
     waiting = [step_of(revision, changes) for revision, changes in history]
     while waiting:
@@ -147,7 +147,7 @@ def test_transactions_that_arrive_in_order_are_sent_once() -> None:
 
 
 class Lost(grpc.RpcError):
-    """No answer came."""
+    """The error for a request that got no response."""
 
     def code(self) -> grpc.StatusCode:
         return grpc.StatusCode.UNAVAILABLE

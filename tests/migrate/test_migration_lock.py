@@ -27,7 +27,7 @@ def source(source: Server) -> Server:
 
 @pytest.fixture
 def rivals(source: Server, tmp_path: Path) -> Iterator[tuple[Mirror, Mirror]]:
-    """Return a migration, and another one on a copy of its directory."""
+    """Return a migration, and a second migration that runs on a copy of its directory."""
     first, second = (Mirror([source.endpoint], tmp_path / name) for name in ("first", "second"))
     first.start()
     assert verb("verify", first.data_dir)["passed"]
@@ -66,7 +66,7 @@ def test_second_cutover_is_rejected_and_names_the_lock_holder(
     assert "is held by" in verb("cutover", second.data_dir, "--dry-run")["obstacles"][0]
     assert Ledger({"first": first.endpoint, "second": second.endpoint}).writable() == "first"
 
-    first.kill()  # the same directory goes on with its own claim
+    first.kill()  # a restart on the same directory keeps the migration lock
     first.start()
     assert until(lambda: "reverse" in first.status() and first.status()["reverse"]["lag_revisions"] == 0)
     assert verb("rollback", first.data_dir)["lockstep"]
@@ -128,7 +128,7 @@ def test_copy_of_primary_data_directory_cannot_start_while_original_runs(source:
         assert first.status()["reverse"]["lockstep"]
         first.stop()
         assert not lives(source)
-        copy.start()  # the first one has ended
+        copy.start()  # the original process has exited
         assert Client(copy.endpoint).put(b"k", b"2")
     finally:
         first.kill()
@@ -136,6 +136,6 @@ def test_copy_of_primary_data_directory_cannot_start_while_original_runs(source:
 
 
 def lives(source: Server) -> bool:
-    """Return whether a lease at the old cluster shows that somebody takes the writes."""
+    """Return whether the old cluster has the lease that shows that a primary is running."""
     answer = Client(source.endpoint).call(LEASE + "LeaseLeases", rpc.LeaseLeasesRequest(), rpc.LeaseLeasesResponse)
     return len(answer.leases) == 1

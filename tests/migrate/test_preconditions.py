@@ -45,9 +45,9 @@ def alarm(server: Server, action: int) -> None:
 
 
 def refused(name: str, mirror: Mirror) -> str:
-    """Check that the command refuses, and its dry run in the same words; return them.
+    """Check that the command fails with the same blockers as its dry run, and return the error output.
 
-    More may come to stand still between the two, so they are compared until they are of one moment.
+    Another component can stall between the two commands, so the comparison is retried.
     """
     said: dict[str, Any] = {}
 
@@ -119,7 +119,7 @@ def test_commands_wait_for_a_member_that_is_about_to_serve(source: Server, tmp_p
 
 
 def says(server: Mirror) -> str:
-    """Return the state of a migration; empty before it answers."""
+    """Return the state of a migration, or "" if its process does not respond yet."""
     try:
         return str(server.status()["state"])
     except NotRunning:

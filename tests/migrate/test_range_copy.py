@@ -42,7 +42,8 @@ def test_range_copy_resumes_after_kill(tmp_path: Path) -> None:
         last = client.revision()
         assert until(lambda: mirror.has(last))
         assert here.get_all(last).kvs == client.get_all(last).kvs
-        assert here.get_all(pinned).kvs == client.get_all(pinned).kvs  # read at one revision, before and after the kill
+        # the copy kept its pinned revision across the kill
+        assert here.get_all(pinned).kvs == client.get_all(pinned).kvs
         assert here.time_to_live(lease).keys == [b"held"]
         assert verb("cutover", mirror.data_dir, "--fence", "corrupt")["revision"] >= last
         revision = here.put(b"new", b"1")

@@ -15,7 +15,7 @@ from pyetcd.migrate.states import State
 
 
 class Sides:
-    """A member and the old cluster, which lacks a revision for ever; ``did``: what a rollback has done to them."""
+    """A fake member and an old cluster that never catches up. ``did`` records the calls of the rollback."""
 
     def __init__(self, go_on: Callable[[], object]) -> None:
         self.did: list[str] = []

@@ -23,7 +23,7 @@ SECRET = "geheim"
 
 @pytest.fixture
 def source(tmp_path: Path) -> Iterator[Server]:
-    """Official etcd, where only root may do anything."""
+    """Return an etcd server that has authentication enabled and only the root user."""
     need("etcd")
     server = official(tmp_path / "source")
     server.start()
@@ -36,7 +36,7 @@ def source(tmp_path: Path) -> Iterator[Server]:
 
 
 def readable_by_others(folder: Path) -> list[Path]:
-    """Files that another user of the machine may open: no folder above them is closed to others."""
+    """Return the files that other local users can read, taking directory permissions into account."""
     if not folder.stat().st_mode & 0o001:
         return []
     return [
@@ -77,7 +77,7 @@ def test_failed_fence_command_is_reported_without_its_arguments(source: Server, 
 
 
 class Told:
-    """A password that can be read once for each time it is said: a pipe with a name."""
+    """A named pipe that supplies the password once for each call of ``say``."""
 
     def __init__(self, path: Path) -> None:
         self.path = path

@@ -48,7 +48,7 @@ def mirror(network: Proxy, disk: SmallDisk) -> Iterator[Mirror]:
 
 
 def standing(mirror: Mirror) -> dict[str, str]:
-    """Return the reasons of standstills, by what stands still."""
+    """Return the error of each stalled component, by component name."""
     return {each["what"]: each["why"] for each in mirror.status().get("stands_still", ())}
 
 
@@ -65,11 +65,11 @@ def is_full(problem: dict[str, Any], name: str) -> bool:
     return problem["exit_status"] == 1 and "No space left on device" in problem["stderr"] and name in problem["stderr"]
 
 
-@pytest.mark.all  # test_lifecycle.py has the same states on a disk that is made to fail
+@pytest.mark.all  # test_lifecycle.py also covers a full disk in these states
 def test_migration_recovers_from_full_disk_in_every_state(source: Server, mirror: Mirror, disk: SmallDisk) -> None:
     there, here = Client(source.endpoint), Client(mirror.endpoint)
 
-    disk.fill()  # following: what needs no new file goes on
+    disk.fill()  # state following: work that needs no new file continues
     add_user(there, "somebody")
     revision = there.put(b"k", b"while it is full")
     assert until(lambda: mirror.has(revision))
@@ -90,7 +90,7 @@ def test_migration_recovers_from_full_disk_in_every_state(source: Server, mirror
     assert until(lambda: not standing(mirror)) and mirror.status()["state"] == "following"
     verb("cutover", mirror.data_dir)
 
-    disk.fill()  # reversing: the old cluster shows by itself how far it is
+    disk.fill()  # state reversing: the position can be recovered from the old cluster
     here.put(b"k", b"switched")
     assert until(lambda: "state.json" in standing(mirror).get("the journal", ""))
     here.put(b"k", b"switched, again")
@@ -119,7 +119,7 @@ def test_new_copy_waits_for_free_disk_space(source: Server, network: Proxy, mirr
     disk.fill()
     network.mend()
     assert until(lambda: "No space left" in standing(mirror).get("the new copy of the source", ""))
-    assert Client(mirror.endpoint).get_all().kvs  # the old state is served meanwhile
+    assert Client(mirror.endpoint).get_all().kvs  # the mirror keeps serving its old data
     disk.free()
     revision = client.put(b"k", b"3")
     assert until(lambda: mirror.has(revision))
@@ -130,7 +130,7 @@ def test_new_copy_waits_for_free_disk_space(source: Server, network: Proxy, mirr
 def test_mirror_restarts_after_wal_write_fails_on_full_disk(source: Server, mirror: Mirror, disk: SmallDisk) -> None:
     client = Client(source.endpoint)
     disk.fill()
-    for n in range(80):  # a segment of the log and more
+    for n in range(80):  # more than one WAL segment
         client.put(b"large%d" % (n % 4), bytes(1 << 20))
     assert until(lambda: "the mirror" in standing(mirror))
     disk.free()

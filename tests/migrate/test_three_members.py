@@ -18,14 +18,14 @@ from tests.upstream_tools import need
 @pytest.fixture(params=["etcd-3.5"])
 def members(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[list[Server]]:
     made = cluster(need(request.param), tmp_path)
-    with ThreadPoolExecutor() as together:  # none is ready before a second one is there
+    with ThreadPoolExecutor() as together:  # a member becomes ready only when it has a quorum
         list(together.map(Server.start, made))
     yield made
     for member in made:
         member.kill()
 
 
-@pytest.mark.all  # with an earlier release
+@pytest.mark.all  # requires an earlier etcd version
 def test_mirror_loses_nothing_while_source_members_restart(members: list[Server], tmp_path: Path) -> None:
     endpoints = [member.endpoint for member in members]
     mirror = Mirror(endpoints, tmp_path / "mirror")

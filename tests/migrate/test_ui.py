@@ -24,14 +24,14 @@ JSON = "application/json"
 
 
 class Visitor:
-    """Somebody with the key, or without."""
+    """An HTTP client of the web UI, with or without the access token."""
 
     def __init__(self, port: int, key: str = "") -> None:
         self.port = port
         self.known = {"Authorization": f"Bearer {key}"}
 
     def ask(self, method: str, path: str, body: str = "{}", **headers: str) -> tuple[int, str]:
-        """(status, text)."""
+        """Send a request, and return the status code and the body."""
         connection = http.client.HTTPConnection("127.0.0.1", self.port, timeout=60)
         given = {name.replace("_", "-"): value for name, value in headers.items()}
         connection.request(method, path, body, {**self.known, "Content-Type": JSON, **given})

@@ -21,7 +21,7 @@ READWRITE = authpb.Permission.READWRITE
 
 @pytest.fixture
 def source(tmp_path: Path) -> Iterator[Server]:
-    """Root and a user ann who may do everything under /ann/; tokens live three seconds."""
+    """Return an etcd server with root and a user ann, who has access to /ann/. Auth tokens expire after 3 seconds."""
     need("etcd")
     server = official(tmp_path / "source", "--auth-token-ttl=3")
     server.start()
@@ -60,7 +60,7 @@ def test_users_and_passwords_are_replicated(source: Server, tmp_path: Path) -> N
         assert not can_log_in(mirror.endpoint, "ann", "first")
         revision = User(source.endpoint, "ann", "second").put(b"/ann/2", b"2")
         assert until(lambda: mirror.has(revision))
-        assert verb("verify", mirror.data_dir)["passed"]  # later than any token of the mirror lives
+        assert verb("verify", mirror.data_dir)["passed"]  # by now, the mirror's first auth token has expired
         report = verb("cutover", mirror.data_dir)
         with pytest.raises(grpc.RpcError) as refused:
             User(source.endpoint, "ann", "second").put(b"/ann/3", b"3")
@@ -69,7 +69,8 @@ def test_users_and_passwords_are_replicated(source: Server, tmp_path: Path) -> N
         assert here.put(b"/ann/3", b"3") == report["revision"] + 1
         assert until(lambda: User(source.endpoint, "root", "secret").revision() == report["revision"] + 1)
         assert verb("rollback", mirror.data_dir)["lockstep"]
-        assert User(source.endpoint, "ann", "second").put(b"/ann/4", b"4") == report["revision"] + 3  # its claim went
+        # the deletion of the migration lock used one revision
+        assert User(source.endpoint, "ann", "second").put(b"/ann/4", b"4") == report["revision"] + 3
         assert until(lambda: mirror.has(report["revision"] + 3))
         assert verb("verify", mirror.data_dir)["passed"]
     finally:

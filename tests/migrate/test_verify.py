@@ -29,7 +29,7 @@ pages = st.dictionaries(st.binary(min_size=1, max_size=3), st.integers(1, 3), ma
 
 
 def pair_of_pages(there: dict[bytes, int], here: dict[bytes, int], start: bytes, limit: int) -> tuple[bytes, bytes]:
-    """Return the answers of both sides for ``limit`` keys from ``start`` on."""
+    """Return the Range responses of both sides for up to ``limit`` keys, beginning at ``start``."""
     answers = []
     for side in (there, here):
         keys = sorted(key for key in side if key >= start)

@@ -27,12 +27,12 @@ def source(source: Server) -> Server:
 
 
 def press(browser: Browser, button: str, state: str) -> None:
-    """Press and confirm, again when the mirror was behind in that moment, until the migration is in ``state``."""
+    """Click a button and confirm until the migration reaches ``state``. An attempt can fail if the mirror lags."""
     while browser.run(STATE) != state:
         browser.click(button)
         browser.wait("document.getElementById('dialog').open")
         assert "undoes itself" not in browser.run("document.getElementById('dialog-text').innerText")
-        before = browser.run("picture.action.ended || 0")  # nothing is under way: the button could be pressed
+        before = browser.run("picture.action.ended || 0")  # no action is running, because the button was enabled
         browser.click("#confirm")
         browser.wait(f"picture.action.ended > {before} || {STATE} === '{state}'")
 
@@ -62,7 +62,7 @@ def test_entire_migration_can_be_run_from_the_web_ui(source: Server, browser: Br
         browser.pictures("ready", tmp_path)
         browser.run("document.getElementById('max-pause').value = 60")
         press(browser, "#do-cutover", "reversing")
-        assert until(lambda: "pause_ms" in mirror.status()["cutover"])  # told at the end, when writes are let in again
+        assert until(lambda: "pause_ms" in mirror.status()["cutover"])  # reported only after writes have resumed
         pause = mirror.status()["cutover"]["pause_ms"]
         browser.wait(f"document.getElementById('pause').innerText === '{pause:,} ms'")
         revision = Client(mirror.endpoint).put(b"new", b"1")
@@ -79,7 +79,7 @@ def test_entire_migration_can_be_run_from_the_web_ui(source: Server, browser: Br
         mirror.start()
         browser.wait("document.getElementById('lost').hidden")
         press(browser, "#do-rollback", "following")
-        browser.click("#do-verify")  # a copy made anew has to be compared anew
+        browser.click("#do-verify")  # a new copy requires a new verification
         press(browser, "#do-cutover", "reversing")
         press(browser, "#do-complete", "done")
         assert browser.problems == []
@@ -88,6 +88,6 @@ def test_entire_migration_can_be_run_from_the_web_ui(source: Server, browser: Br
 
 
 def address(mirror: Mirror) -> str:
-    """Return the page's address, as the log has it."""
+    """Return the URL of the web UI from the log."""
     lines = (json.loads(line) for line in mirror.log.read_text().split("\n")[:-1])
     return next(str(line["url"]) for line in lines if "web UI" in line["msg"])

@@ -1,4 +1,4 @@
-"""Clusters that have nothing to do with a migration, and must never notice it."""
+"""Clusters that are unrelated to a migration, and that the migration must never modify."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from tests.servers import Server, free_ports, our_command
 
 
 class Bystanders:
-    """``twin`` has the cluster and member ids of every server with default settings, the source's too."""
+    """Two unrelated clusters. ``twin`` has the default cluster and member IDs, which the source also has."""
 
     def __init__(self, folder: Path) -> None:
         self.twin = Server(our_command(), folder / "twin")
@@ -23,7 +23,7 @@ class Bystanders:
         self._bystanders = [Bystander(server.endpoint) for server in (self.twin, self.other)]
 
     def check(self) -> None:
-        """Keys, revisions, leases, users, roles and alarms are what they were."""
+        """Check that the keys, revisions, leases, users, roles and alarms are unchanged."""
         for each in self._bystanders:
             each.check()
 
@@ -33,7 +33,7 @@ class Bystanders:
 
 
 def go_its_own_way(copy: Server, member: Server, keys: int) -> Bystander:
-    """Start a copy of the member's data, and change it: people do that to try things on."""
+    """Start a server on a copy of the member's data and modify it, as someone might do for a staging cluster."""
     member.kill()
     shutil.copytree(member.data_dir, copy.data_dir)
     copy.start()

@@ -1,4 +1,4 @@
-"""Writers and a watcher of a cluster: what was acknowledged, and what a client that resumes gets to see."""
+"""Test clients: writers that record their acknowledged writes, and a watcher that resumes after errors."""
 
 from __future__ import annotations
 
@@ -15,15 +15,15 @@ from pyetcd.pb import rpc_pb2 as rpc
 KV = "/etcdserverpb.KV/"
 LEASE = "/etcdserverpb.Lease/"
 UNSURE = {grpc.StatusCode.UNAVAILABLE, grpc.StatusCode.DEADLINE_EXCEEDED, grpc.StatusCode.CANCELLED}
-"""Answers after which a write may have happened all the same."""
+"""The status codes after which a write may still have been applied."""
 GIVEN_UP_SECONDS = 15.0
 PATIENCE = 60.0
-"""Seconds for one call: none of these tests is about how long it takes."""
+"""The timeout of one request, in seconds. It is long because these tests do not measure latency."""
 Event = tuple[int, int, bytes, bytes]  # (mod revision, type, key, value)
 
 
 class Client:
-    """A few calls at one endpoint, at a time; ``move`` goes to another.  ``credentials``: for TLS."""
+    """A minimal client for one endpoint at a time. ``move`` switches the endpoint, and ``credentials`` enables TLS."""
 
     def __init__(self, endpoint: str, token: str = "", credentials: grpc.ChannelCredentials | None = None) -> None:
         self.credentials = credentials
@@ -93,10 +93,10 @@ class Client:
 
 
 class Writer(threading.Thread):
-    """Mixed writes on keys of its own, so that their last acknowledged values are known whoever else writes.
+    """Sends a mix of writes to its own keys, so that it knows their last acknowledged values.
 
-    ``known``: what each key must hold.  A key with a write that was not answered is ``unsure`` until etcd must have
-    given that write up: it may still happen after a later one.
+    ``known`` has the expected value of each key. After a write gets no response, its keys are ``unsure`` until etcd
+    must have abandoned that write, because it could still be applied after a later write.
     """
 
     def __init__(
@@ -108,7 +108,7 @@ class Writer(threading.Thread):
         ttl: int = 4,
         credentials: grpc.ChannelCredentials | None = None,
     ) -> None:
-        """Goes to the next endpoint when one refuses a write; some keys are on leases of ``ttl`` seconds."""
+        """The writer fails over to the next endpoint after an error. Some keys have leases of ``ttl`` seconds."""
         super().__init__(name=name, daemon=True)
         self.endpoints = list(endpoints)
         self.client = Client(endpoints[0], credentials=credentials)
@@ -133,7 +133,7 @@ class Writer(threading.Thread):
             time.sleep(self.pause)
 
     def end(self) -> None:
-        """Tell the thread to end, without waiting for it."""
+        """Ask the thread to stop, without waiting for it."""
         self._stop_now.set()
 
     def finish(self) -> None:
@@ -164,7 +164,7 @@ class Writer(threading.Thread):
                 self.client.put(key, value, lease)
         except grpc.RpcError as error:
             if error.code() is grpc.StatusCode.NOT_FOUND and time.monotonic() - began >= self.ttl:
-                return False  # everything stood still, and the lease ended before its key came
+                return False  # the machine stalled, and the lease expired before the put
             self.refused += 1
             if error.code() in UNSURE:
                 self.unsure.update(dict.fromkeys(wanted, time.monotonic() + GIVEN_UP_SECONDS))
@@ -180,13 +180,13 @@ class Writer(threading.Thread):
         return True
 
     def lost(self, answer: rpc.RangeResponse) -> list[bytes]:
-        """Keys that do not hold what was acknowledged."""
+        """Return the keys that do not have their last acknowledged value."""
         held = {kv.key: kv.value for kv in answer.kvs}
         return [key for key, value in self.known.items() if key not in self.unsure and held.get(key) != value]
 
 
 class Watcher(threading.Thread):
-    """A client that watches everything from a revision on and resumes with the next one, wherever it is sent."""
+    """Watches all keys from a start revision, and resumes at the next revision after an error or a ``move``."""
 
     def __init__(self, endpoint: str, start: int, credentials: grpc.ChannelCredentials | None = None) -> None:
         super().__init__(daemon=True)
@@ -220,7 +220,7 @@ class Watcher(threading.Thread):
             if response.compact_revision:
                 self.problem = f"canceled, compact revision {response.compact_revision}"
                 self._stopped = True
-            if response.canceled:  # else refused for the moment: a fence has switched authentication on
+            if response.canceled:  # without a compaction, this is temporary: a fence has enabled authentication
                 time.sleep(0.2)
                 return
             for event in response.events:
@@ -246,7 +246,7 @@ class Watcher(threading.Thread):
             self._call.cancel()
 
     def finish(self, upto: int, seconds: float = 120.0) -> list[Event]:
-        """Return all events up to a revision, once they have come."""
+        """Wait for all events up to a revision, stop watching, and return those events."""
         give_up = time.monotonic() + seconds
         while self.next <= upto and time.monotonic() < give_up and not self.problem:
             time.sleep(0.02)
@@ -255,7 +255,7 @@ class Watcher(threading.Thread):
 
 
 def until(true: Any, seconds: float = 120.0) -> bool:
-    """Wait for a fact; return whether it came true in time."""
+    """Poll a condition, and return whether it became true within ``seconds``."""
     give_up = time.monotonic() + seconds
     while not true():
         if time.monotonic() > give_up:

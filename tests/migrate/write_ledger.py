@@ -1,4 +1,4 @@
-"""Remember every write that was acknowledged, on either side, and find out who acknowledges any at a moment."""
+"""Record every acknowledged write on either side, and find out which side currently accepts writes."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ WRITE_SECONDS = 5.0
 
 
 class Ledger:
-    """``sides``: endpoints by name."""
+    """A record of acknowledged writes. ``sides`` maps the name of each side to its endpoint."""
 
     def __init__(self, sides: Mapping[str, str]) -> None:
         self.sides = dict(sides)
@@ -24,7 +24,7 @@ class Ledger:
         self._numbers = itertools.count()
 
     def write(self, side: str) -> bool:
-        """Write a new key there; return whether it was taken."""
+        """Write a new key to one side, and return whether the write was acknowledged."""
         key, client = b"/clients/%d" % next(self._numbers), Client(self.sides[side])
         try:
             client.call(KV + "Put", rpc.PutRequest(key=key, value=side.encode()), rpc.PutResponse, WRITE_SECONDS)
@@ -36,19 +36,19 @@ class Ledger:
         return True
 
     def writable(self) -> str:
-        """Return who takes writes now: one of the sides, or nobody.  Two of them are a catastrophe."""
+        """Return the side that accepts writes, or "nobody". Fail if more than one side accepts writes."""
         found = [side for side in self.sides if self.write(side)]
-        assert len(found) < 2, f"open for writes at once: {found}"
+        assert len(found) < 2, f"more than one side accepts writes: {found}"
         return found[0] if found else "nobody"
 
     def lost(self, client: Client) -> list[bytes]:
-        """Return acknowledged keys that are not there."""
+        """Return the acknowledged keys that are missing or have a different value."""
         there = {kv.key: kv.value for kv in client.get_all().kvs}
         return [key for key, value in self.acknowledged.items() if there.get(key) != value]
 
     @contextmanager
     def refused_at(self, *sides: str) -> Iterator[None]:
-        """Somebody tries to write there all the time, and must never succeed."""
+        """Keep trying to write to these sides during the block, and assert that no write succeeds."""
         over, taken = threading.Event(), list[str]()
 
         def knock(side: str) -> None:
@@ -65,4 +65,4 @@ class Ledger:
             over.set()
             for thread in knocking:
                 thread.join()
-        assert not taken, f"{len(taken)} writes were taken at the {taken[0]}, which is not the one to write to"
+        assert not taken, f"the {taken[0]} accepted {len(taken)} writes although it is not the primary"

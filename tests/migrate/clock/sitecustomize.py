@@ -1,4 +1,7 @@
-"""Set the clock of a process that has this folder in PYTHONPATH wrong by the seconds in the file WRONG_CLOCK."""
+"""Skew the clock of any process that has this directory in PYTHONPATH.
+
+The file that WRONG_CLOCK names contains the offset in seconds.
+"""
 
 from __future__ import annotations
 

@@ -1,11 +1,9 @@
-"""A Kubernetes control plane moves from official etcd to pyetcd, and back, while its clients watch and write.
+"""Migrate a Kubernetes control plane from etcd to pyetcd and back, while its clients watch and write.
 
 usage: python -m tests.migrate.kubernetes [--replace] [--scale 0.1] [--seconds 25] [--haproxy PROGRAM]
 
-The API server knows one address of its store.  Behind that are, one after the other: official etcd; the member that
-mirrors it and takes writes there; the same member when it has taken over; and official etcd again.
-
-With ``--replace`` it knows the addresses of three members, which are exchanged one by one.
+The API server uses a single proxy address. That address leads to etcd, then to the mirror before and after the cutover,
+and finally to etcd again. With ``--replace``, the API server uses three members that are replaced one at a time.
 """
 
 from __future__ import annotations
@@ -29,7 +27,7 @@ from tests.migrate.kubernetes.report import report
 
 
 def main() -> int:
-    """Exit status 1 when somebody lost something or had to list anew, 2 when Kubernetes cannot be built."""
+    """Return 1 if data was lost or a client had to relist, and 2 if Kubernetes cannot be built."""
     given = options()
     try:
         programs = build.programs()
@@ -47,23 +45,25 @@ def main() -> int:
     if found:
         print("\n".join([*found, f"logs: {folder}"]))
         return 1
-    print("nothing lost, nothing doubled, nobody listed anew")
+    print("passed: no lost writes, no duplicate events and no relists")
     shutil.rmtree(folder, ignore_errors=True)
     return 0
 
 
 def options() -> argparse.Namespace:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("--replace", action="store_true", help="exchange members instead of copying and following")
-    parser.add_argument("--scale", type=float, default=1.0, help="fewer objects, to try it out")
-    parser.add_argument("--seconds", type=float, default=25.0, help="what each phase takes at least")
+    parser.add_argument("--replace", action="store_true", help="Use rolling replacement instead of replication.")
+    parser.add_argument("--scale", type=float, default=1.0, help="Factor for the number of objects (default: 1).")
+    parser.add_argument("--seconds", type=float, default=25.0, help="Minimum seconds for each phase (default: 25).")
     found = shutil.which("haproxy") or ""
-    parser.add_argument("--haproxy", default=found, help='what stands at the address; "" for a proxy that cuts lines')
+    parser.add_argument(
+        "--haproxy", default=found, help='HAProxy binary, or "" for a TCP proxy that drops connections.'
+    )
     return parser.parse_args()
 
 
 def play(world: World, store: Mirrored | Replaced, seconds: float) -> list[str]:
-    """Play all phases; return the complaints at the end: none, in a good run."""
+    """Run all phases, and return the violations."""
     print(f"API server ready after {world.plane.start():.1f} s", flush=True)
     world.populate()
     world.begin()
@@ -76,14 +76,17 @@ def play(world: World, store: Mirrored | Replaced, seconds: float) -> list[str]:
 
 
 def judge(world: World, moved: list[Phase]) -> list[str]:
-    """``moved``: all but the phase that is there to compare with; that may cost what it likes."""
+    """Return the violations. ``moved`` has all phases except the baseline phase, in which relists are allowed."""
     for writer in world.writers:
         writer.finish()
     last = int(world.api.get("/api/v1/configmaps")["metadata"]["resourceVersion"])
-    wait_until(lambda: all(each.has(last) for each in world.informers), "everybody has heard of everything", 150)
-    wait_until(lambda: not world.api.get(EVENTS)["items"], "events have ended", 150)
+    wait_until(lambda: all(each.has(last) for each in world.informers), "all informers have received all events", 150)
+    wait_until(lambda: not world.api.get(EVENTS)["items"], "all Event objects have expired", 150)
     found = complaints(world.api, world.informers, world.writers)
-    return [*found, *(f"{row.name}: somebody had to list anew" for row in moved if row.listed or row.server.caches)]
+    return [
+        *found,
+        *(f"{row.name}: a client or a watch cache had to relist" for row in moved if row.listed or row.server.caches),
+    ]
 
 
 if __name__ == "__main__":

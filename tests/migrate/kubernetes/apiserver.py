@@ -1,4 +1,4 @@
-"""Read the API server's metrics: whether it, or anybody who watches it, had to list anew."""
+"""Read the API server metrics that show whether the server or its clients had to relist."""
 
 from __future__ import annotations
 
@@ -13,11 +13,11 @@ RESOURCE = re.compile(r'\bresource="(.*?)"')
 
 
 class Counters(NamedTuple):
-    """Totals by resource since the API server has started.
+    """Counts by resource since the API server started.
 
-    caches    times it filled one of its caches from etcd; whoever watches that resource is then sent away
-    lists     lists that clients asked for: its own informers, those of the controllers, kubectl; WatchList too
-    unequal   comparisons of a cache with etcd, one every five minutes, that found a difference
+    - ``caches``: Watch cache initializations from etcd. Each one closes all watches of that resource.
+    - ``lists``: List and WatchList requests from all clients, including the server's own informers.
+    - ``unequal``: Failed consistency checks between a cache and etcd. The checks run every five minutes.
     """
 
     caches: Counter[str]
@@ -30,7 +30,7 @@ class Counters(NamedTuple):
 
 
 def counters(api: Api) -> Counters:
-    """Read its metrics."""
+    """Read the counters from the API server's metrics."""
     samples = SAMPLE.findall(api.get("/metrics")["text"])
 
     def total(family: str, label: str = "") -> Counter[str]:

@@ -1,4 +1,4 @@
-"""The store is copied and followed, and its clients are led from one to the other: `pyetcd migrate`."""
+"""Migrate the control plane's etcd by replication and cutover, with ``pyetcd migrate``."""
 
 from __future__ import annotations
 
@@ -12,9 +12,9 @@ from tests.migrate.proxy import Proxy
 
 
 class Mirrored:
-    """Official etcd and a mirror of it, behind an address that can be led elsewhere.
+    """An etcd server and its mirror, behind a proxy that can switch between them.
 
-    Without ``haproxy`` connections are simply cut when it moves.
+    Without ``haproxy``, the proxy drops all connections when it switches.
     """
 
     def __init__(self, folder: Path, haproxy: str) -> None:
@@ -31,23 +31,23 @@ class Mirrored:
         self.address.close()
 
     def play(self, phases: Phases) -> str:
-        """Name of the phase that the others are compared with."""
-        mirror, normal = self.mirror, "official etcd restarts"
+        """Run the phases, and return the name of the baseline phase."""
+        mirror, normal = self.mirror, "etcd restarts"
         phases.go(normal, self._restart_source)
-        phases.go("pyetcd follows", mirror.start)
+        phases.go("pyetcd replicates", mirror.start)
         assert verb("verify", mirror.data_dir)["passed"]
-        phases.go("the address leads to pyetcd", lambda: self.address.lead(mirror.endpoint))
+        phases.go("proxy switches to pyetcd", lambda: self.address.lead(mirror.endpoint))
         phases.go("cutover", lambda: self._switch("cutover", "--fence", "none"))
         phases.go("rollback", lambda: self._switch("rollback"))
-        phases.go("the address leads back", lambda: self.address.lead(self.source.endpoint))
+        phases.go("proxy switches back to etcd", lambda: self.address.lead(self.source.endpoint))
         return normal
 
     def _restart_source(self) -> None:
-        """Politely, as an operator does."""
+        """Restart the source gracefully."""
         self.source.stop()
         self.source.start()
 
     def _switch(self, name: str, *flags: str) -> None:
-        """``cutover`` or ``rollback``."""
+        """Run ``cutover`` or ``rollback``, and print its result."""
         said = verb(name, self.mirror.data_dir, *flags)
         print(f"{name}: pause {said['pause_ms']} ms, hashes equal: {said['hash']['equal']}", flush=True)

@@ -1,4 +1,4 @@
-"""The members of the store are exchanged one by one, and its clients stay where they are: `pyetcd migrate replace`."""
+"""Migrate the control plane's etcd by rolling replacement, with ``pyetcd migrate replace``."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from tests.servers import OFFICIAL
 
 
 class Replaced:
-    """Three official members; the API server knows their addresses, as kubeadm's does that of each control plane."""
+    """Three etcd members. The API server has the addresses of all three."""
 
     def __init__(self, folder: Path) -> None:
         self._cluster = Cluster("ooo", folder, [PROGRESS])
@@ -25,9 +25,9 @@ class Replaced:
         self._cluster.__exit__()
 
     def play(self, phases: Phases) -> str:
-        """Name of the phase that the others are compared with."""
-        cluster, replacing, normal = self._cluster, self._replacing, "official members move their leadership"
+        """Run the phases, and return the name of the baseline phase."""
+        cluster, replacing, normal = self._cluster, self._replacing, "etcd transfers leadership"
         phases.go(normal, lambda: cluster.move_leader("b" if cluster.leader() == "a" else "a"))
-        phases.go("ours take the place of all three", lambda: replacing.run("start", *replacing.flags))
-        phases.go("official ones come back", lambda: replacing.run("rollback", f"--program={OFFICIAL[0]}", PROGRESS))
+        phases.go("pyetcd replaces all three members", lambda: replacing.run("start", *replacing.flags))
+        phases.go("rollback to etcd", lambda: replacing.run("rollback", f"--program={OFFICIAL[0]}", PROGRESS))
         return normal

@@ -1,4 +1,4 @@
-"""A control plane with its clients, on a store that somebody else moves."""
+"""A Kubernetes control plane and its clients, whose etcd is migrated by the caller."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from tests.migrate.kubernetes.informers import Informer
 from tests.migrate.kubernetes.writers import Writer, events, heartbeats, objects
 
 PROGRESS = "--watch-progress-notify-interval=5s"
-"""As kubeadm sets it: quiet watches, too, know a revision that is not compacted, and resume there."""
+"""kubeadm's setting. It lets idle watches resume from a revision that has not been compacted."""
 CONFIG_MAPS, WIDGETS, NODES = 3000, 1000, 50
 NAMESPACES = ("one", "moving")
 MOVING = config_maps("moving")
@@ -25,7 +25,7 @@ LEASES = "/apis/coordination.k8s.io/v1/namespaces/moving/leases"
 
 
 class World:
-    """All that uses the store; ``stores``: its URLs, as the API server is given them; ``scale`` for fewer objects."""
+    """The control plane and its clients. ``stores`` has the etcd URLs, and ``scale`` multiplies the object counts."""
 
     def __init__(self, programs: Path, stores: str, folder: Path, scale: float) -> None:
         self.scale = scale
@@ -38,7 +38,7 @@ class World:
         return self.plane.api
 
     def populate(self) -> None:
-        """Create objects before anybody moves: most of them are never touched again."""
+        """Create objects before the migration. Most of them are never modified again."""
         for name in NAMESPACES:
             self.api.create("/api/v1/namespaces", {"metadata": {"name": name}})
         self.api.create("/apis/apiextensions.k8s.io/v1/customresourcedefinitions", WIDGET_CRD)
@@ -54,7 +54,7 @@ class World:
         return max(10, int(count * self.scale))
 
     def begin(self) -> None:
-        """Controllers, informers and writers; returns when everybody is at work."""
+        """Start the controllers, informers and writers, and wait until the initial lists are done."""
         self.plane.manager.start()
         wait_until(self._nobody_lists, "the controllers have listed everything", 180)
         self.informers = [
@@ -63,7 +63,7 @@ class World:
             Informer(self.api, "/api/v1/configmaps", as_watch=True),
             Informer(self.api, WIDGET_PATH),
             Informer(self.api, LEASES),
-            Informer(self.api, "/api/v1/secrets"),  # nothing ever happens there
+            Informer(self.api, "/api/v1/secrets"),  # an idle watch
         ]
         for informer in self.informers:
             informer.start()

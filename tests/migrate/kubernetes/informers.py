@@ -8,7 +8,7 @@ from typing import Any, NamedTuple
 from pyetcd.compat.kubernetes.api import Api, Json
 
 INITIAL_END = "k8s.io/initial-events-end"
-WATCH_SECONDS = 3600  # longer than the run: whatever ends a watch is the API server's doing
+WATCH_SECONDS = 3600  # longer than the run, so that only the API server can close a watch
 WATCH_LIST = {"sendInitialEvents": "true", "resourceVersionMatch": "NotOlderThan"}
 
 
@@ -21,13 +21,14 @@ class Seen(NamedTuple):
 
 
 class Informer(threading.Thread):
-    """Lists once, then watches; again from the last resourceVersion whenever a watch ends, as client-go does.
+    """Lists once and then watches, resuming from the last resourceVersion as client-go does.
 
-    ``lists`` stays 1 and ``ended`` 0 in a quiet life.  ``backwards``: resourceVersions not above the one before.
+    Without disruptions, ``lists`` stays 1 and ``ended`` stays 0. ``backwards`` records the resourceVersions that did
+    not increase.
     """
 
     def __init__(self, api: Api, path: str, *, as_watch: bool = False) -> None:
-        """``as_watch``: the list comes as the beginning of the watch (WatchList)."""
+        """If ``as_watch`` is true, the list arrives as the initial events of the watch (WatchList)."""
         super().__init__(name=f"informer {path}", daemon=True)
         self.path = path
         self.events: list[Seen] = []
@@ -60,14 +61,14 @@ class Informer(threading.Thread):
             self._take(event["type"], event["object"]["metadata"])
 
     def _refused(self, status: Json) -> None:
-        """410 Gone: the state has to be listed anew."""
+        """Record a watch error. After 410 Gone, the informer must relist."""
         self.problems.append(f"{status.get('code')} {status.get('message')}")
         if status.get("code") == 410:
             self._from = 0
 
     def _take(self, kind: str, metadata: dict[str, Any]) -> None:
         version = int(metadata["resourceVersion"])
-        if not self.ready.is_set():  # the list, in the order of names
+        if not self.ready.is_set():  # the initial events are sorted by name
             if kind == "BOOKMARK" and metadata.get("annotations", {}).get(INITIAL_END):
                 self._from = version
                 self.ready.set()
@@ -81,13 +82,13 @@ class Informer(threading.Thread):
             self.events.append(Seen(version, kind, metadata["name"]))
 
     def sees(self, path: str) -> bool:
-        """Return whether objects of a path are among those it watches."""
+        """Return whether this informer watches the objects at ``path``."""
         return path == self.path or (self.path == "/api/v1/configmaps" and path.endswith("/configmaps"))
 
     def has(self, version: int) -> bool:
-        """Return whether it has heard of everything up to a resourceVersion."""
+        """Return whether this informer has received all events up to a resourceVersion."""
         return self._from >= version
 
     def finish(self) -> None:
-        """End it without waiting: the thread sits in a read that the next event ends."""
+        """Ask the thread to stop without waiting for it. The thread blocks until the next event."""
         self._stopped = True

@@ -1,4 +1,4 @@
-"""Compare every watcher's events and the stored objects with the answers that the writers got."""
+"""Compare every informer's events and the stored objects with the acknowledged writes."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from tests.migrate.kubernetes.writers import Writer
 
 
 def complaints(api: Api, informers: list[Informer], writers: list[Writer]) -> list[str]:
-    """Return one sentence for each thing that is not as it should be."""
+    """Return a message for each violation."""
     found = [complaint for informer in informers for complaint in _about(informer, writers)]
     return [*found, *(complaint for writer in writers for complaint in _lost(api, writer))]
 
@@ -20,7 +20,7 @@ def complaints(api: Api, informers: list[Informer], writers: list[Writer]) -> li
 def _about(informer: Informer, writers: list[Writer]) -> Iterator[str]:
     who = informer.name
     if informer.backwards:
-        yield f"{who}: resourceVersions went back: {informer.backwards[:3]}"
+        yield f"{who}: resourceVersions went backward: {informer.backwards[:3]}"
     yield from (f"{who}: {problem}" for problem in informer.problems)
     mine = [writer for writer in writers if informer.sees(writer.path)]
     unsure = {name for writer in mine for name in writer.unsure}
@@ -28,18 +28,18 @@ def _about(informer: Informer, writers: list[Writer]) -> Iterator[str]:
     written = Counter(_without_deleted(event) for writer in mine for event in writer.written if event.name in names)
     seen = Counter(_without_deleted(event) for event in informer.events if event.name in names)
     if missing := written - seen:
-        yield f"{who}: {missing.total()} events never came, as {next(iter(missing))}"
+        yield f"{who}: {missing.total()} events are missing, for example {next(iter(missing))}"
     if extra := seen - written:
-        yield f"{who}: {extra.total()} events too many, as {next(iter(extra))}"
+        yield f"{who}: {extra.total()} unexpected events, for example {next(iter(extra))}"
 
 
 def _without_deleted(event: Seen) -> Seen:
-    """Drop the resourceVersion of a deletion, which is answered without one."""
+    """Clear the resourceVersion of a deletion, because the response to a delete request has none."""
     return event._replace(version=0) if event.kind == "DELETED" else event
 
 
 def _lost(api: Api, writer: Writer) -> Iterator[str]:
-    """Find objects that lack their last acknowledged state; events end by themselves."""
+    """Report objects that differ from their last acknowledged write. Event objects expire, so they are skipped."""
     if writer.path.endswith("/events"):
         return
     last = {event.name: event for event in writer.written if event.name not in writer.unsure}

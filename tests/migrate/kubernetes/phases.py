@@ -1,4 +1,4 @@
-"""One thing after the other is done to a control plane at work; each is a row of figures."""
+"""Run actions against a busy control plane one at a time, and measure the effect of each action."""
 
 from __future__ import annotations
 
@@ -17,10 +17,13 @@ PATIENCE = 120.0
 
 @dataclass(frozen=True)
 class Phase:
-    """The figures from the moment of an action until ``seconds`` later.
+    """The measurements of one phase.
 
-    ``writes``: acknowledged ones.  ``failed``: the answers to the others.  ``longest_wait``: seconds between two
-    acknowledged writes of one writer.  ``ended``, ``listed``: how often informers' watches ended and they listed.
+    - ``writes``: The number of acknowledged writes.
+    - ``failed``: The error responses to the other writes.
+    - ``longest_wait``: The longest gap between two acknowledged writes of one writer, in seconds.
+    - ``ended``: The number of informer watches that were closed.
+    - ``listed``: The number of informer relists.
     """
 
     name: str
@@ -34,7 +37,7 @@ class Phase:
 
 
 class Phases:
-    """``seconds`` each; what is done in them comes at their beginning."""
+    """Runs phases that start with an action and last at least ``seconds``."""
 
     def __init__(self, world: World, seconds: float) -> None:
         self.world, self.seconds = world, seconds
@@ -42,7 +45,7 @@ class Phases:
         self._log = Section(world.plane.server.log)
 
     def go(self, name: str, action: Callable[[], object]) -> Phase:
-        """Do it, let the others go on for a while, and note what they noticed."""
+        """Run the action, let the clients continue until the phase is over, and record the measurements."""
         self._log.kinds()
         world, before, begun = self.world, self._totals(), time.monotonic()
         server = counters(world.api)

@@ -1,4 +1,4 @@
-"""The run as a table, and what the API server complained of that it does not say when official etcd restarts."""
+"""Format the results as a table, followed by the API server errors that the baseline phase did not have."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ HEADS = (
     "refused",
     "longest wait",
     "watches ended",
-    "listed anew",
+    "relists",
     "lists",
     "caches filled",
     "errors logged",
@@ -20,7 +20,7 @@ HEADS = (
 
 
 def report(rows: Sequence[Phase], reference: Phase) -> Iterator[str]:
-    """Markdown, and a line for everything that wants a look.  ``reference``: what is normal."""
+    """Yield a Markdown table and one line for each anomaly. ``reference`` is the baseline phase."""
     yield f"| {' | '.join(HEADS)} |"
     yield f"| --- |{' ---: |' * (len(HEADS) - 1)}"
     yield from (f"| {row.name} | {' | '.join(map(str, figures(row)))} |" for row in rows)
@@ -33,7 +33,7 @@ def report(rows: Sequence[Phase], reference: Phase) -> Iterator[str]:
 
 
 def figures(row: Phase) -> tuple[object, ...]:
-    """Return the figures in the order of HEADS.  ``errors``: kinds of lines in its log."""
+    """Return the values in the order of HEADS. The last value counts the distinct kinds of logged errors."""
     server = row.server
     waited = f"{row.longest_wait:.2f} s"
     seen = (row.writes, len(row.failed), waited, row.ended, row.listed)

@@ -1,4 +1,4 @@
-"""Clients of the API server that write all the time and remember what it acknowledged."""
+"""API server clients that write continuously and record the acknowledged writes."""
 
 from __future__ import annotations
 
@@ -13,12 +13,12 @@ from pyetcd.compat.kubernetes.objects import revision
 
 from tests.migrate.kubernetes.informers import Seen
 
-KEPT = 20  # objects of each writer that stay
+KEPT = 20  # number of objects that each writer keeps
 JSON = "application/json"
 
 
 class Step(NamedTuple):
-    """One write: the event it makes, the object's name, the request."""
+    """One write request, with the watch event that it causes."""
 
     event: str
     name: str
@@ -29,7 +29,7 @@ class Step(NamedTuple):
 
 
 class Failure(NamedTuple):
-    """A write that was not acknowledged; it may have happened all the same."""
+    """A write that was not acknowledged but may have been applied."""
 
     at: float
     name: str
@@ -37,7 +37,7 @@ class Failure(NamedTuple):
 
 
 def objects(path: str, prefix: str, make: Callable[[str], Json]) -> Iterator[Step]:
-    """Create an object, change it twice, delete the oldest, over and over.  ``make(name)`` is a new object."""
+    """Repeatedly create an object with ``make(name)``, update it twice, and delete the oldest object."""
     for number in itertools.count():
         name = f"{prefix}-{number:06}"
         yield Step("ADDED", name, "POST", path, make(name))
@@ -57,7 +57,7 @@ def heartbeats(path: str, names: list[str]) -> Iterator[Step]:
 
 
 def events(path: str, prefix: str) -> Iterator[Step]:
-    """Create events, which etcd forgets after their TTL, by a lease."""
+    """Create Event objects, which are attached to leases and expire."""
     for number in itertools.count():
         name = f"{prefix}-{number:06}"
         about = {"kind": "ConfigMap", "namespace": path.split("/")[-2], "name": name}
@@ -65,13 +65,14 @@ def events(path: str, prefix: str) -> Iterator[Step]:
 
 
 class Writer(threading.Thread):
-    """Takes one step after the other.
+    """Executes write steps sequentially.
 
-    ``written``: what was acknowledged, in order; a deletion is told without its resourceVersion, which is 0 here.
+    ``written`` lists the acknowledged writes in order. A deletion has the resourceVersion 0, because its response has
+    none.
     """
 
     def __init__(self, api: Api, path: str, steps: Iterator[Step], pause: float) -> None:
-        """``path``: where informers see it.  ``pause``: seconds between two writes."""
+        """``path`` is the collection that informers watch. ``pause`` is the interval between writes, in seconds."""
         super().__init__(name=f"writer {path}", daemon=True)
         self.path = path
         self.written: list[Seen] = []
@@ -92,7 +93,7 @@ class Writer(threading.Thread):
             self.written.append(Seen(version, step.event, step.name))
             self._acknowledged.append(time.monotonic())
         elif not (status in (404, 409) and step.name in self.unsure):
-            text = f"{step.method} {status or 'no answer'} {answer.get('message', '')}"
+            text = f"{step.method} {status or 'no response'} {answer.get('message', '')}"
             self.failures.append(Failure(time.monotonic(), step.name, text))
 
     def finish(self) -> None:
@@ -101,14 +102,14 @@ class Writer(threading.Thread):
 
     @property
     def unsure(self) -> set[str]:
-        """Objects of which nobody knows whether the last write happened."""
+        """The names of the objects that had a write with an unknown outcome."""
         return {failure.name for failure in self.failures}
 
     def wrote_after(self, moment: float) -> bool:
-        """Return whether a write was acknowledged after a moment of the monotonic clock."""
+        """Return whether a write was acknowledged after this monotonic time."""
         return self._acknowledged[-1] > moment
 
     def longest_wait(self, since: float) -> float:
-        """Return the most seconds between two acknowledged writes, the second after ``since``."""
+        """Return the longest gap in seconds between two acknowledged writes, for gaps that end after ``since``."""
         pairs = zip(self._acknowledged, self._acknowledged[1:], strict=False)
         return max((after - before for before, after in pairs if after >= since), default=0.0)

@@ -1,11 +1,11 @@
-"""What a replacement costs the writers, beside what official members cost them when they do the same among themselves.
+"""Measure how a rolling replacement affects writers, compared with ordinary membership changes in etcd.
 
 usage: python -m tests.migrate.replace.bench [--keys 300000] [--runs 3]
 
-Three official members with ``--keys`` keys, twelve writers with some 500 writes a second together, and one that watches
-everything.  First an official member hands its leadership over, another one joins, and one leaves; then ours take the
-place of all of them, and official ones come back.  After each the ledgers are compared: a lost write, a missed or
-doubled event or a different hash ends the run.
+The cluster has three etcd members with ``--keys`` keys. Twelve writers send about 500 writes per second in total, and
+one client watches all keys. As a baseline, etcd transfers leadership, adds a member and removes a member. Then pyetcd
+replaces all members, and the replacement is rolled back. A lost write, a missing or duplicate event, or a hash mismatch
+fails the run.
 """
 
 from __future__ import annotations
@@ -34,7 +34,7 @@ PUTS = 20_000
 
 
 class Cost(NamedTuple):
-    """The costs of one way for its writers."""
+    """The effect of one scenario on the writers."""
 
     way: str
     seconds: float
@@ -44,7 +44,10 @@ class Cost(NamedTuple):
 
 
 def measure(way: str, known: list[str], work: Callable[[], object], later: Callable[[], list[str]]) -> Cost:
-    """``known``: endpoints that the writers begin with; ``later``: those that must agree in the end."""
+    """Run ``work`` under load.
+
+    Writers use the ``known`` endpoints, and the ``later`` endpoints must agree at the end.
+    """
     with Load(known, writers=WRITERS, pause=PAUSE) as load:
         time.sleep(2)
         begun = time.monotonic()
@@ -58,7 +61,7 @@ def measure(way: str, known: list[str], work: Callable[[], object], later: Calla
 
 
 def among_official(cluster: Cluster) -> None:
-    """Leadership moves, d joins, c leaves: what every operator does."""
+    """Run the baseline: transfer leadership, add member d and remove member c."""
     cluster.move_leader("b" if cluster.leader() == "a" else "a")
     cluster.add("d", "o", learner=True)
     cluster.promote("d")
@@ -75,17 +78,17 @@ def there_and_back(keys: int, folder: Path) -> list[Cost]:
         def endpoints() -> list[str]:
             return [member.endpoint for member in cluster.members.values()]
 
-        costs = [measure("official among themselves", endpoints(), lambda: among_official(cluster), endpoints)]
+        costs = [measure("etcd membership change", endpoints(), lambda: among_official(cluster), endpoints)]
         with Replacing(cluster, folder) as replacing:
             old = replacing.old
-            there = measure("ours take over", old, lambda: replacing.run("start", *replacing.flags), lambda: old)
+            there = measure("replace with pyetcd", old, lambda: replacing.run("start", *replacing.flags), lambda: old)
             program = f"--program={OFFICIAL[0]}"
-            back = measure("official come back", old, lambda: replacing.run("rollback", program), lambda: old)
+            back = measure("roll back to etcd", old, lambda: replacing.run("rollback", program), lambda: old)
             return [*costs, there, back]
 
 
 def leader_cpu(followers: str, folder: Path) -> float:
-    """µs that an official leader takes for a put, with followers of this kind."""
+    """Return an etcd leader's CPU time per put, in microseconds, with followers of these kinds."""
     with Cluster("o" + followers, folder, cpu=0) as cluster:
         if cluster.leader() != "a":
             cluster.move_leader("a")
@@ -98,7 +101,7 @@ def leader_cpu(followers: str, folder: Path) -> float:
 def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--keys", type=int, default=300_000)
-    parser.add_argument("--runs", type=int, default=3, help="of the leader's CPU")
+    parser.add_argument("--runs", type=int, default=3, help="Number of leader CPU measurements (default: 3).")
     given = parser.parse_args()
     taken: dict[str, list[float]] = {"oo": [], "pp": []}
     for _ in range(given.runs):
@@ -111,9 +114,12 @@ def main() -> int:
         (cost.way, f"{cost.seconds:.0f}", f"{cost.writes:,}", f"{cost.longest_gap * 1000:.0f}", str(cost.refused))
         for cost in costs
     ]
-    print(table.grid(("way", "seconds", "writes", "longest gap, ms", "refused"), rows))
+    print(table.grid(("scenario", "seconds", "writes", "longest gap, ms", "refused"), rows))
     official, ours = (statistics.median(found) for found in taken.values())
-    print(f"CPU of an official leader: {official:.0f} µs a put with official followers, {ours:.0f} with ours")
+    print(
+        f"CPU time of an etcd leader per put: {official:.0f} µs with etcd followers, {ours:.0f} µs with pyetcd "
+        "followers"
+    )
     return 0
 
 

@@ -1,4 +1,4 @@
-"""A cluster on paper: does what the table of steps says, and refuses to lose its quorum or its leader."""
+"""An in-memory cluster that executes replacement steps, and asserts that it keeps its quorum and its leader."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from pyetcd.migrate.replace.steps import Action, next_exchange, next_step, succe
 
 
 def place(name: str, host: str = "10.0.0.1") -> MemberAddress:
-    """Ports differ by name."""
+    """Return a member address whose ports are derived from the name."""
     port = 2000 + int.from_bytes(name.encode(), "big") % 50000
     return MemberAddress(name, (f"http://{host}:{port}",), (f"http://{host}:{port + 1}",))
 
@@ -21,12 +21,12 @@ def member(id: int, at: MemberAddress, **facts: object) -> MemberView:
 
 
 def cluster(names: Iterable[str], leader: int = 1) -> ClusterView:
-    """Members 1, 2, 3 … of these names."""
+    """Return a cluster whose members have these names and the IDs 1, 2, 3 and so on."""
     return ClusterView(7, tuple(member(id, place(name)) for id, name in enumerate(names, 1)), leader)
 
 
 class FakeCluster:
-    """``view`` changes by ``turn`` and by whatever a test does to it."""
+    """A simulated cluster. ``turn`` updates ``view``, and a test can also modify ``view`` directly."""
 
     def __init__(self, view: ClusterView, exchanges: Iterable[Exchange]) -> None:
         self.view = view
@@ -36,7 +36,7 @@ class FakeCluster:
         self._ids = iter(range(100, 1000))
 
     def turn(self) -> str:
-        """Take one step at most; return why it waits, "over" at the end, or nothing."""
+        """Execute at most one step. Return the reason if the step must wait, "over" if all steps are done, or ""."""
         exchange = next_exchange(self.view, self.exchanges)
         if exchange is None:
             return "over"
@@ -73,7 +73,7 @@ class FakeCluster:
             self.view = replace(self.view, members=tuple(e for e in self.view.members if e.id != exchange.leaver))
 
     def _must_be_well(self) -> None:
-        assert sum(each.is_learner for each in self.view.members) <= 1, "two changes at a time"
+        assert sum(each.is_learner for each in self.view.members) <= 1, "more than one learner"
         assert is_quorum(each.answers for each in self.view.voters), "no quorum"
 
     def change(self, id: int, **facts: object) -> None:
@@ -81,7 +81,7 @@ class FakeCluster:
         self.view = replace(self.view, members=tuple(members))
 
     def fail(self, id: int) -> None:
-        """Take a member down; another one is elected if it led."""
+        """Take a member down. If it was the leader, another member becomes the leader."""
         self.change(id, answers=False)
         if self.view.leader == id:
             voters = [each.id for each in self.view.voters if each.answers]
@@ -91,7 +91,7 @@ class FakeCluster:
         for _ in range(turns):
             if self.turn() == "over":
                 return
-        raise AssertionError(f"not over after {turns} turns: {self.turn()}")
+        raise AssertionError(f"not finished after {turns} steps: {self.turn()}")
 
     def names(self) -> set[str]:
         return {each.name for each in self.view.members}

@@ -1,13 +1,15 @@
-"""A replacement there and back while everything fails at random: members, their network, the command, people.
+"""Test a rolling replacement and its rollback with random faults in the members, the network, the command and --from.
 
 usage: python -m tests.migrate.replace.faults [--seeds 20] [--first 1]
 
-Each seed: one, three or five members of official etcd on a machine each, a writer and a watcher that know these
-addresses and no others, and a replacement there and back by way of the machines.  Beside them stands a bystander: a
-copy of the cluster, with the same cluster id, that has gone its own way since.  What must hold at the end: no
-acknowledged write lost, every revision seen once, equal hashes, and nobody has touched the bystander.
+Each seed runs one, three or five etcd members, each in its own network namespace, and then replaces them and rolls
+back. A writer and a watcher know only the original addresses. A bystander cluster is a diverged copy with the same
+cluster ID.
 
-A seed that fails leaves its folder.  Machines need the right to make networks.
+At the end, no acknowledged write may be lost, and the watcher must have seen every revision once. The hashes must be
+equal, and the bystander must be unchanged. A failed seed keeps its directory.
+
+The test requires permission to create network namespaces.
 """
 
 from __future__ import annotations
@@ -39,12 +41,12 @@ from tests.namespaces import enter
 from tests.servers import OFFICIAL, Server, our_command
 
 MODULE = "tests.migrate.replace.faults"
-FAULTS = 6  # on each way
+FAULTS = 6  # in each direction
 SIZES = (1, 3, 3, 3, 5)
 
 
 class World:
-    """One seed's machines and what may happen to them."""
+    """The simulated machines of one seed, and the faults that can be injected into them."""
 
     def __init__(self, seed: int, folder: Path) -> None:
         self.random = random.Random(seed)
@@ -57,18 +59,19 @@ class World:
         self.nodes = self.cluster.nodes
         self.old = [node.endpoint for node in self.nodes]
         self.there = Client(self.old[0])
-        for n in range(2000):  # more than the log keeps: a new member gets the state
+        for n in range(2000):  # more than the Raft log retains, so a new member needs a snapshot
             self.there.put(b"/base/%d" % (n % 500), b"x" * 100)
         node = self.random.choice(self.nodes)
         self.copy = Server(OFFICIAL, folder / "copy", [f"--name={node.name}", "--force-new-cluster"])
         self.copy.flags += (f"--advertise-client-urls=http://{self.copy.endpoint}",)
-        self.bystander = go_its_own_way(self.copy, node, self.random.choice((1, 6000)))  # behind it, or before it
+        # the copy's revision is lower or higher than the cluster's
+        self.bystander = go_its_own_way(self.copy, node, self.random.choice((1, 6000)))
         self.command: subprocess.Popen[bytes] | None = None
 
     # -- the command --------------------------------------------------------------------------------------------------
 
     def flags(self, verb: str) -> list[str]:
-        """Return the flags as a person gives them: new members run beside the old ones."""
+        """Return the command's options. Each new member runs on the machine of an old member."""
         script = self.folder / "at"
         places = "".join(
             f'{node.machine.address}) exec {shlex.join(node.machine.prefix)} sh -c "$2";;\n' for node in self.nodes
@@ -93,7 +96,7 @@ class World:
             return subprocess.Popen([*words, *self.flags(verb)], stdout=log, stderr=log)
 
     def carry_out(self, verb: str) -> None:
-        """Repeat the command until it is over, whatever ended it."""
+        """Run the command while injecting faults, and repeat it until it succeeds."""
         troubles = [
             self.random.choice(
                 (self.kill_command, self.kill_member, self.freeze_member, self.cut_network, self.mistype)
@@ -110,7 +113,7 @@ class World:
                 trouble(verb)
             if self.command.wait(PATIENCE) == 0:
                 return
-            assert time.monotonic() < give_up, f"{verb} does not end"
+            assert time.monotonic() < give_up, f"{verb} did not finish in time"
             time.sleep(0.5)
 
     # -- faults -------------------------------------------------------------------------------------------------------
@@ -120,9 +123,9 @@ class World:
         self.command.kill()
 
     def mistype(self, verb: str) -> None:
-        """Killed, given again with the bystander's address, and killed again."""
+        """Kill the command, run it with the bystander's address, and kill it again."""
         if not (self.data_dir / NAME).exists():
-            return  # what is given first is what is meant
+            return  # without a state file, the first address defines the cluster
         self.kill_command(verb)
         mistyped = self.launch(verb, self.copy.endpoint)
         time.sleep(self.random.uniform(0.5, 5.0))
@@ -130,7 +133,7 @@ class World:
         mistyped.wait()
 
     def kill_member(self, verb: str) -> None:
-        """Kill a member; its supervisor starts it again, with the command line it was given."""
+        """Kill a member, and restart it with the same command line, as a supervisor would."""
         name, pid = self.random.choice(eventually(self.running))
         os.kill(pid, signal.SIGKILL)
         time.sleep(self.random.uniform(0.0, 2.0))
@@ -143,7 +146,7 @@ class World:
         os.kill(pid, signal.SIGCONT)
 
     def cut_network(self, verb: str) -> None:
-        """Cut one machine off from the others, not from clients."""
+        """Partition one machine from the other machines, but not from the clients."""
         alone = self.random.choice(self.nodes).machine
         others = [node.machine for node in self.nodes if node.machine is not alone]
         for each in others:
@@ -157,7 +160,7 @@ class World:
     # -- processes ----------------------------------------------------------------------------------------------------
 
     def running(self) -> list[tuple[str, int]]:
-        """Names and process ids of the members; no other processes are to be seen here."""
+        """Return the names and PIDs of the members. The PID namespace hides unrelated processes."""
         found = []
         for process in Path("/proc").iterdir():
             if process.name.isdigit():
@@ -204,7 +207,7 @@ def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--seeds", type=int, default=20)
     parser.add_argument("--first", type=int, default=1)
-    parser.add_argument("--folder", type=Path, help="play one seed there, in networks of its own")
+    parser.add_argument("--folder", type=Path, help="Run one seed in this directory, in new namespaces.")
     given = parser.parse_args()
     if given.folder:
         enter(MODULE, sys.argv[1:], network=True)

@@ -1,4 +1,4 @@
-"""A replacement under test: the command, the clients that count, and the members it has started."""
+"""Run ``pyetcd migrate replace`` in tests, with clients that detect lost writes and events."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ PATIENCE = 600.0
 
 
 class RovingWatcher(Watcher):
-    """Goes to the next endpoint when one lets it down, and on from the revision it has."""
+    """A watcher that fails over to the next endpoint after an error, and resumes from its last revision."""
 
     def __init__(
         self, endpoints: Sequence[str], start: int, credentials: grpc.ChannelCredentials | None = None
@@ -39,7 +39,7 @@ class RovingWatcher(Watcher):
 
 
 class Replacing:
-    """``pyetcd migrate replace`` on a cluster; members it started end with the block."""
+    """Runs ``pyetcd migrate replace`` on a cluster. Leaving the ``with`` block kills the members that it started."""
 
     def __init__(self, cluster: Cluster, folder: Path, *flags: str, scheme: str = "http") -> None:
         self.data_dir = folder / "replace"
@@ -60,7 +60,7 @@ class Replacing:
             os.kill(pid, signal.SIGKILL)
 
     def _members(self) -> list[int]:
-        """Processes whose data is in our folder, and nobody else's."""
+        """Return the PIDs of the processes whose data directory is inside this replacement's directory."""
         found = []
         for process in Path("/proc").iterdir():
             if process.name.isdigit():
@@ -77,7 +77,7 @@ class Replacing:
         return subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True)
 
     def run(self, verb: str, *flags: str, status: int = 0) -> str:
-        """Return the command's output."""
+        """Run a subcommand, check its exit status, and return its output."""
         process = self.launch(verb, *flags)
         try:
             text, _ = process.communicate(timeout=PATIENCE)
@@ -87,7 +87,10 @@ class Replacing:
         return text
 
     def run_killed(self, verb: str, pauses: Sequence[float], *flags: str) -> str:
-        """Kill the command after each of these seconds, then let it run to its end; return its output."""
+        """Start and kill the command once for each delay in ``pauses``.
+
+        Then run it to completion and return its output.
+        """
         for pause in pauses:
             process = self.launch(verb, *flags)
             time.sleep(pause)
@@ -101,7 +104,7 @@ class Replacing:
 
 
 class Load:
-    """Some that write and one that watches while members come and go; ``settle`` judges what they saw."""
+    """Writers and one watcher that run during membership changes. ``settle`` checks their results."""
 
     def __init__(
         self,
@@ -111,7 +114,7 @@ class Load:
         writers: int = 1,
         pause: float = 0.01,
     ) -> None:
-        """Each writer begins at another endpoint and rests for ``pause`` seconds after a write."""
+        """Each writer starts at a different endpoint, and sleeps for ``pause`` seconds after each write."""
         self.credentials = credentials
         self.client = Client(endpoints[0], credentials=credentials)
         first = self.client.get_all()
@@ -143,7 +146,7 @@ class Load:
 
     @property
     def longest_pause(self) -> float:
-        """Seconds that one of them was without an acknowledged write."""
+        """The longest time, in seconds, for which any writer had no acknowledged write."""
         return max(writer.longest_pause for writer in self.writers)
 
     def _finish(self) -> None:
@@ -153,7 +156,7 @@ class Load:
             writer.finish()
 
     def settle(self, endpoints: Sequence[str]) -> None:
-        """Wait until the members have everything that was acknowledged, and the same history."""
+        """Stop the load. Check that no write or event was lost, and that all members have the same history."""
         self._finish()
         clients = [Client(each, credentials=self.credentials) for each in endpoints]
         answer = clients[0].get_all()
@@ -165,5 +168,5 @@ class Load:
         seen = [revision for revision, *_ in events]
         assert seen == sorted(seen)
         assert set(seen) == set(range(self.start, answer.header.revision + 1)), "a revision was missed"
-        assert len({event[:3:2] for event in events}) == len(events), "an event came twice"
+        assert len({event[:3:2] for event in events}) == len(events), "an event was delivered twice"
         eventually(lambda: len({each.hash_kv(answer.header.revision).hash for each in clients}) == 1)

@@ -83,7 +83,7 @@ def test_remote_command_is_shell_quoted_twice() -> None:
 def test_only_local_addresses_count_as_local_host() -> None:
     assert is_here("127.0.0.1")
     assert is_here("localhost")
-    assert not is_here("192.0.2.1")  # for documents only
+    assert not is_here("192.0.2.1")  # an address that is reserved for documentation
     assert not is_here("no such host")
 
 
@@ -126,6 +126,6 @@ def test_launcher_detects_finished_restart_command(tmp_path: Path, monkeypatch: 
     """The user's command must not be run repeatedly."""
     launcher = Launcher(tmp_path, "true", print)
     launcher.start(PLACE, ["etcd"], ["before"])
-    assert not launcher.has_done_its_part(PLACE)  # the member may be about to come
+    assert not launcher.has_done_its_part(PLACE)  # the member may still be starting
     monkeypatch.setattr("pyetcd.migrate.replace.launch.LEFT_SECONDS", 0)
     assert until(lambda: launcher.has_done_its_part(PLACE))

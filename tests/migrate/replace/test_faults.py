@@ -16,11 +16,11 @@ from tests.upstream_tools import ROOT
 __all__ = ["programs"]
 
 
-@pytest.mark.all  # test_replace.py goes the same way under kills
+@pytest.mark.all  # test_replace.py covers the same path with killed commands
 @pytest.mark.parametrize("seed", [2, 3])
 def test_replacement_and_rollback_survive_injected_faults(seed: int, tmp_path: Path) -> None:
     if not possible(network=True):
-        pytest.skip("this machine lets us make no networks")
+        pytest.skip("cannot create network namespaces on this machine")
     command = [sys.executable, "-m", MODULE, f"--first={seed}", f"--folder={tmp_path}"]
     done = subprocess.run(command, cwd=ROOT, capture_output=True, text=True, timeout=1500)
     assert done.returncode == 0, done.stdout + done.stderr

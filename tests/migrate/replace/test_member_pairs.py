@@ -78,7 +78,7 @@ def test_duplicate_name_or_url_of_new_members_is_rejected() -> None:
 
 
 def test_address_of_existing_member_is_rejected() -> None:
-    with pytest.raises(MigrateError, match="the member a already uses .*; choose another port for p"):
+    with pytest.raises(MigrateError, match=r"the member a already uses .*; choose another port for p"):
         exchanges_of(cluster("abc"), [replace(place("a"), name="p"), place("q"), place("r")])
 
 

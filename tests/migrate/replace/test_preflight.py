@@ -23,7 +23,7 @@ GONE = "abcdef0123456789"
 
 
 def bring_back(database: Path) -> None:
-    """Put a member into its list that nothing else knows, as releases before 3.5.26 have left some there."""
+    """Add a stale member record to a database, as etcd versions before 3.5.26 can leave behind."""
     with BboltReader(str(database)) as reader:
         rows = {bucket: list(reader.rows(bucket)) for bucket in reader.buckets}
     urls = [f"http://127.0.0.1:{next(free_ports)}" for _ in range(2)]
@@ -40,7 +40,7 @@ def finding(replacing: Replacing, what: str) -> str:
     return text
 
 
-@pytest.mark.all  # with an earlier release
+@pytest.mark.all  # requires an earlier etcd version
 def test_plan_warns_against_removing_stale_member_listed_by_etcd_3_6(tmp_path: Path) -> None:
     """Removing that member crashes etcd 3.6 permanently. The last lines check that this is still the case."""
     with Cluster("6", tmp_path) as cluster, Replacing(cluster, tmp_path) as replacing:
@@ -58,7 +58,7 @@ def test_plan_warns_against_removing_stale_member_listed_by_etcd_3_6(tmp_path: P
         assert eventually(lambda: "failed to delete member from store" in member.log_text())
 
 
-@pytest.mark.all  # with an earlier release
+@pytest.mark.all  # requires an earlier etcd version
 def test_plan_suggests_removing_member_that_is_down(tmp_path: Path) -> None:
     with Cluster("666", tmp_path) as cluster, Replacing(cluster, tmp_path) as replacing:
         id = cluster.id_of("c")

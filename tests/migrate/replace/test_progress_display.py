@@ -44,7 +44,7 @@ def test_terminal_view_shows_finished_steps_of_each_member() -> None:
         "a       p      …",
         "b       q      ✓    ✓      ✓         ✓        ✓        ✓          ✓",
     ]
-    assert "…" not in shown(summary(record, None)), "nobody knows what is next"
+    assert "…" not in shown(summary(record, None)), "without a cluster view, no step may be marked as next"
 
 
 @pytest.mark.all

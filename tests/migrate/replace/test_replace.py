@@ -18,12 +18,12 @@ __all__ = ["programs"]
 
 
 def program(kind: str) -> str:
-    """Return the flag that names official etcd of this kind."""
+    """Return the --program option for this kind of upstream etcd."""
     return f"--program={RELEASES[kind][0]}"
 
 
 def cluster_version(endpoint: str) -> str:
-    """Return the cluster's version, as GET /version has it."""
+    """Return the cluster version from GET /version."""
     with urllib.request.urlopen(f"http://{endpoint}/version", timeout=30) as answer:
         found: str = json.load(answer)["etcdcluster"]
     return found
@@ -64,7 +64,7 @@ def test_rollback_of_partial_replacement_restores_original_members(tmp_path: Pat
             pass
         while "to a voting member" not in process.stdout.readline():
             pass
-        assert "finished: " in replacing.run("rollback", program("o"))  # ends the one that runs
+        assert "finished: " in replacing.run("rollback", program("o"))  # stops the running command
         assert process.poll() == 0
         assert set(replacing.status()["members"]) == set("abc")
 
@@ -96,7 +96,7 @@ def test_replacement_requires_root_when_auth_is_enabled(tmp_path: Path) -> None:
         assert found.stdout == b"value\n"
 
 
-@pytest.mark.all  # with an earlier release
+@pytest.mark.all  # requires an earlier etcd version
 def test_complete_raises_the_cluster_version(tmp_path: Path) -> None:
     """The command fails while upstream etcd members remain, and it resumes after being killed at any point."""
     chance = random.Random(6)

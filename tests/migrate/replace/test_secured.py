@@ -17,7 +17,7 @@ __all__ = ["programs"]
 
 
 def member_flags(authority: Authority) -> list[str]:
-    """Certificates of the members, asked for on both sides; the name in a client's is its user."""
+    """Return the flags for mutual TLS with clients and peers. A client certificate's common name is its user."""
     pair, ca = authority.server(), authority.file
     return [
         *(f"--cert-file={pair.cert}", f"--key-file={pair.key}", f"--trusted-ca-file={ca}", "--client-cert-auth"),
@@ -26,7 +26,7 @@ def member_flags(authority: Authority) -> list[str]:
     ]
 
 
-@pytest.mark.all  # test_replace.py goes the same way without TLS
+@pytest.mark.all  # test_replace.py covers the same path without TLS
 def test_replacement_and_rollback_work_with_mtls_and_auth(tmp_path: Path) -> None:
     authority = Authority(tmp_path / "ca")
     flags, root = member_flags(authority), authority.issue("root", "root")

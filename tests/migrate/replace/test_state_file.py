@@ -23,7 +23,7 @@ def test_state_file_accepts_only_known_addresses_of_the_cluster(tmp_path: Path) 
     record.begin(TO_OURS, [], {})
 
     record = read_replacement(tmp_path)
-    assert record.saw(cluster("b")), "a has left"
+    assert record.saw(cluster("b")), "the removal of member a must change the endpoints"
     assert not record.saw(cluster("b"))
     (left,), remaining = place("a").client_urls, list(place("b").client_urls)
     for known in ([], [named], [left], ["node-1:2379"]):

@@ -67,7 +67,7 @@ def test_replacement_keeps_quorum_while_members_fail_and_return(seed: int) -> No
         if chance.random() < 0.3 and 2 * sum(each.answers for each in voters) > len(voters) + 2:
             fake.fail(chance.choice(voters).id)
         if chance.random() < 0.2:
-            fake.exchanges = [replace(each, compared=False) for each in fake.exchanges]  # the journal was lost
+            fake.exchanges = [replace(each, compared=False) for each in fake.exchanges]  # simulate a lost state file
         if chance.random() < 0.1:
             fake.view = replace(fake.view, leader=chance.choice([each.id for each in voters if each.answers]))
         fake.turn()
@@ -99,7 +99,7 @@ def test_member_is_not_removed_if_the_rest_would_lose_quorum() -> None:
     fake = _fake(3)
     while fake.turn() == "" and fake.acts[-1] != "compare":
         pass
-    fake.change(1, answers=False)  # a, the leader, and c: of b, p and these two
+    fake.change(1, answers=False)  # a (the leader) and c go down, so only b and p0 respond
     fake.change(3, answers=False)
     fake.view = replace(fake.view, leader=100)
     exchange = next(each for each in fake.exchanges if each.newcomer(fake.view))
@@ -127,7 +127,7 @@ def test_rollback_transfers_leadership_and_removes_new_member() -> None:
 
 
 def _over(size: int = 3) -> FakeCluster:
-    """Return a cluster whose members are all replaced, and say that they are of 3.6."""
+    """Return a cluster whose members have all been replaced and report version 3.6."""
     fake = _fake(size)
     fake.finish()
     for each in fake.view.members:
