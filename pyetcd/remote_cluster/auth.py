@@ -17,9 +17,9 @@ def auth_status(source: ClusterClient) -> tuple[bool, int] | None:
     Returns None if the cluster has no AuthStatus RPC, as with etcd before 3.5 and other implementations.
     """
     try:
-        answer = source.call(AUTH + "AuthStatus", rpc.AuthStatusRequest(), rpc.AuthStatusResponse.FromString)
+        response = source.call(AUTH + "AuthStatus", rpc.AuthStatusRequest(), rpc.AuthStatusResponse.FromString)
     except grpc.RpcError as error:
         if is_missing(error):
             return None
         raise
-    return answer.enabled, answer.authRevision
+    return response.enabled, response.authRevision

@@ -81,7 +81,7 @@ class ClusterClient:
         self.access = access or Access()
         read = read_endpoints(endpoints, bool(self.access.ca or self.access.certificate))
         self._addresses = {each.target: each for each in read}
-        self._channels = self._connected(read)
+        self._channels = self._open_channels(read)
         self.endpoints = list(self._channels)
         self.patience = PATIENCE
         self.identity: IdentityCheck = AnyCluster()
@@ -90,7 +90,7 @@ class ClusterClient:
         self._tokens: dict[str, str] = {}  # by user
         self._lock = threading.Lock()
 
-    def _connected(self, endpoints: Sequence[Endpoint]) -> dict[str, grpc.Channel]:
+    def _open_channels(self, endpoints: Sequence[Endpoint]) -> dict[str, grpc.Channel]:
         """Return a channel for each endpoint, by its target."""
         credentials = self.access.credentials() if any(each.secure for each in endpoints) else None
         return {each.target: open_channel(each, credentials, KEEPALIVE) for each in dict.fromkeys(endpoints)}
@@ -171,28 +171,28 @@ class ClusterClient:
         """
         began = time.monotonic()
         while True:
-            there = endpoint or self.endpoint
+            target = endpoint or self.endpoint
             try:
-                metadata = self._admitted(there, path)
-                return answer(self._send(there, path, request, metadata, min(timeout, self.patience)))
+                metadata = self._checked_metadata(target, path)
+                return answer(self._send(target, path, request, metadata, min(timeout, self.patience)))
             except SourceLost as error:
                 problem = str(error)
             except grpc.RpcError as error:
-                self._judge(error)
-                problem = f"{there}: {details(error)}"
+                self._raise_unless_retryable(error)
+                problem = f"{target}: {details(error)}"
             if time.monotonic() > began + self.patience:  # ``patience`` can be lowered during the request
                 raise SourceLost(problem)
-            self.next_endpoint(there)
+            self.next_endpoint(target)
             time.sleep(0.1)
 
-    def _judge(self, error: grpc.RpcError) -> None:
+    def _raise_unless_retryable(self, error: grpc.RpcError) -> None:
         """Raise the error unless a retry might succeed."""
         if self._is_stale(error):
             self.forget_login()
         elif error.code() not in ELSEWHERE:
             raise error
 
-    def _admitted(self, endpoint: str, path: str) -> Metadata:
+    def _checked_metadata(self, endpoint: str, path: str) -> Metadata:
         """Check the endpoint's identity, and return the metadata for a request to it. Raises WrongCluster."""
         try:
             self.identity.admit(endpoint, path)
@@ -203,17 +203,17 @@ class ClusterClient:
 
     def once(self, path: str, request: Any, answer: Callable[[bytes], T], timeout: float = TIMEOUT) -> T:
         """Send a request that must not be retried. Raises grpc.RpcError or WrongCluster."""
-        there = self.endpoint
-        return answer(self._send(there, path, request, self._admitted(there, path), timeout))
+        target = self.endpoint
+        return answer(self._send(target, path, request, self._checked_metadata(target, path), timeout))
 
     def _send(self, endpoint: str, path: str, request: Any, metadata: Metadata, timeout: float) -> bytes:
         method = self._channels[endpoint].unary_unary(path)
         try:
-            answer: bytes = method(request.SerializeToString(), metadata=metadata, timeout=timeout)
+            body: bytes = method(request.SerializeToString(), metadata=metadata, timeout=timeout)
         except grpc.RpcError as error:
             self.met(endpoint, error)
             raise
-        return answer
+        return body
 
     def met(self, endpoint: str, error: grpc.RpcError) -> None:
         """Record a failed request. After a lost connection, a different cluster may be at the same address."""
@@ -233,48 +233,48 @@ class ClusterClient:
 
         Raises the same errors as ``call``, but does not retry.
         """
-        answers: list[T] = []
-        there = self.endpoint
-        method, metadata = self._channels[there].unary_unary(path), self._admitted(there, path)
+        responses: list[T] = []
+        target = self.endpoint
+        method, metadata = self._channels[target].unary_unary(path), self._checked_metadata(target, path)
         for start in range(0, len(requests), 100):
             batch = requests[start : start + 100]
-            under_way = [method.future(r.SerializeToString(), metadata=metadata, timeout=TIMEOUT) for r in batch]
-            answers += [answer(future.result()) for future in under_way]
-        return answers
+            in_flight = [method.future(r.SerializeToString(), metadata=metadata, timeout=TIMEOUT) for r in batch]
+            responses += [answer(future.result()) for future in in_flight]
+        return responses
 
     def together(
         self, path: str, requests: Sequence[Any], answer: Callable[[bytes], T], timeout: float
     ) -> list[T | grpc.RpcError]:
         """Pipeline requests in order over one connection, without retries. Return each response or error."""
-        there = self.endpoint
-        method, metadata = self._channels[there].unary_unary(path), self._admitted(there, path)
-        under_way = [method.future(r.SerializeToString(), metadata=metadata, timeout=timeout) for r in requests]
-        answers = [future.exception() or answer(future.result()) for future in under_way]
-        for each in answers:
+        target = self.endpoint
+        method, metadata = self._channels[target].unary_unary(path), self._checked_metadata(target, path)
+        in_flight = [method.future(r.SerializeToString(), metadata=metadata, timeout=timeout) for r in requests]
+        responses = [future.exception() or answer(future.result()) for future in in_flight]
+        for each in responses:
             if isinstance(each, grpc.RpcError):
-                self.met(there, each)
-        return answers
+                self.met(target, each)
+        return responses
 
     def stream(self, path: str, requests: Iterator[bytes], timeout: float | None = None) -> Any:
         """Open a stream to the current endpoint, which yields bytes and has ``cancel``. Raises grpc.RpcError."""
-        there = self.endpoint
-        metadata = [*self._admitted(there, path), ("hasleader", "true")]
-        return self._channels[there].stream_stream(path)(requests, metadata=metadata, timeout=timeout)
+        target = self.endpoint
+        metadata = [*self._checked_metadata(target, path), ("hasleader", "true")]
+        return self._channels[target].stream_stream(path)(requests, metadata=metadata, timeout=timeout)
 
     def bulk(self, path: str, request: Any) -> BulkCall:
         """Open a stream with a single request and many small responses, which are read in batches.
 
         Raises grpc.RpcError, SourceError or OSError.
         """
-        there = self._addresses[self.endpoint]
-        metadata = [*self._admitted(there.target, path), ("hasleader", "true")]
-        context = self.access.context() if there.secure else None
-        return BulkCall(there, path, request.SerializeToString(), metadata, context)
+        address = self._addresses[self.endpoint]
+        metadata = [*self._checked_metadata(address.target, path), ("hasleader", "true")]
+        context = self.access.context() if address.secure else None
+        return BulkCall(address, path, request.SerializeToString(), metadata, context)
 
     def download(self, path: str, request: Any, endpoint: str) -> Any:
         """Open a server-streaming RPC, which yields bytes."""
         method = self._channels[endpoint].unary_stream(path)
-        return method(request.SerializeToString(), metadata=self._admitted(endpoint, path))
+        return method(request.SerializeToString(), metadata=self._checked_metadata(endpoint, path))
 
     def _is_stale(self, error: grpc.RpcError) -> bool:
         return bool(self.access.user) and any(text in details(error) for text in STALE_LOGIN)
@@ -311,8 +311,8 @@ def plain(endpoint: str) -> str:
 
 def details(error: grpc.RpcError) -> str:
     """Return the server's error message, with its explanation from MEANINGS if there is one."""
-    said = str(error.details() or error.code().name)
-    return f"{said} ({MEANINGS[said]})" if said in MEANINGS else said
+    message = str(error.details() or error.code().name)
+    return f"{message} ({MEANINGS[message]})" if message in MEANINGS else message
 
 
 def is_compacted(error: grpc.RpcError) -> bool:

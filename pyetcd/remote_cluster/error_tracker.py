@@ -42,15 +42,15 @@ class ErrorTracker:
         self.log = log
         self._work = work
         self._lock = Lock()
-        self._kept: dict[str, dict[str, Any]] = {}  # by message, with the most recent last
-        self._standing: dict[str, dict[str, Any]] = {}  # by component, with the longest stall first
+        self._recent: dict[str, dict[str, Any]] = {}  # by message, with the most recent last
+        self._stalled: dict[str, dict[str, Any]] = {}  # by component, with the longest stall first
 
     def record(self, what: str, problem: object) -> None:
         text = described(problem)
-        if self._keep(f"{what}: {text}"):
+        if self._remember(f"{what}: {text}"):
             self.log.warn(f"{self._work}: {what}", problem=text)
 
-    def _keep(self, text: str) -> bool:
+    def _remember(self, text: str) -> bool:
         """Record an error, and return whether it should be logged.
 
         Repeated errors share one entry. Otherwise, an unreachable source would push out all other errors.
@@ -58,30 +58,30 @@ class ErrorTracker:
         now = time.time()
         with self._lock:
             self.count += 1
-            last = self._kept.pop(text, {"times": 0, "logged": 0.0})
-            is_news = not 0 <= now - last["logged"] < SILENCE_SECONDS
-            logged = now if is_news else last["logged"]
-            self._kept[text] = {"text": text, "at": now, "times": last["times"] + 1, "logged": logged}
-            if len(self._kept) > KEPT:
-                del self._kept[next(iter(self._kept))]
-        return is_news
+            last = self._recent.pop(text, {"times": 0, "logged": 0.0})
+            should_log = not 0 <= now - last["logged"] < SILENCE_SECONDS
+            logged = now if should_log else last["logged"]
+            self._recent[text] = {"text": text, "at": now, "times": last["times"] + 1, "logged": logged}
+            if len(self._recent) > KEPT:
+                del self._recent[next(iter(self._recent))]
+        return should_log
 
     @property
     def last(self) -> str:
         """The message of the most recent error, or "" if there was none."""
         with self._lock:
-            return next(reversed(self._kept), "")
+            return next(reversed(self._recent), "")
 
     @property
     def last_at(self) -> float | None:
         """The Unix time of the most recent error."""
         with self._lock:
-            return next((each["at"] for each in reversed(self._kept.values())), None)
+            return next((each["at"] for each in reversed(self._recent.values())), None)
 
     def recent(self) -> list[dict[str, Any]]:
         """Return the recent errors, newest first, each with its ``text``, last Unix time ``at`` and count ``times``."""
         with self._lock:
-            return [{name: each[name] for name in ("text", "at", "times")} for each in reversed(self._kept.values())]
+            return [{name: each[name] for name in ("text", "at", "times")} for each in reversed(self._recent.values())]
 
     # -- stalled components -------------------------------------------------------------------------------------------
 
@@ -89,8 +89,8 @@ class ErrorTracker:
         """Mark the component ``what`` as stalled until ``goes_on`` is called. Failed retries extend the same stall."""
         why = described(problem)
         with self._lock:
-            self._standing.setdefault(what, {"what": what, "since": time.time()})["why"] = why
-        if not self._keep(f"{what}: {why}"):
+            self._stalled.setdefault(what, {"what": what, "since": time.time()})["why"] = why
+        if not self._remember(f"{what}: {why}"):
             return
         if isinstance(problem, FORESEEN):
             self.log.warn(f"{self._work}: stalled, retrying: {what}", problem=why)
@@ -111,20 +111,20 @@ class ErrorTracker:
 
     def goes_on(self, what: str) -> None:
         """Mark the component ``what`` as recovered, if it was stalled."""
-        if what in self._standing:
+        if what in self._stalled:
             with self._lock:
-                stood = self._standing.pop(what, None)
-            if stood is not None:
-                self.log.info(f"{self._work}: recovered: {what}", after_seconds=round(time.time() - stood["since"], 1))
+                stall = self._stalled.pop(what, None)
+            if stall is not None:
+                self.log.info(f"{self._work}: recovered: {what}", after_seconds=round(time.time() - stall["since"], 1))
 
     def why(self, what: str) -> str:
         """Return the reason why ``what`` is stalled, or "" if it is not stalled."""
-        return str(self._standing.get(what, {}).get("why", ""))
+        return str(self._stalled.get(what, {}).get("why", ""))
 
     def standing(self) -> list[dict[str, Any]]:
         """Return the stalled components, longest first, each with ``what``, ``why`` and the Unix time ``since``."""
         with self._lock:
-            return [dict(each) for each in self._standing.values()]
+            return [dict(each) for each in self._stalled.values()]
 
 
 def described(problem: object) -> str:

@@ -51,8 +51,8 @@ def written_between(cluster: ClusterClient, first: int, end: int) -> set[bytes]:
     Revision ``end`` must contain a change. The result is empty if the revisions are compacted or the watch fails.
     """
     keys: set[bytes] = set()
-    over = threading.Event()
-    call = cluster.stream(WATCH, _requests(first, over), timeout=ANSWER_SECONDS)
+    finished = threading.Event()
+    call = cluster.stream(WATCH, _requests(first, finished), timeout=ANSWER_SECONDS)
     try:
         for body in call:
             response = rpc.WatchResponse.FromString(body)
@@ -65,12 +65,12 @@ def written_between(cluster: ClusterClient, first: int, end: int) -> set[bytes]:
     except grpc.RpcError:
         return keys
     finally:
-        over.set()
+        finished.set()
         call.cancel()
     return keys
 
 
-def _requests(first: int, over: threading.Event) -> Iterator[bytes]:
+def _requests(first: int, finished: threading.Event) -> Iterator[bytes]:
     create = rpc.WatchCreateRequest(key=b"\0", range_end=b"\0", start_revision=first)
     yield rpc.WatchRequest(create_request=create).SerializeToString()
-    over.wait(ANSWER_SECONDS)
+    finished.wait(ANSWER_SECONDS)

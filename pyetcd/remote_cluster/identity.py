@@ -43,7 +43,7 @@ class Journal(Protocol):
     def get(self, name: str, default: Any = None) -> Any:
         """Return the value of ``name``, or the default."""
 
-    def note(self, **facts: Any) -> None:
+    def note(self, **values: Any) -> None:
         """Save values, and delete those that are None. Raises OSError."""
 
 
@@ -69,9 +69,9 @@ class ClusterIdentity:
         self.advice = advice
         self.work = work
         self._lock = Lock()
-        self._proving = RLock()
-        self._proven: set[str] = set()
-        self._sure = "", 0.0  # the last endpoint that was checked, and the time of the check
+        self._verify_lock = RLock()
+        self._verified: set[str] = set()
+        self._last_check = "", 0.0  # the last endpoint that was checked, and the time of the check
         self._read(journal.get(name, {}))
         source.identity = self
 
@@ -84,26 +84,26 @@ class ClusterIdentity:
     # -- called by the client for each request -----------------------------------------------------------------------
 
     def is_proven(self, endpoint: str) -> bool:
-        return endpoint in self._proven
+        return endpoint in self._verified
 
     def admit(self, endpoint: str, path: str) -> None:
-        if endpoint not in self._proven:
-            with self._proving:
-                if endpoint not in self._proven:
+        if endpoint not in self._verified:
+            with self._verify_lock:
+                if endpoint not in self._verified:
                     self.prove(endpoint)
-        elif path not in READS and path != TXN and not (path in PASSING and self._is_sure(endpoint)):
+        elif path not in READS and path != TXN and not (path in PASSING and self._was_recently_checked(endpoint)):
             self.make_sure(endpoint)
 
-    def _is_sure(self, endpoint: str) -> bool:
-        there, since = self._sure
-        return there == endpoint and time.monotonic() - since < SURE_SECONDS
+    def _was_recently_checked(self, endpoint: str) -> bool:
+        checked, since = self._last_check
+        return checked == endpoint and time.monotonic() - since < SURE_SECONDS
 
     def doubt(self, endpoint: str = "") -> None:
-        self._sure = "", 0.0
+        self._last_check = "", 0.0
         if endpoint:
-            self._proven.discard(endpoint)
+            self._verified.discard(endpoint)
         else:
-            self._proven.clear()
+            self._verified.clear()
 
     def condition(self) -> rpc.Compare:
         """Return a comparison that holds in the cluster as it was last seen, and almost certainly nowhere else.
@@ -130,7 +130,7 @@ class ClusterIdentity:
                 put = operation.request_put
                 self.known.add(put.key or operation.request_delete_range.key, revision if put.key else 0, put.lease)
             self.revision = revision
-        self._sure = self.source.endpoint, time.monotonic()
+        self._last_check = self.source.endpoint, time.monotonic()
 
     def is_foreign(self, kv: Any) -> bool:
         return kv in self.foreign
@@ -161,14 +161,14 @@ class ClusterIdentity:
             return
         try:
             try:
-                self._take_first()
+                self._adopt_first()
             except UnverifiedCluster:  # the cluster was empty a moment ago and now has a key
-                self._take_first()
+                self._adopt_first()
         except WrongCluster:
             self.forget()
             raise
 
-    def _take_first(self) -> None:
+    def _adopt_first(self) -> None:
         self.refresh()
         self.owns(self.revision)
         self.check_endpoints(strict=True)
@@ -178,8 +178,8 @@ class ClusterIdentity:
 
         If ``strict`` is true, an endpoint whose identity cannot be verified is also rejected. Raises WrongCluster.
         """
-        with ThreadPoolExecutor() as together:
-            list(together.map(lambda endpoint: self._check_endpoint(endpoint, strict), self.source.endpoints))
+        with ThreadPoolExecutor() as pool:
+            list(pool.map(lambda endpoint: self._check_endpoint(endpoint, strict), self.source.endpoints))
 
     def _check_endpoint(self, endpoint: str, strict: bool) -> None:
         try:
@@ -193,15 +193,15 @@ class ClusterIdentity:
     # -- verification ------------------------------------------------------------------------------------------------
 
     def make_sure(self, endpoint: str = "") -> None:
-        there = endpoint or self.source.endpoint
+        endpoint_in_use = endpoint or self.source.endpoint
         try:
-            if there not in self._proven or not self._is_as_known(self.source.only(there)):
-                with self._proving:
-                    self.prove(there)
+            if endpoint_in_use not in self._verified or not self._is_as_known(self.source.only(endpoint_in_use)):
+                with self._verify_lock:
+                    self.prove(endpoint_in_use)
         except SourceError:
-            self.source.next_endpoint(there)
+            self.source.next_endpoint(endpoint_in_use)
             raise
-        self._sure = there, time.monotonic()
+        self._last_check = endpoint_in_use, time.monotonic()
 
     def _is_as_known(self, cluster: ClusterClient) -> bool:
         for key, revision in self._latest_first():
@@ -217,23 +217,23 @@ class ClusterIdentity:
         """
         self.doubt(endpoint)
         cluster, before = self.source.only(endpoint), self.revision
-        there = self._header(cluster, endpoint)
-        if there.revision < before:
+        header = self._header(cluster, endpoint)
+        if header.revision < before:
             raise self._wrong_cluster(
                 endpoint,
-                there,
-                f"its revision is {there.revision}, but the expected cluster had already reached {before}",
+                header,
+                f"its revision is {header.revision}, but the expected cluster had already reached {before}",
             )
-        recognised = self._recognise(cluster, endpoint, there) or self._is_empty(cluster)
+        recognized = self._has_known_change(cluster, endpoint, header) or self._is_empty(cluster)
         shares = self._shares(endpoint)
         if shares is False:
-            raise self._wrong_cluster(endpoint, there, "its revision history does not match")
-        if not (recognised or shares):
+            raise self._wrong_cluster(endpoint, header, "its revision history does not match")
+        if not (recognized or shares):
             raise UnverifiedCluster(f"cannot verify that {endpoint} is the cluster of {self.work}. {self.advice()}")
         self.remember(cluster)
         with suppress(OSError):  # the previously saved record also identifies this cluster
             self.journal.note(**self.record())
-        self._proven.add(endpoint)
+        self._verified.add(endpoint)
 
     def _header(self, cluster: ClusterClient, endpoint: str) -> rpc.ResponseHeader:
         """Return the cluster's response header.
@@ -251,16 +251,16 @@ class ClusterIdentity:
             raise self._wrong_cluster(endpoint, header, "the cluster IDs differ")
         return header
 
-    def _recognise(self, cluster: ClusterClient, endpoint: str, there: rpc.ResponseHeader) -> bool:
+    def _has_known_change(self, cluster: ClusterClient, endpoint: str, there: rpc.ResponseHeader) -> bool:
         """Return whether the cluster has any known change. Raises WrongCluster if a known change is missing."""
-        recognised = False
+        recognized = False
         for key, revision in self._latest_first():
             found = has_change(cluster, key, revision)
             if found is False:
                 text = key.decode("utf-8", "backslashreplace")
                 raise self._wrong_cluster(endpoint, there, f"its revision {revision} did not change the key {text}")
-            recognised = recognised or found is True
-        return recognised
+            recognized = recognized or found is True
+        return recognized
 
     def _is_empty(self, cluster: ClusterClient) -> bool:
         """Return whether the cluster is empty, as expected. An empty cluster has no data that could be harmed."""

@@ -20,21 +20,21 @@ TIME_TO_LIVE = "/etcdserverpb.Lease/LeaseTimeToLive"
 def lease_ids(source: ClusterClient) -> list[int]:
     """Return the IDs of all leases. The result is empty for implementations that cannot list leases."""
     try:
-        answer = source.call(LEASES, rpc.LeaseLeasesRequest(), rpc.LeaseLeasesResponse.FromString)
+        response = source.call(LEASES, rpc.LeaseLeasesRequest(), rpc.LeaseLeasesResponse.FromString)
     except grpc.RpcError as error:
         if is_missing(error):
             return []
         raise
-    return [each.ID for each in answer.leases]
+    return [each.ID for each in response.leases]
 
 
 def describe_leases(
     source: ClusterClient, ids: Iterable[int], *, keys: bool = False
 ) -> list[rpc.LeaseTimeToLiveResponse]:
     """Return the granted and remaining TTL of each lease that still exists, and its keys if ``keys`` is true."""
-    questions = [rpc.LeaseTimeToLiveRequest(ID=each, keys=keys) for each in ids]
-    answers = source.many(TIME_TO_LIVE, questions, rpc.LeaseTimeToLiveResponse.FromString)
-    return [each for each in answers if each.grantedTTL > 0]
+    requests = [rpc.LeaseTimeToLiveRequest(ID=each, keys=keys) for each in ids]
+    responses = source.many(TIME_TO_LIVE, requests, rpc.LeaseTimeToLiveResponse.FromString)
+    return [each for each in responses if each.grantedTTL > 0]
 
 
 def granted_seconds(source: ClusterClient) -> dict[int, int]:

@@ -41,8 +41,8 @@ class Progress:
         with self._lock:
             elapsed = time.monotonic() - self.started
             rate = self.done / elapsed if elapsed > 0 else 0.0
-            shown: dict[str, Any] = {"what": self.what, "done": self.done, "total": self.total, "rate": round(rate)}
-            shown["seconds"] = round(elapsed, 1)
+            result: dict[str, Any] = {"what": self.what, "done": self.done, "total": self.total, "rate": round(rate)}
+            result["seconds"] = round(elapsed, 1)
             if rate and self.total:
-                shown["eta_seconds"] = round((self.total - self.done) / rate, 1)
-            return shown
+                result["eta_seconds"] = round((self.total - self.done) / rate, 1)
+            return result

@@ -39,7 +39,7 @@ class Supervised:
         self.name = name
         self.stopped = threading.Event()
         self._step = step
-        self._troubles = troubles
+        self._errors = troubles
         self._every = every
         self._on_failure = on_failure
         self._thread = threading.Thread(target=self.run, name=name, daemon=True)
@@ -58,12 +58,12 @@ class Supervised:
         return not self._thread.is_alive()
 
     def goes_on(self) -> None:
-        self._troubles.goes_on(self.name)
+        self._errors.goes_on(self.name)
 
     @property
     def stands_still(self) -> str:
         """The reason why this component is stalled, or "" if it is not stalled."""
-        return self._troubles.why(self.name)
+        return self._errors.why(self.name)
 
     def run(self) -> None:
         """Repeat the step on the caller's thread."""
@@ -76,7 +76,7 @@ class Supervised:
         try:
             self._step()
         except Exception as problem:
-            self._troubles.stands_still(self.name, problem)
+            self._errors.stands_still(self.name, problem)
             return self._pause_after(problem)
         self.goes_on()
         return self._every
@@ -85,7 +85,7 @@ class Supervised:
         try:
             return self._on_failure(problem)
         except Exception as another:
-            self._troubles.stands_still(self.name, another)
+            self._errors.stands_still(self.name, another)
             return AGAIN_SECONDS
 
 
