@@ -31,24 +31,24 @@ CLOSED = {"ok": False, "error": "the migration is shutting down, so the command 
 
 
 class Control:
-    """Serves the commands in ``verbs`` until ``close``. Only the owner of the data directory can connect."""
+    """Serves the commands in ``handlers`` until ``close``. Only the owner of the data directory can connect."""
 
-    def __init__(self, data_dir: Path, verbs: dict[str, Verb], troubles: ErrorTracker) -> None:
-        folder = data_dir / FOLDER
-        folder.mkdir(mode=0o700, parents=True, exist_ok=True)
-        self._answering = answering = _Count()
-        self._path = folder / NAME
+    def __init__(self, data_dir: Path, handlers: dict[str, Verb], troubles: ErrorTracker) -> None:
+        directory = data_dir / FOLDER
+        directory.mkdir(mode=0o700, parents=True, exist_ok=True)
+        self._in_flight = answering = _InFlightCounter()
+        self._path = directory / NAME
         self._path.unlink(missing_ok=True)
 
         class Handler(socketserver.StreamRequestHandler):
             def handle(self) -> None:
                 line = self.rfile.readline()
-                with answering as goes_on:
-                    said = answer(verbs, line) if goes_on else CLOSED
-                    self.wfile.write(json.dumps(said).encode() + b"\n")
+                with answering as accepting:
+                    response = answer(handlers, line) if accepting else CLOSED
+                    self.wfile.write(json.dumps(response).encode() + b"\n")
 
-        with _Short(folder) as place:
-            self._server = _Server(f"{place}/{NAME}", Handler)
+        with _ShortPath(directory) as short_path:
+            self._server = _Server(f"{short_path}/{NAME}", Handler)
         self._server.troubles = troubles
         os.chmod(self._path, 0o600)
         self._file = self._path.lstat()
@@ -59,32 +59,32 @@ class Control:
         with suppress(FileNotFoundError):
             if os.path.samestat(self._path.lstat(), self._file):  # otherwise the directory has been replaced
                 self._path.unlink()
-        self._answering.close(LAST_SECONDS)
+        self._in_flight.close(LAST_SECONDS)
 
 
-class _Count:
+class _InFlightCounter:
     """Counts the requests in flight. Entering it returns whether the socket still accepts requests."""
 
     def __init__(self) -> None:
-        self._inside = 0
+        self._count = 0
         self._open = True
         self._changed = threading.Condition()
 
     def __enter__(self) -> bool:
         with self._changed:
-            self._inside += 1
+            self._count += 1
             return self._open
 
     def __exit__(self, *_: object) -> None:
         with self._changed:
-            self._inside -= 1
+            self._count -= 1
             self._changed.notify_all()
 
     def close(self, seconds: float) -> None:
         """Stop accepting requests, and wait up to ``seconds`` for those in flight."""
         with self._changed:
             self._open = False
-            self._changed.wait_for(lambda: not self._inside, seconds)
+            self._changed.wait_for(lambda: not self._count, seconds)
 
 
 class _Server(socketserver.ThreadingUnixStreamServer):
@@ -99,25 +99,25 @@ class _Server(socketserver.ThreadingUnixStreamServer):
             self.troubles.record("failed to handle a command", problem)
 
 
-class _Short:
+class _ShortPath:
     """Provides a path to a directory that is short enough for a Unix socket address, however long its real path is."""
 
     def __init__(self, folder: Path) -> None:
-        self._folder = folder
+        self._directory = folder
 
     def __enter__(self) -> str:
-        self._descriptor = os.open(self._folder, os.O_RDONLY)
+        self._descriptor = os.open(self._directory, os.O_RDONLY)
         return f"/proc/self/fd/{self._descriptor}"
 
     def __exit__(self, *_: object) -> None:
         os.close(self._descriptor)
 
 
-def answer(verbs: dict[str, Verb], line: bytes) -> dict[str, Any]:
+def answer(handlers: dict[str, Verb], line: bytes) -> dict[str, Any]:
     """Handle one request line. Errors are returned in the response instead of being raised."""
     try:
         request = json.loads(line)
-        verb = verbs.get(request.get("verb", ""))
+        verb = handlers.get(request.get("verb", ""))
         if verb is None:
             raise MigrateError(f"the running migration does not support the command {request.get('verb')!r}")
         return {"ok": True, **verb(request)}
@@ -130,8 +130,8 @@ def ask(data_dir: Path, verb: str, timeout: float | None = None, **arguments: An
 
     Raises MigrateError if no process is running or if the command fails.
     """
-    with _reached(data_dir, timeout) as connection:
-        return _answered(connection, {"verb": verb, **arguments})
+    with _connect(data_dir, timeout) as connection:
+        return _send_request(connection, {"verb": verb, **arguments})
 
 
 def end(data_dir: Path) -> dict[str, Any]:
@@ -140,8 +140,8 @@ def end(data_dir: Path) -> dict[str, Any]:
     Raises the same errors as ``ask``. If the process is not visible, for example because it is in another container,
     this function does not wait for it.
     """
-    with _reached(data_dir, ANSWER_SECONDS) as connection, _process_behind(connection) as process:
-        reply = _answered(connection, {"verb": "stop"})
+    with _connect(data_dir, ANSWER_SECONDS) as connection, _peer_pidfd(connection) as process:
+        reply = _send_request(connection, {"verb": "stop"})
         if process and not _has_exited(process, END_SECONDS):
             raise MigrateError(
                 f"the process on {data_dir} did not exit within {END_SECONDS} seconds of the stop request"
@@ -157,18 +157,18 @@ def _has_exited(process: int, timeout: float) -> bool:
 
 
 @contextmanager
-def _reached(data_dir: Path, timeout: float | None) -> Iterator[socket.socket]:
+def _connect(data_dir: Path, timeout: float | None) -> Iterator[socket.socket]:
     """Connect to the migration in ``data_dir``. Raises NotRunning if the connection fails, now or later."""
     try:
-        with _Short(data_dir / FOLDER) as place, socket.socket(socket.AF_UNIX) as connection:
+        with _ShortPath(data_dir / FOLDER) as short_path, socket.socket(socket.AF_UNIX) as connection:
             connection.settimeout(timeout)
-            connection.connect(f"{place}/{NAME}")
+            connection.connect(f"{short_path}/{NAME}")
             yield connection
     except OSError as error:
         raise NotRunning(f"no migration is running on {data_dir}: {error.strerror or error}") from None
 
 
-def _answered(connection: socket.socket, request: dict[str, Any]) -> dict[str, Any]:
+def _send_request(connection: socket.socket, request: dict[str, Any]) -> dict[str, Any]:
     connection.sendall(json.dumps(request).encode() + b"\n")
     with connection.makefile("rb") as lines:
         line = lines.readline()
@@ -183,7 +183,7 @@ def _answered(connection: socket.socket, request: dict[str, Any]) -> dict[str, A
 
 
 @contextmanager
-def _process_behind(connection: socket.socket) -> Iterator[int]:
+def _peer_pidfd(connection: socket.socket) -> Iterator[int]:
     """Yield a descriptor that becomes readable when the peer process exits, or 0 if none is available."""
     id, _, _ = struct.unpack("3i", connection.getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, 12))
     try:

@@ -43,7 +43,7 @@ class Journal:
         self.data_dir = data_dir
         self.folder = data_dir / FOLDER
         self.path = self.folder / "state.json"
-        self._own: int | None = None
+        self._directory_fd: int | None = None
         self._lock = RLock()  # for writers only, so that readers never wait for the disk
         self._record = read_record(self.path) if self.path.exists() else {"state": State.PLANNED.value}
 
@@ -54,32 +54,32 @@ class Journal:
     def get(self, name: str, default: Any = None) -> Any:
         return self._record.get(name, default)
 
-    def enter(self, state: State, **facts: Any) -> None:
+    def enter(self, state: State, **values: Any) -> None:
         """Change the state. Raises MigrateError for an invalid transition, and OSError as ``note`` does."""
         with self._lock:
             check_step(self.state, state)
-            self.note(state=state.value, **facts)
+            self.note(state=state.value, **values)
 
-    def decide(self, state: State, **facts: Any) -> None:
+    def decide(self, state: State, **values: Any) -> None:
         """Enter the state that commits a cutover or rollback. It is committed once the file is replaced.
 
         The next start reads that file, so a disk error just after the replacement is ignored. The next ``note``
         finishes the remaining steps.
         """
         try:
-            self.enter(state, **facts)
+            self.enter(state, **values)
         except OSError:
             if self.state is not state:
                 raise
 
-    def note(self, **facts: Any) -> None:
+    def note(self, **values: Any) -> None:
         """Save values, and delete those that are None.
 
         Raises OSError, and a repeated call finishes the remaining steps.
         """
         with self._lock:
-            self._must_be_ours()
-            record = {name: fact for name, fact in {**self._record, **facts}.items() if fact is not None}
+            self._check_same_directory()
+            record = {name: value for name, value in {**self._record, **values}.items() if value is not None}
             fenced, takes_writes = self.folder / FENCED, State(record["state"]) in TAKES_WRITES
             if not takes_writes and not fenced.exists():  # create the marker before the state that needs it
                 write_whole(fenced, "")
@@ -90,16 +90,18 @@ class Journal:
             if takes_writes:
                 fenced.unlink(missing_ok=True)
 
-    def _must_be_ours(self) -> None:
+    def _check_same_directory(self) -> None:
         """Raise OSError if the directory has been moved or replaced.
 
         Writing the fence marker to a different directory would prevent that directory's member from starting.
         """
-        if self._own is None:
+        if self._directory_fd is None:
             self.folder.mkdir(mode=0o700, parents=True, exist_ok=True)
-            self._own = os.open(self.folder, os.O_RDONLY)  # kept open, so that the inode number cannot be reused
-            finalize(self, os.close, self._own)
-        elif not self.folder.exists() or not os.path.samestat(self.folder.stat(), os.fstat(self._own)):
+            self._directory_fd = os.open(
+                self.folder, os.O_RDONLY
+            )  # kept open, so that the inode number cannot be reused
+            finalize(self, os.close, self._directory_fd)
+        elif not self.folder.exists() or not os.path.samestat(self.folder.stat(), os.fstat(self._directory_fd)):
             raise OSError(ESTALE, "the directory was moved, deleted or replaced during the migration", str(self.folder))
 
     def all(self) -> dict[str, Any]:

@@ -78,7 +78,7 @@ class Migration:
         self._lock = SwitchLock(self.troubles)
         self.fence = StandingFence(options, self.source, journal, self.troubles, self._lock.ending)
         self.switches = Switches(journal, self.fence, self._lock, self.troubles)
-        self._chores: list[Supervised] = []
+        self._tasks: list[Supervised] = []
         self._has_begun = threading.Event()
 
     @property
@@ -104,10 +104,10 @@ class Migration:
     def prepare(self) -> None:
         """Build the data directory that the member starts with. Raises MigrateError."""
         self.fence.presence.begin()
-        self._open_what_was_left_closed()
+        self._remove_leftover_fence()
         self.preparation.run()
 
-    def _open_what_was_left_closed(self) -> None:
+    def _remove_leftover_fence(self) -> None:
         """Unfence a source that the previous process left fenced, before a copy that may take hours.
 
         If this fails, a periodic task retries it once the member serves.
@@ -126,8 +126,8 @@ class Migration:
     def end(self) -> None:
         """Prepare for shutdown. A cutover or rollback in progress is aborted first, which can take END_SECONDS."""
         self._lock.end(self.source, END_SECONDS)
-        for chore in self._chores:
-            chore.stop()
+        for task in self._tasks:
+            task.stop()
         if self.verification is not None:
             self.verification.stop()
         if self.replication is not None:
@@ -152,53 +152,53 @@ class Migration:
             replication.follower.start()
         elif self.journal.state is State.REVERSING:
             replication.start_reverse()
-        self._start_chores(replication)
+        self._start_tasks(replication)
         self._has_begun.set()
 
     def _replicate(self, member: FencedMember) -> Replication:
         leases, users = Leases(self.source, member), Users(self.source, member, self._auth.read)
         self.switches.verification = Verification(self.journal, leases, users, self.troubles)
-        renewal = Renewal(self.preparation.copy, partial(self._start_again, member), self.troubles)
+        renewal = Renewal(self.preparation.copy, partial(self._request_restart, member), self.troubles)
         follower = Follower(leases, users, self.journal, renewal, self.troubles)
         return Replication(follower, self.fence, self._lock, forwards=self.options.forward_writes)
 
-    def _start_again(self, member: FencedMember) -> None:
+    def _request_restart(self, member: FencedMember) -> None:
         self.restart_needed = True
         member.stop()
 
     # -- periodic tasks ----------------------------------------------------------------------------------------------
 
-    def _start_chores(self, replication: Replication) -> None:
+    def _start_tasks(self, replication: Replication) -> None:
         """Start the periodic tasks that replicate what the watch does not report: leases, compactions and users."""
         follower = replication.follower
         compactions = partial(follow_compaction, self.source, replication.member)
-        chores: list[tuple[str, float, Callable[[], object], Container[State]]] = [
+        tasks: list[tuple[str, float, Callable[[], object], Container[State]]] = [
             ("leases of the source", LEASE_SECONDS, follower.leases.refresh, FOLLOWS),
             ("compactions of the source", COMPACTION_SECONDS, compactions, FOLLOWS),
             ("users and roles of the source", AUTH_SECONDS, partial(self._refresh_users, follower.users), FOLLOWS),
             ("what is known of the source", REFRESH_SECONDS, self.identity.refresh, FOLLOWS),
             (FENCE, FENCE_SECONDS, self.fence.lower_unless_needed, frozenset(State)),
         ]
-        for name, period, chore, states in chores:
-            self._chores.append(Supervised(name, partial(self._chore, chore, states), self.troubles, every=period))
+        for name, period, task, states in tasks:
+            self._tasks.append(Supervised(name, partial(self._run_task, task, states), self.troubles, every=period))
         # These tasks also run during a cutover or rollback. They change no data, and they can be slow if a cluster is
         # down.
         for name, work in ((HEALTH, self._poll_health), (PRESENCE, self.fence.presence.renew)):
-            self._chores.append(Supervised(name, work, self.troubles, every=RENEW_SECONDS))
-        for each in self._chores:
+            self._tasks.append(Supervised(name, work, self.troubles, every=RENEW_SECONDS))
+        for each in self._tasks:
             each.start()
 
     def _poll_health(self) -> None:
         if self.replication is not None and self.journal.state in (State.FOLLOWING, State.REVERSING):
             self.replication.health.poll()
 
-    def _chore(self, chore: Callable[[], object], states: Container[State]) -> None:
+    def _run_task(self, task: Callable[[], object], states: Container[State]) -> None:
         """Run a periodic task if the migration is in one of ``states``, and never during a cutover or rollback."""
         with self._lock.mutex:
             if self.journal.state in states:
                 if states is FOLLOWS:  # these tasks copy data from the source
                     self.identity.make_sure()
-                chore()
+                task()
 
     def _refresh_users(self, users: Users) -> None:
         if users.refresh():
@@ -206,7 +206,7 @@ class Migration:
 
     # -- commands ----------------------------------------------------------------------------------------------------
 
-    def _wait_for_the_beginning(self) -> None:
+    def _wait_until_serving(self) -> None:
         """Wait for the member, which starts serving some time after the state file changes. Raises MigrateError."""
         serves_soon = self.journal.state in (State.FOLLOWING, State.CUTTING_OVER, State.REVERSING)
         if serves_soon and not self._has_begun.wait(BEGIN_SECONDS):
@@ -215,7 +215,7 @@ class Migration:
 
     def verify(self, request: dict[str, Any]) -> dict[str, Any]:
         """Compare the mirror with the source, and return the result. Raises MigrateError."""
-        self._wait_for_the_beginning()
+        self._wait_until_serving()
         if self.verification is None or self.journal.state is not State.FOLLOWING:
             raise MigrateError(
                 f"a verification requires the state 'following', but the state is '{self.journal.state.value}'"
@@ -227,18 +227,18 @@ class Migration:
 
     def cutover(self, request: dict[str, Any]) -> dict[str, Any]:
         """Cut over and return the report. With ``dry_run``, return only the steps and the blockers."""
-        terms = CutoverOptions.from_json(
+        options = CutoverOptions.from_json(
             {name: value for name, value in request.items() if name not in ("verb", "dry_run")}
         )
-        self._wait_for_the_beginning()
+        self._wait_until_serving()
         if request.get("dry_run"):
-            return self.switches.plan_cutover(terms, poll=True)
-        return self.switches.cutover(terms)
+            return self.switches.plan_cutover(options, poll=True)
+        return self.switches.cutover(options)
 
     def rollback(self, request: dict[str, Any]) -> dict[str, Any]:
         """Roll back and return the report. With ``dry_run``, return only the blockers."""
         limits = {name: request[name] for name in ("max_lag", "max_pause") if name in request}
-        self._wait_for_the_beginning()
+        self._wait_until_serving()
         if request.get("dry_run"):
             return self.switches.plan_rollback(limits.get("max_lag", MAX_LAG), poll=True)
         return self.switches.rollback(**limits)
@@ -246,7 +246,7 @@ class Migration:
     def stop(self, request: dict[str, Any]) -> dict[str, Any]:
         """Stop the process, which can be resumed later. With ``complete``, finalize the migration and keep serving."""
         if request.get("complete"):
-            self._wait_for_the_beginning()
+            self._wait_until_serving()
             return self.switches.complete(bool(request.get("unfence")))
         self.is_told_to_end()
         if self.replication is None:

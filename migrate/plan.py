@@ -71,8 +71,8 @@ class Verdict:
 
     def verdict(self) -> dict[str, Any]:
         """Return the leading fields of ``as_dict``."""
-        shown = [{"what": each.what, "level": each.level, "text": each.text} for each in self.findings]
-        return {"possible": self.possible, "findings": shown}
+        result = [{"what": each.what, "level": each.level, "text": each.text} for each in self.findings]
+        return {"possible": self.possible, "findings": result}
 
     def text_around(self, lines: Iterable[str]) -> str:
         """Format the findings, then ``lines``, and then the overall result."""
@@ -125,12 +125,12 @@ def make_plan(source: ClusterClient, data_dir: Path, quota_bytes: int, fence: st
     source.patience = PATIENCE
     members = _members(source)
     findings += members
-    if reason := _closed(members):
+    if reason := _unreachable_reason(members):
         return Plan([*findings, Finding("source", BLOCKER, reason)], fence)
-    return Plan(findings + _behind_the_members(source, data_dir, quota_bytes), fence)
+    return Plan(findings + _check_cluster(source, data_dir, quota_bytes), fence)
 
 
-def _closed(members: Sequence[Finding]) -> str:
+def _unreachable_reason(members: Sequence[Finding]) -> str:
     """Return the reason why the source cannot be inspected, or "" if any member has reported its status."""
     if not all(each.text.startswith((SILENT, REFUSES)) for each in members):
         return ""
@@ -138,7 +138,7 @@ def _closed(members: Sequence[Finding]) -> str:
     return next(refusals, "no endpoint responds; check --from, and use https:// if the source requires TLS")
 
 
-def _behind_the_members(source: ClusterClient, data_dir: Path, quota_bytes: int) -> list[Finding]:
+def _check_cluster(source: ClusterClient, data_dir: Path, quota_bytes: int) -> list[Finding]:
     """Run all checks other than the member checks."""
     findings: list[Finding] = []
     for check in (_snapshot, _alarms, _auth, _leases):
@@ -147,7 +147,7 @@ def _behind_the_members(source: ClusterClient, data_dir: Path, quota_bytes: int)
         except (grpc.RpcError, SourceLost) as error:
             text = details(error) if isinstance(error, grpc.RpcError) else str(error)
             findings.append(Finding(check.__name__.strip("_"), BLOCKER, text))
-    findings += _room(source, data_dir, quota_bytes)
+    findings += _disk_and_quota(source, data_dir, quota_bytes)
     findings.append(
         Finding("clock", OK, "clocks do not need to be synchronized, because lease TTLs are copied as durations")
     )
@@ -156,8 +156,8 @@ def _behind_the_members(source: ClusterClient, data_dir: Path, quota_bytes: int)
 
 def _members(source: ClusterClient) -> list[Finding]:
     """Query all members concurrently, so that unreachable members cost only one timeout."""
-    with ThreadPoolExecutor(len(source.endpoints)) as asked:
-        return list(asked.map(partial(_member, source), source.endpoints))
+    with ThreadPoolExecutor(len(source.endpoints)) as pool:
+        return list(pool.map(partial(_member, source), source.endpoints))
 
 
 def _member(source: ClusterClient, endpoint: str) -> Finding:
@@ -207,8 +207,8 @@ def _snapshot(source: ClusterClient) -> Iterator[Finding]:
 
 def raised_alarms(client: ClusterClient) -> list[str]:
     """Return the distinct names of the active alarms."""
-    answer = client.call(ALARM, rpc.AlarmRequest(), rpc.AlarmResponse.FromString)
-    return sorted({rpc.AlarmType.Name(each.alarm) for each in answer.alarms})
+    response = client.call(ALARM, rpc.AlarmRequest(), rpc.AlarmResponse.FromString)
+    return sorted({rpc.AlarmType.Name(each.alarm) for each in response.alarms})
 
 
 def _alarms(source: ClusterClient) -> Iterator[Finding]:
@@ -240,9 +240,9 @@ def _auth(source: ClusterClient) -> Iterator[Finding]:
     elif not source.access.user:
         yield Finding("auth", BLOCKER, f"enabled; {LOGIN_ADVICE}")
     else:
-        may = is_root(source)
-        text = f"enabled; the user {source.access.user} {'has' if may else 'needs'} the root role"
-        yield Finding("auth", OK if may else BLOCKER, text)
+        has_root = is_root(source)
+        text = f"enabled; the user {source.access.user} {'has' if has_root else 'needs'} the root role"
+        yield Finding("auth", OK if has_root else BLOCKER, text)
 
 
 def _leases(source: ClusterClient) -> Iterator[Finding]:
@@ -264,7 +264,7 @@ def free_space(folder: Path) -> tuple[Path, int]:
     return existing, shutil.disk_usage(existing).free
 
 
-def _room(source: ClusterClient, data_dir: Path, quota_bytes: int) -> Iterator[Finding]:
+def _disk_and_quota(source: ClusterClient, data_dir: Path, quota_bytes: int) -> Iterator[Finding]:
     try:
         size = source.status().dbSize
     except (grpc.RpcError, MigrateError):

@@ -59,9 +59,9 @@ class Replication:
         self.fence.lower_soon()
         self.reverse.start()
 
-    def keep(self, **facts: Any) -> None:
+    def keep(self, **values: Any) -> None:
         """Save values that nothing depends on. If the write fails, retry it in the background."""
-        until_done(JOURNAL, partial(self.journal.note, **facts), self.troubles)
+        until_done(JOURNAL, partial(self.journal.note, **values), self.troubles)
 
     def shares_history(self, cluster: ClusterClient) -> bool | None:
         """Return whether a cluster has the expected history, or None if that cannot be determined."""

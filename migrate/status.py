@@ -19,10 +19,10 @@ KEPT = ("cutover", "rollback", "failure")
 
 def status_of(migration: Migration) -> dict[str, Any]:
     """Return the status of a running migration for JSON output. Fields without a value are omitted."""
-    return {name: fact for name, fact in _facts(migration) if fact is not None}
+    return {name: value for name, value in _fields(migration) if value is not None}
 
 
-def _facts(m: Migration) -> Iterator[tuple[str, Any]]:
+def _fields(m: Migration) -> Iterator[tuple[str, Any]]:
     state = m.journal.state
     yield "state", state.value
     yield "source", m.source.endpoints
@@ -30,7 +30,7 @@ def _facts(m: Migration) -> Iterator[tuple[str, Any]]:
     yield "serves", list(m.options.serves)
     yield "copy", m.progress.as_dict() if state is State.COPYING else None
     if m.replication is not None:
-        yield from _replicated(m.replication, state)
+        yield from _replication_fields(m.replication, state)
     yield "verify", None if m.verification is None else m.verification.status()
     yield "old_cluster", m.fence.way_in() if state in TAKES_WRITES else None
     yield "stands_still", m.troubles.standing() or None
@@ -39,7 +39,7 @@ def _facts(m: Migration) -> Iterator[tuple[str, Any]]:
     yield from ((name, m.journal.get(name)) for name in KEPT)
 
 
-def _replicated(replication: Replication, state: State) -> Iterator[tuple[str, Any]]:
+def _replication_fields(replication: Replication, state: State) -> Iterator[tuple[str, Any]]:
     lag, reverse = replication.follower.lag, replication.reverse
     if lag is not None and state not in TAKES_WRITES:
         yield "revision", lag.mirrored
@@ -61,10 +61,10 @@ def recorded_status(data_dir: Path) -> dict[str, Any]:
 
 def without_passwords(record: dict[str, Any]) -> dict[str, Any]:
     """Return a record with its passwords redacted, at any depth."""
-    return {name: _shown(name, value) for name, value in record.items()}
+    return {name: _redact(name, value) for name, value in record.items()}
 
 
-def _shown(name: str, value: Any) -> Any:
+def _redact(name: str, value: Any) -> Any:
     if name in ("password", "command", "undo") and value:  # a user-supplied command can contain a password
         return "not shown"
     return without_passwords(value) if isinstance(value, dict) else value

@@ -54,15 +54,15 @@ def run_diff(diff: Diff, source: ClusterClient, member: FencedMember, keep: Call
     while not diff.done:
         request = rpc.RangeRequest(key=bytes.fromhex(diff.next_key), range_end=b"\0", limit=page, revision=revision)
         try:
-            theirs = without_header(source.call(RANGE, request, bytes, timeout=30.0))
-            ours = member.range(request)
+            source_page = without_header(source.call(RANGE, request, bytes, timeout=30.0))
+            mirror_page = member.range(request)
         except (grpc.RpcError, Compacted) as error:
             if isinstance(error, grpc.RpcError) and not is_compacted(error):
                 raise
             revision = _pin(diff, member)
             continue
-        compare_pages(diff, theirs, ours)
-        page = next_size(page, len(theirs))
+        compare_pages(diff, source_page, mirror_page)
+        page = next_size(page, len(source_page))
         keep(diff)
 
 
@@ -79,16 +79,16 @@ def next_size(page: int, size: int) -> int:
 
 def compare_pages(diff: Diff, theirs: bytes, ours: bytes) -> None:
     """Count the differences between two pages that start at the same key, and advance past them."""
-    there = rpc.RangeResponse.FromString(theirs)
-    diff.total = diff.compared + there.count
+    remote = rpc.RangeResponse.FromString(theirs)
+    diff.total = diff.compared + remote.count
     if theirs == ours:
-        diff.compared += len(there.kvs)
-        _advance(diff, there.kvs[-1].key if there.more else None)
+        diff.compared += len(remote.kvs)
+        _advance(diff, remote.kvs[-1].key if remote.more else None)
         return
-    here = rpc.RangeResponse.FromString(ours)
-    ends = [page.kvs[-1].key for page in (there, here) if page.more]
+    local = rpc.RangeResponse.FromString(ours)
+    ends = [page.kvs[-1].key for page in (remote, local) if page.more]
     bound = min(ends) if ends else None
-    left, right = ({kv.key: kv for kv in page.kvs if bound is None or kv.key <= bound} for page in (there, here))
+    left, right = ({kv.key: kv for kv in page.kvs if bound is None or kv.key <= bound} for page in (remote, local))
     for key in sorted(left.keys() | right.keys()):
         _compare(diff, key, left.get(key), right.get(key))
     _advance(diff, bound)

@@ -32,7 +32,7 @@ def same_history(cluster: ClusterClient, member: FencedMember, revision: int, *,
         return None
     first = _same_page(cluster, member, revision)
     if first is None:
-        first = _same_survivors(cluster, member, revision)
+        first = _same_unmodified_keys(cluster, member, revision)
     if first is False:
         return False
     equal: bool | None = compare_hashes(cluster, member, revision, compact=compact and first is True)["equal"]
@@ -55,26 +55,26 @@ def _same_page(cluster: ClusterClient, member: FencedMember, revision: int) -> b
     return not (diff.missing or diff.extra or diff.different) if diff.compared else None
 
 
-def _same_survivors(cluster: ClusterClient, member: FencedMember, revision: int) -> bool | None:
+def _same_unmodified_keys(cluster: ClusterClient, member: FencedMember, revision: int) -> bool | None:
     """Compare the first keys that the cluster has not modified since ``revision``. Return None if there are none."""
     start: bytes | None = b"\0"
     while start is not None:
         page = cluster.range(rpc.RangeRequest(key=start, range_end=b"\0", limit=PAGE))
         old = [kv for kv in page.kvs if kv.mod_revision <= revision]
         if old:
-            return _are_here(member, old[:FIRST], revision)
+            return _member_has_keys(member, old[:FIRST], revision)
         start = page.kvs[-1].key + b"\0" if page.more else None
     return None
 
 
-def _are_here(member: FencedMember, kvs: Iterable[Any], revision: int) -> bool | None:
+def _member_has_keys(member: FencedMember, kvs: Iterable[Any], revision: int) -> bool | None:
     for kv in kvs:
         try:
             body = member.range(rpc.RangeRequest(key=kv.key, revision=revision))
         except Compacted:
             return None
-        here = rpc.RangeResponse.FromString(body).kvs
-        if not here or (here[0].mod_revision, here[0].value) != (kv.mod_revision, kv.value):
+        local = rpc.RangeResponse.FromString(body).kvs
+        if not local or (local[0].mod_revision, local[0].value) != (kv.mod_revision, kv.value):
             return False
     return True
 
@@ -106,14 +106,14 @@ def compare_hashes(source: ClusterClient, replica: Replica, revision: int, *, co
             "revision": revision,
             "reason": "the source was copied with range requests, so the revision histories differ",
         }
-    shown: dict[str, Any] = {
+    result: dict[str, Any] = {
         "equal": None,
         "revision": revision,
         "reason": "the source compacts too often for a comparison",
     }
     for _ in range(TRIES):
         try:
-            shown = _once(source, replica, revision)
+            result = _compare_once(source, replica, revision)
         except Compacted:
             return {"equal": None, "revision": revision, "reason": "the mirror has compacted this revision"}
         except grpc.RpcError as error:
@@ -121,26 +121,27 @@ def compare_hashes(source: ClusterClient, replica: Replica, revision: int, *, co
                 return {"equal": None, "revision": revision, "reason": details(error)}
             if "future revision" not in details(error):
                 raise
-            shown["reason"] = "the source member has not reached this revision yet"
-        if shown["equal"] is not None:
-            return shown
+            result["reason"] = "the source member has not reached this revision yet"
+        if result["equal"] is not None:
+            return result
         time.sleep(0.05)
         if compact:
             follow_compaction(source, replica)
-    return shown
+    return result
 
 
-def _once(source: ClusterClient, replica: Replica, revision: int) -> dict[str, Any]:
+def _compare_once(source: ClusterClient, replica: Replica, revision: int) -> dict[str, Any]:
     """Hash both sides concurrently, because hashing takes time in proportion to the size of the history."""
     request = rpc.HashKVRequest(revision=revision)
-    with ThreadPoolExecutor(1) as beside:
-        ours = beside.submit(replica.hash_kv, revision)
-        theirs = source.call(HASH_KV, request, rpc.HashKVResponse.FromString, timeout=60.0)
-        value, compact_revision = ours.result()
-    shown: dict[str, Any] = {"revision": revision, "source": theirs.hash, "mirror": value}
-    if theirs.compact_revision != compact_revision:
+    with ThreadPoolExecutor(1) as pool:
+        mirror_hash = pool.submit(replica.hash_kv, revision)
+        source_hash = source.call(HASH_KV, request, rpc.HashKVResponse.FromString, timeout=60.0)
+        value, compact_revision = mirror_hash.result()
+    result: dict[str, Any] = {"revision": revision, "source": source_hash.hash, "mirror": value}
+    if source_hash.compact_revision != compact_revision:
         reason = (
-            f"the compact revisions differ: {theirs.compact_revision} on the source, {compact_revision} on the mirror"
+            f"the compact revisions differ: {source_hash.compact_revision} on the source, {compact_revision} on the "
+            "mirror"
         )
-        return {**shown, "equal": None, "reason": reason}
-    return {**shown, "equal": theirs.hash == value, "compact_revision": compact_revision}
+        return {**result, "equal": None, "reason": reason}
+    return {**result, "equal": source_hash.hash == value, "compact_revision": compact_revision}

@@ -42,16 +42,16 @@ class Verification:
         self.leases = leases
         self.users = users
         self.running: Diff | None = None
-        self._kept_at = 0.0
+        self._saved_at = 0.0
         self._stop = False
-        self._last = self._recorded()
+        self._last = self._load_last()
 
-    def _recorded(self) -> dict[str, Any]:
+    def _load_last(self) -> dict[str, Any]:
         """Read the result or progress that the previous process saved. A corrupt file is ignored."""
         try:
             found = json.loads(self.path.read_text())
             if "passed" in found:
-                _figures(found)
+                _summary(found)
             else:
                 Diff(**found["progress"])
         except FileNotFoundError:
@@ -72,7 +72,7 @@ class Verification:
             return {"running": True, "compared": running.compared, "total": running.total}
         if "passed" not in last:
             return {"running": False, **({"unfinished": last["progress"]["compared"]} if last else {})}
-        return {"running": False, **_figures(last)}
+        return {"running": False, **_summary(last)}
 
     def stop(self) -> None:
         """Stop a running verification and keep its progress."""
@@ -90,20 +90,20 @@ class Verification:
         self._stop = False
         self.source.identity.doubt()  # reject a different cluster instead of comparing with it
         try:
-            outcome = self._compare_patiently(diff)
+            outcome = self._compare_with_retries(diff)
         except Exception:
-            self._note({"progress": diff.as_dict()})
+            self._save({"progress": diff.as_dict()})
             raise
         finally:
             self.running = None
-        self._note(outcome)
+        self._save(outcome)
         return outcome
 
-    def _compare_patiently(self, diff: Diff) -> dict[str, Any]:
+    def _compare_with_retries(self, diff: Diff) -> dict[str, Any]:
         outcome: dict[str, Any] = {}
-        given_up: list[Exception] = []
+        fatal_errors: list[Exception] = []
         started = time.time()
-        self._further_at = time.monotonic()
+        self._progress_at = time.monotonic()
 
         def step() -> None:
             outcome.update(self._compare(diff, started))
@@ -111,20 +111,20 @@ class Verification:
 
         def on_failure(problem: Exception) -> float:
             refused = isinstance(problem, MigrateError) and not isinstance(problem, SourceLost)
-            if refused or time.monotonic() - self._further_at > PATIENCE_SECONDS:
-                given_up.append(problem)
+            if refused or time.monotonic() - self._progress_at > PATIENCE_SECONDS:
+                fatal_errors.append(problem)
                 self._work.stop()
             return AGAIN_SECONDS
 
         self._work = Supervised("the verification", step, self.troubles, on_failure=on_failure)
         self._work.run()
-        if given_up:
-            raise given_up[0]
+        if fatal_errors:
+            raise fatal_errors[0]
         return outcome
 
     def _compare(self, diff: Diff, started: float) -> dict[str, Any]:
         hashes = compare_hashes(self.source, self.member, self.member.revision)
-        run_diff(diff, self.source, self.member, self._keep)
+        run_diff(diff, self.source, self.member, self._on_page)
         leases = self._leases()
         users = self._users()
         return {
@@ -137,17 +137,17 @@ class Verification:
             "auth": users,
         }
 
-    def _keep(self, diff: Diff) -> None:
+    def _on_page(self, diff: Diff) -> None:
         if self._stop:
             raise MigrateError("the verification was stopped; run 'pyetcd migrate verify' again to resume it")
-        self._further_at = time.monotonic()
+        self._progress_at = time.monotonic()
         self._work.goes_on()
-        if time.monotonic() - self._kept_at > KEEP_SECONDS:
-            self._kept_at = time.monotonic()
+        if time.monotonic() - self._saved_at > KEEP_SECONDS:
+            self._saved_at = time.monotonic()
             progress = json.dumps({"progress": diff.as_dict()})
             self.troubles.attempt(NOTES, partial(write_whole, self.path, progress))
 
-    def _note(self, found: dict[str, Any]) -> None:
+    def _save(self, found: dict[str, Any]) -> None:
         """Save the result or progress. If the write fails, retry it in the background."""
         self._last = found
         until_done(NOTES, lambda: write_whole(self.path, json.dumps(self._last, indent=1)), self.troubles)
@@ -158,14 +158,14 @@ class Verification:
         extra: set[int] | None = None
         for _ in range(LEASE_LOOKS):
             self.leases.refresh()
-            here, there = self.member.leases(), set(lease_ids(self.leases.source))
-            missing = there - here.keys() if missing is None else missing & (there - here.keys())
-            extra = here.keys() - there if extra is None else extra & (here.keys() - there)
+            local, remote = self.member.leases(), set(lease_ids(self.leases.source))
+            missing = remote - local.keys() if missing is None else missing & (remote - local.keys())
+            extra = local.keys() - remote if extra is None else extra & (local.keys() - remote)
             if not (missing or extra):
                 break
             time.sleep(SETTLE_SECONDS)
-        amiss = {"missing": sorted(missing or ())[:10], "extra": sorted(extra or ())[:10]}
-        return {"equal": not (missing or extra), "compared": len(self.member.leases()), **amiss}
+        mismatches = {"missing": sorted(missing or ())[:10], "extra": sorted(extra or ())[:10]}
+        return {"equal": not (missing or extra), "compared": len(self.member.leases()), **mismatches}
 
     def _users(self) -> dict[str, Any]:
         """Compare users and roles.
@@ -173,16 +173,16 @@ class Verification:
         Password hashes cannot be queried. They come from the snapshot that was taken at this auth revision.
         """
         self.users.refresh()
-        there = auth_status(self.source)
-        if there is None:
+        remote = auth_status(self.source)
+        if remote is None:
             return {"equal": True, "reason": "the source does not report its authentication status"}
         mirrored = self.member.auth()
-        here = (mirrored.enabled, mirrored.revision)
-        equal = there == here and users_and_roles(self.source) == mirrored_users_and_roles(self.member)
-        return {"equal": equal, "source": list(there), "mirror": list(here), "users": len(mirrored.users)}
+        local = (mirrored.enabled, mirrored.revision)
+        equal = remote == local and users_and_roles(self.source) == mirrored_users_and_roles(self.member)
+        return {"equal": equal, "source": list(remote), "mirror": list(local), "users": len(mirrored.users)}
 
 
-def _figures(outcome: dict[str, Any]) -> dict[str, Any]:
+def _summary(outcome: dict[str, Any]) -> dict[str, Any]:
     """Return the part of a result that the status shows."""
     age = round(time.time() - outcome["finished"], 1)
     keys = {name: outcome["keys"][name] for name in ("compared", "missing", "extra", "different")}

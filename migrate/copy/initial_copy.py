@@ -28,21 +28,21 @@ from .range_copy import Pages
 PAGES = "pages.sqlite"
 
 
-def copy(journal: Journal, source: ClusterClient, builder: Builder, progress: Progress, way: str) -> None:
+def copy(journal: Journal, source: ClusterClient, builder: Builder, progress: Progress, method: str) -> None:
     """Build a complete data directory next to the current one, ready for ``move_in``.
 
-    ``way`` is ``snapshot``, ``range`` or ``auto``, which uses Range requests if the source has no Snapshot RPC. Raises
-    the same errors as ``download``.
+    ``method`` is ``snapshot``, ``range`` or ``auto``, which uses Range requests if the source has no Snapshot RPC.
+    Raises the same errors as ``download``.
     """
     journal.note(next_ready=None)
     shutil.rmtree(journal.folder / "next", ignore_errors=True)
-    if way == "range":
+    if method == "range":
         _copy_pages(journal, source, builder, progress)
     else:
         try:
             _copy_snapshot(journal, source, builder, progress)
         except NoSnapshot:
-            if way != "auto":
+            if method != "auto":
                 raise
             _copy_pages(journal, source, builder, progress)
             journal.note(is_etcd=False)
@@ -106,13 +106,13 @@ def forget_copy(journal: Journal) -> None:
 
 def wait_for(attempt: Callable[[], None], patience: float, report: Callable[[str], object]) -> None:
     """Retry ``attempt`` for up to ``patience`` seconds while the source is unreachable."""
-    give_up = time.monotonic() + patience
+    deadline = time.monotonic() + patience
     while True:
         try:
             attempt()
             return
         except SourceLost as error:
-            if time.monotonic() > give_up:
+            if time.monotonic() > deadline:
                 raise
             report(str(error))
             time.sleep(1.0)

@@ -41,7 +41,7 @@ class Preparation:
                 f"{self.options.data_dir}'"
             )
         if self.journal.get("cluster") is not None or self.journal.get("moved_in"):
-            self._recognise()
+            self._verify_source()
         state = self.journal.state
         move_in(self.journal)
         has_copy = self.journal.get("moved_in") and self._has_member()
@@ -89,21 +89,21 @@ class Preparation:
 
     # -- cluster identity --------------------------------------------------------------------------------------------
 
-    def _recognise(self) -> None:
+    def _verify_source(self) -> None:
         """Check that the endpoints belong to the known cluster, before reading from them or writing to them.
 
         Raises WrongCluster. An unfinished initial copy is restarted if it cannot be verified to come from this cluster.
         """
-        begun = not self._has_member()
+        first_copy = not self._has_member()
         try:
-            self.identity.check_endpoints(strict=self.options.overwrite or begun)
+            self.identity.check_endpoints(strict=self.options.overwrite or first_copy)
         except WrongCluster as problem:
-            if not (self.options.overwrite or (begun and isinstance(problem, UnverifiedCluster))):
+            if not (self.options.overwrite or (first_copy and isinstance(problem, UnverifiedCluster))):
                 raise
             self.troubles.log.warn("mirror: using a different cluster as the source", problem=str(problem))
-            self._take_another()
+            self._switch_source()
 
-    def _take_another(self) -> None:
+    def _switch_source(self) -> None:
         """Switch to a different source.
 
         Any fence on the previous source stays in the state file, for manual removal.

@@ -38,7 +38,7 @@ class Pages:
     @property
     def revision(self) -> int:
         """The pinned revision, 0 before the first page."""
-        return int(self._place("revision") or 0)
+        return int(self._read_position("revision") or 0)
 
     def read(self, source: ClusterClient, progress: Progress) -> None:
         """Read the remaining keys, and start over if the revision is compacted. Raises SourceLost or grpc.RpcError."""
@@ -46,16 +46,16 @@ class Pages:
         while (next_key := self._next_key()) is not None:
             request = rpc.RangeRequest(key=next_key, range_end=b"\0", limit=page, revision=self.revision)
             try:
-                answer = source.call(RANGE, request, rpc.RangeResponse.FromString, timeout=30.0)
+                response = source.call(RANGE, request, rpc.RangeResponse.FromString, timeout=30.0)
             except grpc.RpcError as error:
                 if not is_compacted(error):
                     raise
                 self.forget()
                 continue
-            size = answer.ByteSize()
-            self._keep(answer)
-            left = answer.count - len(answer.kvs)
-            progress.add(size, size + left * size // max(len(answer.kvs), 1))
+            size = response.ByteSize()
+            self._save_page(response)
+            remaining = response.count - len(response.kvs)
+            progress.add(size, size + remaining * size // max(len(response.kvs), 1))
             page = next_size(page, size)
 
     def rows(self) -> Iterator[tuple[int, int, bytes]]:
@@ -77,22 +77,22 @@ class Pages:
 
     def _next_key(self) -> bytes | None:
         """Return the key at which the next page begins; None when there is none."""
-        found = self._place("next")
+        found = self._read_position("next")
         return b"\0" if found is None else found or None
 
-    def _place(self, name: str) -> Any:
+    def _read_position(self, name: str) -> Any:
         found = self._db.execute("SELECT value FROM place WHERE name = ?", (name,)).fetchone()
         return None if found is None else found[0]
 
-    def _keep(self, answer: rpc.RangeResponse) -> None:
+    def _save_page(self, answer: rpc.RangeResponse) -> None:
         """Write one page and the resume position in one transaction."""
-        number = int(self._place("count") or 0)
+        number = int(self._read_position("count") or 0)
         rows = [(each.mod_revision, number + n, whole(each)) for n, each in enumerate(answer.kvs)]
-        following = answer.kvs[-1].key + b"\0" if answer.more else b""
-        place = {"revision": self.revision or answer.header.revision, "next": following, "count": number + len(rows)}
+        next_key = answer.kvs[-1].key + b"\0" if answer.more else b""
+        position = {"revision": self.revision or answer.header.revision, "next": next_key, "count": number + len(rows)}
         with self._db:
             self._db.executemany("INSERT INTO kv VALUES (?, ?, ?)", rows)
-            self._db.executemany("INSERT OR REPLACE INTO place VALUES (?, ?)", place.items())
+            self._db.executemany("INSERT OR REPLACE INTO place VALUES (?, ?)", position.items())
 
 
 def whole(each: kv.KeyValue) -> bytes:

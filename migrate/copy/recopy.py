@@ -21,14 +21,14 @@ class Renewal:
     def __init__(self, copy: Callable[[], object], start_again: Callable[[], object], troubles: ErrorTracker) -> None:
         self.start_again = start_again
         self._copy = copy
-        self._troubles = troubles
+        self._errors = troubles
         self._work: Supervised | None = None
 
     def begin(self, reason: MigrateError) -> None:
         """Start a new copy, unless one is already in progress."""
-        self._troubles.record("copying the source again", reason)
+        self._errors.record("copying the source again", reason)
         if self._work is None or self._work.has_ended():
-            work = "the new copy of the source", self._renew, self._troubles
+            work = "the new copy of the source", self._renew, self._errors
             self._work = Supervised(*work, on_failure=lambda _: AGAIN_SECONDS)
             self._work.start()
 

@@ -24,7 +24,7 @@ from .primary_lease import PrimaryLease
 class StandingFence:
     """The fence and the claim of the last cutover, which an earlier process may have created.
 
-    ``ending`` is set when this process is shutting down.
+    ``shutdown`` is set when this process is shutting down.
     """
 
     def __init__(
@@ -33,7 +33,7 @@ class StandingFence:
         source: ClusterClient,
         journal: Journal,
         troubles: ErrorTracker,
-        ending: Event | None = None,
+        shutdown: Event | None = None,
     ) -> None:
         self.source = source
         self.journal = journal
@@ -41,7 +41,7 @@ class StandingFence:
         self.presence = PrimaryLease(source, journal)
         self.troubles = troubles
         self._options = options
-        self._ending = ending
+        self._shutdown = shutdown
         self._lowered: dict[str, Any] | None = None  # a fence that is lowered but still in the state file
         if password := (journal.get("fence") or {}).get("password"):
             source.log_in_as(ROOT, password)
@@ -65,7 +65,7 @@ class StandingFence:
 
     def lower_unless_needed(self) -> None:
         """Lower the fence unless the current state requires it."""
-        state, fence = self.journal.state, self._recorded()
+        state, fence = self.journal.state, self._recorded_fence()
         if state not in TAKES_WRITES:
             self.lower()
         elif state is State.REVERSING and fence is not None and not fence.lasts:
@@ -84,18 +84,18 @@ class StandingFence:
             self.journal.note(fence=None, claim=None, closed=None)
 
     def _lower_fence(self) -> None:
-        record, fence = self.journal.get("fence"), self._recorded()
+        record, fence = self.journal.get("fence"), self._recorded_fence()
         if fence is not None and record is not self._lowered:
             fence.lower()
             self._lowered = record
 
-    def _recorded(self) -> Fence | None:
+    def _recorded_fence(self) -> Fence | None:
         record = self.journal.get("fence")
         if record is None:
             return None
         kind = record["kind"]
         if kind == "command":
-            return CommandFence(self.source, self.journal, record["command"], record["undo"], self._ending)
+            return CommandFence(self.source, self.journal, record["command"], record["undo"], self._shutdown)
         return make_fence(self.source, self.journal, kind)
 
     def way_in(self) -> str:

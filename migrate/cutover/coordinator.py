@@ -42,64 +42,64 @@ class Switches:
         self._journal = journal
         self._fence = fence
         self._lock = lock
-        self._troubles = troubles
+        self._errors = troubles
 
     # -- preconditions ------------------------------------------------------------------------------------------------
 
-    def plan_cutover(self, terms: CutoverOptions, *, poll: bool = False) -> dict[str, Any]:
+    def plan_cutover(self, options: CutoverOptions, *, poll: bool = False) -> dict[str, Any]:
         """Return the steps and blockers of a cutover. With ``poll``, refresh the clusters' health first."""
-        self._make_fence(terms)
+        self._make_fence(options)
         if poll:
-            self._settle(partial(self._before_cutover, terms))
-        return {"steps": cutover_steps(terms.fence), **_shown(self._before_cutover(terms))}
+            self._wait_for_conditions(partial(self._before_cutover, options))
+        return {"steps": cutover_steps(options.fence), **_to_json(self._before_cutover(options))}
 
     def plan_rollback(self, max_lag: int = MAX_LAG, *, poll: bool = False) -> dict[str, Any]:
         """Return the blockers of a rollback. With ``poll``, refresh the clusters' health first."""
         if poll:
-            self._settle(partial(self._before_rollback, max_lag))
-        return _shown(self._before_rollback(max_lag))
+            self._wait_for_conditions(partial(self._before_rollback, max_lag))
+        return _to_json(self._before_rollback(max_lag))
 
-    def _before_cutover(self, terms: CutoverOptions) -> list[Condition]:
-        return before_cutover(self._journal.state, self.replication, self.verification, terms)
+    def _before_cutover(self, options: CutoverOptions) -> list[Condition]:
+        return before_cutover(self._journal.state, self.replication, self.verification, options)
 
     def _before_rollback(self, max_lag: int) -> list[Condition]:
         return before_rollback(self._journal.state, self.replication, max_lag)
 
-    def _settle(self, conditions: Callable[[], list[Condition]]) -> None:
+    def _wait_for_conditions(self, conditions: Callable[[], list[Condition]]) -> None:
         """Poll both clusters and test a write to the state file. Wait up to SETTLE_SECONDS for transient blockers."""
         if self.replication is None:
             return
-        until_done(JOURNAL, self._journal.note, self._troubles)
+        until_done(JOURNAL, self._journal.note, self._errors)
         self.replication.health.poll()
-        give_up = time.monotonic() + SETTLE_SECONDS
-        while may_pass(conditions()) and time.monotonic() < give_up:
+        deadline = time.monotonic() + SETTLE_SECONDS
+        while may_pass(conditions()) and time.monotonic() < deadline:
             time.sleep(POLL_SECONDS)
             self.replication.health.poll()
 
     # -- operations ---------------------------------------------------------------------------------------------------
 
-    def cutover(self, terms: CutoverOptions) -> dict[str, Any]:
+    def cutover(self, options: CutoverOptions) -> dict[str, Any]:
         """Cut over and return the report. Raises MigrateError."""
-        fence, conditions = self._make_fence(terms), partial(self._before_cutover, terms)
-        self._settle(conditions)
+        fence, conditions = self._make_fence(options), partial(self._before_cutover, options)
+        self._wait_for_conditions(conditions)
         with self._lock.switching():
-            _must_hold(conditions())
+            _require_all(conditions())
             assert self.replication is not None  # otherwise a precondition would have failed
-            return Cutover(self.replication, terms, fence).run()
+            return Cutover(self.replication, options, fence).run()
 
-    def _make_fence(self, terms: CutoverOptions) -> Fence:
-        """Return the fence that ``terms`` selects. Raises MigrateError if that fence is not available."""
+    def _make_fence(self, options: CutoverOptions) -> Fence:
+        """Return the fence that ``options`` selects. Raises MigrateError if that fence is not available."""
         replication = self.replication
         forwarder = replication.member if replication is not None and replication.forwards else None
-        wanted = terms.fence, terms.command, terms.undo
+        wanted = options.fence, options.command, options.undo
         return make_fence(self._fence.source, self._journal, *wanted, forwarder, self._lock.ending)
 
     def rollback(self, max_lag: int = MAX_LAG, max_pause: float = 10.0) -> dict[str, Any]:
         """Roll back and return the report. Raises MigrateError."""
         conditions = partial(self._before_rollback, max_lag)
-        self._settle(conditions)
+        self._wait_for_conditions(conditions)
         with self._lock.switching():
-            _must_hold(conditions())
+            _require_all(conditions())
             assert self.replication is not None and self.replication.reverse is not None
             return Rollback(self.replication, self.replication.reverse, max_lag, max_pause).run()
 
@@ -126,13 +126,13 @@ class Switches:
         self._fence.presence.end(ANSWER_SECONDS)
         if unfence:
             self._fence.lower()
-        until_done(JOURNAL, self._journal.note, self._troubles)
+        until_done(JOURNAL, self._journal.note, self._errors)
 
 
-def _shown(found: list[Condition]) -> dict[str, Any]:
+def _to_json(found: list[Condition]) -> dict[str, Any]:
     return {"conditions": [{"met": each.met, "text": each.text} for each in found], "obstacles": obstacles(found)}
 
 
-def _must_hold(found: list[Condition]) -> None:
+def _require_all(found: list[Condition]) -> None:
     if reasons := obstacles(found):
         raise MigrateError("; ".join(reasons))

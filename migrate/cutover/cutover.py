@@ -37,9 +37,9 @@ SOON_SECONDS = 30.0
 class Cutover:
     """One cutover attempt that uses ``fence``."""
 
-    def __init__(self, replication: Replication, terms: CutoverOptions, fence: Fence) -> None:
+    def __init__(self, replication: Replication, options: CutoverOptions, fence: Fence) -> None:
         self.replication = replication
-        self.terms = terms
+        self.terms = options
         self.fence = fence
         self.source = replication.source
         self.member = replication.member
@@ -50,28 +50,28 @@ class Cutover:
 
     def run(self) -> dict[str, Any]:
         """Cut over and return the report. Raises MigrateError, in which case the cutover has been undone."""
-        self._lower_the_last_fence()
+        self._lower_previous_fence()
         self.users.refresh()
         self._began = 0.0
-        standing = self.replication.fence
+        active_fence = self.replication.fence
         try:
-            self.journal.enter(State.CUTTING_OVER, claim=standing.claim.draw(), **standing.about_to_close())
-            standing.claim.take()
+            self.journal.enter(State.CUTTING_OVER, claim=active_fence.claim.draw(), **active_fence.about_to_close())
+            active_fence.claim.take()
             self.early = self._hash_early()
             self._check_users()
-            self._let_leases_end()
+            self._wait_for_expiring_leases()
             self.fence.prepare()
             self._began = time.monotonic()
-            self._allow(self.terms.max_pause / 4)  # one lost response must not use up the entire pause
+            self._set_timeout(self.terms.max_pause / 4)  # one lost response must not use up the entire pause
             self.fence.raise_()
             report, remaining = self._switch()
         except Exception as error:  # undo after any error, because clients are waiting
-            self._allow(PATIENCE)
+            self._set_timeout(PATIENCE)
             spent = f" after {self._pause_ms()} ms" if self._began else ""
             self.replication.undo_cutover()
             raise MigrateError(f"the cutover was undone{spent}: {described(error)}") from error
         finally:
-            self._allow(PATIENCE)
+            self._set_timeout(PATIENCE)
         finish = self.replication.lock.finish
         finish(partial(self.member.open, remaining))
         report["pause_ms"] = self._pause_ms()
@@ -79,12 +79,12 @@ class Cutover:
         finish(self.replication.start_reverse)
         return {**self._confirm(report), "old_cluster": self.replication.fence.way_in()}
 
-    def _allow(self, seconds: float) -> None:
+    def _set_timeout(self, seconds: float) -> None:
         """Set the timeout of requests to the source. The timeout is shorter if the process is shutting down."""
         self.source.patience = seconds
         self.replication.lock.hurry(self.source)
 
-    def _lower_the_last_fence(self) -> None:
+    def _lower_previous_fence(self) -> None:
         """Lower the fence of the previous attempt, because the state file can record how to undo only one fence."""
         self.replication.fence.lower_soon()
         if self.journal.get("fence") is not None or self.journal.get("claim") is not None:
@@ -106,7 +106,7 @@ class Cutover:
         """Replicate the last changes and commit the cutover. Return the report and the remaining lease TTLs."""
         self._drain()
         remaining = self._leases()
-        last, hashes = self._compare_at_the_end()
+        last, hashes = self._final_comparison()
         self.replication.follower.stop()
         if (now := self.source.revision()) != last or self.member.revision != last:
             raise MigrateError(
@@ -114,14 +114,14 @@ class Cutover:
                 "write to the source, or choose a stricter --fence"
             )
         self.replication.fence.claim.check(self.member)
-        self._check_clock()
+        self._check_deadline()
         spent = time.monotonic() - self._began
         report = {"revision": last, "hash": hashes, "leases": len(remaining), "fence": self.terms.fence}
-        facts = {"cutover": {**report, "at": time.time()}, "reverse_at": last, "lockstep": True}
-        self.journal.decide(State.REVERSING, **facts, closed=None)
+        values = {"cutover": {**report, "at": time.time()}, "reverse_at": last, "lockstep": True}
+        self.journal.decide(State.REVERSING, **values, closed=None)
         return report, {each: max(seconds - spent, 1.0) for each, seconds in remaining.items()}
 
-    def _compare_at_the_end(self) -> tuple[int, dict[str, Any]]:
+    def _final_comparison(self) -> tuple[int, dict[str, Any]]:
         """Return the source's last revision and the hash comparison at that revision.
 
         The comparison is repeated if leases expired at the source in the meantime.
@@ -132,15 +132,15 @@ class Cutover:
             hashes = self._hash(last)
             if self.source.revision() == last:
                 return last, hashes
-            self._check_clock()
+            self._check_deadline()
 
-    def _let_leases_end(self) -> None:
+    def _wait_for_expiring_leases(self) -> None:
         """Wait for the leases that are in their last second to expire.
 
         They cannot be renewed, and an expiry during the cutover would be a write by the source itself.
         """
-        give_up = time.monotonic() + LAST_SECONDS
-        while any(seconds <= ENDED_SECONDS for seconds in self._leases().values()) and time.monotonic() < give_up:
+        deadline = time.monotonic() + LAST_SECONDS
+        while any(seconds <= ENDED_SECONDS for seconds in self._leases().values()) and time.monotonic() < deadline:
             self.replication.lock.go_on()
             time.sleep(0.1)
 
@@ -194,14 +194,14 @@ class Cutover:
         last = self.source.revision()
         while True:
             while self.member.revision < last:
-                self._check_clock()
+                self._check_deadline()
                 time.sleep(POLL_SECONDS)
             again = self.source.revision()
             if again == last:
                 return last
             last = again
 
-    def _check_clock(self) -> None:
+    def _check_deadline(self) -> None:
         self.replication.lock.go_on()
         if time.monotonic() - self._began > self.terms.max_pause:
             raise MigrateError(

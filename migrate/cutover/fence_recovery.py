@@ -39,7 +39,7 @@ def open_again(journal: Journal, log: Log) -> str:
     source = ClusterClient(closed.get("endpoints") or journal.get("source"), Access(**closed.get("access", {})))
     source.patience = PATIENCE_SECONDS
     try:
-        _open(journal, source, log)
+        _unfence(journal, source, log)
     except Exception as error:  # after any error, the command continues with its own task
         return described(error)
     finally:
@@ -47,14 +47,14 @@ def open_again(journal: Journal, log: Log) -> str:
     return ""
 
 
-def _open(journal: Journal, source: ClusterClient, log: Log) -> None:
+def _unfence(journal: Journal, source: ClusterClient, log: Log) -> None:
     from pyetcd.remote_cluster.identity import ClusterIdentity  # imported lazily, because most commands find no fence
 
     from .active_fence import StandingFence
 
     options = Options(endpoints=(), data_dir=journal.data_dir)
-    standing = StandingFence(options, source, journal, ErrorTracker(log))
-    ClusterIdentity(source, journal, "cluster", standing.claim.stands_at, lambda: "Check --from")
-    standing.lower()
+    active_fence = StandingFence(options, source, journal, ErrorTracker(log))
+    ClusterIdentity(source, journal, "cluster", active_fence.claim.stands_at, lambda: "Check --from")
+    active_fence.lower()
     if journal.state is State.CUTTING_OVER:
         journal.enter(State.FOLLOWING)

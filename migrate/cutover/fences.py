@@ -64,7 +64,7 @@ def make_fence(
     command: str = "",
     undo: str = "",
     member: FencedMember | None = None,
-    ending: Event | None = None,
+    shutdown: Event | None = None,
 ) -> Fence:
     """Return a fence of this kind. Raises MigrateError if a required option is missing."""
     if kind in ALARMS:
@@ -74,7 +74,7 @@ def make_fence(
     if kind == "command":
         if not command:
             raise MigrateError("--fence command requires --fence-command")
-        return CommandFence(source, journal, command, undo, ending)
+        return CommandFence(source, journal, command, undo, shutdown)
     if kind == "none":
         if member is None:
             raise MigrateError("--fence none requires a migration that was started with --forward-writes")
@@ -94,19 +94,19 @@ class AlarmFence:
         self.alarm = ALARMS[kind]
 
     def prepare(self) -> None:
-        stood = any(each.alarm == self.alarm for each in self._ask(GET).alarms)
+        was_active = any(each.alarm == self.alarm for each in self._request(GET).alarms)
         member = self.source.status().header.member_id
-        self.journal.note(fence={"kind": self.kind, "member": member, "stood": stood})
+        self.journal.note(fence={"kind": self.kind, "member": member, "stood": was_active})
 
     def raise_(self) -> None:
-        self._ask(ACTIVATE, self.journal.get("fence")["member"])
+        self._request(ACTIVATE, self.journal.get("fence")["member"])
 
     def lower(self) -> None:
         record = self.journal.get("fence")
         if record is not None and not record["stood"]:
-            self._ask(DEACTIVATE, record["member"])
+            self._request(DEACTIVATE, record["member"])
 
-    def _ask(self, action: int, member: int = 0) -> rpc.AlarmResponse:
+    def _request(self, action: int, member: int = 0) -> rpc.AlarmResponse:
         alarm = 0 if action == GET else self.alarm
         request = rpc.AlarmRequest(action=action, memberID=member, alarm=alarm)  # type: ignore[arg-type]
         return self.source.call(ALARM, request, rpc.AlarmResponse.FromString)
@@ -130,27 +130,27 @@ class AuthFence:
                 "another --fence"
             )
         if not status[0]:
-            self._make_root()
+            self._create_root()
 
     def raise_(self) -> None:
         record = self.journal.get("fence") or {}
         if "password" in record:
             # Switch to root first. If the response is lost, only root can retry the request or undo it.
             self.source.log_in_as(ROOT, record["password"])
-            self._ask("AuthEnable", rpc.AuthEnableRequest())
+            self._request("AuthEnable", rpc.AuthEnableRequest())
             return
         before = auth_status(self.source)
-        changes = self._take_rights()
+        changes = self._revoke_write_permissions()
         after = auth_status(self.source)
         if before is None or after is None or after[1] != before[1] + changes:
             raise MigrateError("the users or roles of the source changed during fencing; retry the cutover")
 
     # -- authentication is enabled: revoke write permissions --------------------------------------------------------
 
-    def _take_rights(self) -> int:
+    def _revoke_write_permissions(self) -> int:
         """Revoke write permissions from all roles, and return the number of auth changes that this made."""
         users, roles = self._users(), self._roles()
-        writing = {name: self._writing(name) for name in roles if name != ROOT}
+        writing = {name: self._write_permissions(name) for name in roles if name != ROOT}
         roots = [name for name in users if name not in (ROOT, self.source.access.user) and self._is_root(name)]
         record = {"kind": "auth", "roles": {n: p for n, p in writing.items() if p}, "roots": roots}
         self.journal.note(fence=record)
@@ -160,18 +160,18 @@ class AuthFence:
                 request = rpc.AuthRoleRevokePermissionRequest(
                     role=name, key=bytes.fromhex(key), range_end=bytes.fromhex(end)
                 )
-                self._ask("RoleRevokePermission", request)
+                self._request("RoleRevokePermission", request)
                 changes += 1
                 if kind == READWRITE:
                     self._grant(name, READ, key, end)
                     changes += 1
         for name in roots:
-            self._ask("UserRevokeRole", rpc.AuthUserRevokeRoleRequest(name=name, role=ROOT))
+            self._request("UserRevokeRole", rpc.AuthUserRevokeRoleRequest(name=name, role=ROOT))
         return changes
 
-    def _writing(self, role: str) -> list[tuple[int, str, str]]:
+    def _write_permissions(self, role: str) -> list[tuple[int, str, str]]:
         """Return the (type, key, end) of each permission that lets a role write. The keys are hex-encoded."""
-        body = self._ask("RoleGet", rpc.AuthRoleGetRequest(role=role))
+        body = self._request("RoleGet", rpc.AuthRoleGetRequest(role=role))
         perms = rpc.AuthRoleGetResponse.FromString(body).perm
         return [(int(p.permType), p.key.hex(), p.range_end.hex()) for p in perms if p.permType != READ]
 
@@ -181,21 +181,21 @@ class AuthFence:
             key=bytes.fromhex(key),
             range_end=bytes.fromhex(end),
         )
-        self._ask("RoleGrantPermission", rpc.AuthRoleGrantPermissionRequest(name=role, perm=permission))
+        self._request("RoleGrantPermission", rpc.AuthRoleGrantPermissionRequest(name=role, perm=permission))
 
     def _is_root(self, user: str) -> bool:
-        body = self._ask("UserGet", rpc.AuthUserGetRequest(name=user))
+        body = self._request("UserGet", rpc.AuthUserGetRequest(name=user))
         return ROOT in rpc.AuthUserGetResponse.FromString(body).roles
 
     def _users(self) -> list[str]:
-        return list(rpc.AuthUserListResponse.FromString(self._ask("UserList", rpc.AuthUserListRequest())).users)
+        return list(rpc.AuthUserListResponse.FromString(self._request("UserList", rpc.AuthUserListRequest())).users)
 
     def _roles(self) -> list[str]:
-        return list(rpc.AuthRoleListResponse.FromString(self._ask("RoleList", rpc.AuthRoleListRequest())).roles)
+        return list(rpc.AuthRoleListResponse.FromString(self._request("RoleList", rpc.AuthRoleListRequest())).roles)
 
     # -- authentication is disabled: enable it -----------------------------------------------------------------------
 
-    def _make_root(self) -> None:
+    def _create_root(self) -> None:
         if ROOT in self._users():
             raise MigrateError(
                 "cannot use the auth fence, because the source has authentication disabled but already has a root "
@@ -204,8 +204,8 @@ class AuthFence:
         password = secrets.token_urlsafe(24)
         write_whole(self.journal.folder / PASSWORD, password)
         self.journal.note(fence={"kind": "auth", "password": password})
-        self._ask("UserAdd", rpc.AuthUserAddRequest(name=ROOT, password=password))
-        self._ask("UserGrantRole", rpc.AuthUserGrantRoleRequest(user=ROOT, role=ROOT))
+        self._request("UserAdd", rpc.AuthUserAddRequest(name=ROOT, password=password))
+        self._request("UserGrantRole", rpc.AuthUserGrantRoleRequest(user=ROOT, role=ROOT))
 
     # -- undoing the fence -------------------------------------------------------------------------------------------
 
@@ -214,25 +214,25 @@ class AuthFence:
         if record is None:
             return
         if "password" in record:
-            self._switch_off()
+            self._disable_auth()
         else:
             for role, permissions in record["roles"].items():
                 for kind, key, end in permissions:
                     self._grant(role, kind, key, end)
             for name in record["roots"]:
-                self._ask("UserGrantRole", rpc.AuthUserGrantRoleRequest(user=name, role=ROOT))
+                self._request("UserGrantRole", rpc.AuthUserGrantRoleRequest(user=name, role=ROOT))
 
-    def _switch_off(self) -> None:
+    def _disable_auth(self) -> None:
         """Undo the steps that were completed, regardless of where fencing was interrupted."""
         status = auth_status(self.source)
         if status is not None and status[0]:
-            self._ask("AuthDisable", rpc.AuthDisableRequest())
+            self._request("AuthDisable", rpc.AuthDisableRequest())
         self.source.log_in_as("", "")
         if ROOT in self._users():
-            self._ask("UserDelete", rpc.AuthUserDeleteRequest(name=ROOT))
+            self._request("UserDelete", rpc.AuthUserDeleteRequest(name=ROOT))
         (self.journal.folder / PASSWORD).unlink(missing_ok=True)
 
-    def _ask(self, name: str, request: Any) -> bytes:
+    def _request(self, name: str, request: Any) -> bytes:
         return self.source.call(AUTH + name, request, bytes)
 
 
@@ -242,13 +242,13 @@ class CommandFence:
     lasts = True
 
     def __init__(
-        self, source: ClusterClient, journal: Journal, command: str, undo: str, ending: Event | None = None
+        self, source: ClusterClient, journal: Journal, command: str, undo: str, shutdown: Event | None = None
     ) -> None:
         self.source = source
         self.journal = journal
         self.command = command
         self.undo = undo
-        self.ending = ending
+        self.ending = shutdown
 
     def prepare(self) -> None:
         self.journal.note(fence={"kind": "command", "command": self.command, "undo": self.undo})
@@ -280,9 +280,9 @@ class HoldFence:
 
     def raise_(self) -> None:
         self.member.fence("hold")
-        give_up = time.monotonic() + ANSWER_SECONDS
+        deadline = time.monotonic() + ANSWER_SECONDS
         while self.member.forwarded():
-            if time.monotonic() > give_up:
+            if time.monotonic() > deadline:
                 raise MigrateError(f"the source did not respond to forwarded writes within {ANSWER_SECONDS:g} seconds")
             time.sleep(0.002)
 

@@ -35,8 +35,8 @@ class Claim:
         self.source = source
         self.journal = journal
         self._holder = {"name": name, "address": ",".join(serves)}
-        self._may_arrive = 0.0  # the time until which an unacknowledged claim may still be applied
-        self._drawn: list[str] = []  # this process's claim IDs, because the mirror may still have a released claim
+        self._in_doubt_until = 0.0  # the time until which an unacknowledged claim may still be applied
+        self._own_ids: list[str] = []  # this process's claim IDs, because the mirror may still have a released claim
 
     @property
     def key(self) -> bytes:
@@ -48,8 +48,8 @@ class Claim:
 
         A copied data directory has the same state file, and it must not use the same claim.
         """
-        self._drawn.append(secrets.token_hex(8))
-        return {"id": self._drawn[-1], **self._holder, "since": round(time.time(), 3)}
+        self._own_ids.append(secrets.token_hex(8))
+        return {"id": self._own_ids[-1], **self._holder, "since": round(time.time(), 3)}
 
     def take(self) -> None:
         """Write the claim from the state file to the source. Raises MigrateError, naming any other holder."""
@@ -58,14 +58,14 @@ class Claim:
         request = rpc.TxnRequest(compare=[self._unchanged(0)])
         request.success.add().request_put.CopyFrom(rpc.PutRequest(key=self.key, value=value))
         try:
-            answer = self.source.once(TXN, request, rpc.TxnResponse.FromString)
+            response = self.source.once(TXN, request, rpc.TxnResponse.FromString)
         except grpc.RpcError as error:
             if error.code() in ELSEWHERE:
-                self._may_arrive = time.monotonic() + ARRIVES_SECONDS
+                self._in_doubt_until = time.monotonic() + ARRIVES_SECONDS
                 raise SourceLost(f"the source did not respond: {details(error)}") from None
             raise
-        if not answer.succeeded:
-            found = self._found_at(self.source)
+        if not response.succeeded:
+            found = self._read_from(self.source)
             raise MigrateError(
                 refusal(found) if found else "another migration has just released the migration lock; retry the cutover"
             )
@@ -79,7 +79,7 @@ class Claim:
     def of_another(self, member: FencedMember) -> kvpb.KeyValue | None:
         """Return another migration's claim if the mirror has one."""
         found = self._mirrored(member)
-        return None if found is None or any(each.encode() in found.value for each in self._drawn) else found
+        return None if found is None or any(each.encode() in found.value for each in self._own_ids) else found
 
     def _mirrored(self, member: FencedMember) -> kvpb.KeyValue | None:
         return next(iter(rpc.RangeResponse.FromString(member.range(rpc.RangeRequest(key=self.key))).kvs), None)
@@ -89,26 +89,26 @@ class Claim:
 
         Otherwise return None, because a missing claim proves nothing.
         """
-        found = self._found_at(cluster)
+        found = self._read_from(cluster)
         return True if found is not None and found.value == self._value() else None
 
     def release(self) -> None:
         """Delete this migration's claim, but no other. Raises Unanswered while the claim may still be applied."""
         if self.journal.get("claim") is None:
             return
-        found = self._found_at(self.source)
+        found = self._read_from(self.source)
         if found is not None and found.value == self._value():
             request = rpc.TxnRequest(compare=[self._unchanged(found.mod_revision)])
             request.success.add().request_delete_range.key = self.key
             request.failure.add().request_range.key = self.key  # other implementations also support this form
             self.source.call(TXN, request, rpc.TxnResponse.FromString)
-        elif time.monotonic() < self._may_arrive:
+        elif time.monotonic() < self._in_doubt_until:
             raise Unanswered("the request for the migration lock got no response and may still be applied")
 
     def _value(self) -> bytes:
         return json.dumps(self.journal.get("claim"), sort_keys=True).encode()
 
-    def _found_at(self, cluster: ClusterClient) -> kvpb.KeyValue | None:
+    def _read_from(self, cluster: ClusterClient) -> kvpb.KeyValue | None:
         return next(iter(cluster.range(rpc.RangeRequest(key=self.key)).kvs), None)
 
     def _unchanged(self, revision: int) -> rpc.Compare:

@@ -25,15 +25,15 @@ class SwitchLock:
     def __init__(self, troubles: ErrorTracker) -> None:
         self.mutex = RLock()
         self.ending = Event()
-        self._under_way = Lock()  # separate from ``mutex``, so that shutdown does not wait for periodic tasks
-        self._troubles = troubles
+        self._in_progress = Lock()  # separate from ``mutex``, so that shutdown does not wait for periodic tasks
+        self._errors = troubles
 
     @contextmanager
     def switching(self) -> Iterator[None]:
         """Hold the lock for a cutover or rollback. Raises MigrateError if none may start."""
-        with self._under_way, self.mutex:
+        with self._in_progress, self.mutex:
             self.go_on()
-            if why := self._troubles.why(SWITCH):
+            if why := self._errors.why(SWITCH):
                 raise MigrateError(f"the previous cutover or rollback has not finished: {why}")
             yield
 
@@ -51,9 +51,9 @@ class SwitchLock:
         """Block new operations and abort the current one. Return whether it finished within ``seconds``."""
         self.ending.set()
         self.hurry(cluster)
-        if not self._under_way.acquire(timeout=seconds):
+        if not self._in_progress.acquire(timeout=seconds):
             return False
-        self._under_way.release()
+        self._in_progress.release()
         return True
 
     def finish(self, action: Callable[[], object]) -> None:
@@ -63,4 +63,4 @@ class SwitchLock:
             with self.mutex:
                 action()
 
-        until_done(SWITCH, alone, self._troubles)
+        until_done(SWITCH, alone, self._errors)

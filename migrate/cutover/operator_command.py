@@ -18,12 +18,12 @@ POLL_SECONDS = 0.1
 
 
 def run_command(
-    command: str, environment: Mapping[str, str], seconds: float, ending: Event | None = None, grace: float = 0.0
+    command: str, environment: Mapping[str, str], seconds: float, shutdown: Event | None = None, grace: float = 0.0
 ) -> None:
     """Run a shell command.
 
-    Raises MigrateError unless the command succeeds within ``seconds``, or within ``grace`` seconds after ``ending`` is
-    set. The grace period exists because an interrupted command can be harder to undo than a completed one.
+    Raises MigrateError unless the command succeeds within ``seconds``, or within ``grace`` seconds after ``shutdown``
+    is set. The grace period exists because an interrupted command can be harder to undo than a completed one.
     """
     process = subprocess.Popen(
         command,
@@ -34,19 +34,19 @@ def run_command(
         stderr=subprocess.PIPE,
         start_new_session=True,  # Ctrl-C must reach only this process, which may have to undo the command
     )
-    give_up = time.monotonic() + seconds
-    while (said := _said(process)) is None:
-        if ending is not None and ending.is_set():
-            give_up, ending = min(give_up, time.monotonic() + grace), None
-        if time.monotonic() > give_up:
+    deadline = time.monotonic() + seconds
+    while (stderr := _poll_stderr(process)) is None:
+        if shutdown is not None and shutdown.is_set():
+            deadline, shutdown = min(deadline, time.monotonic() + grace), None
+        if time.monotonic() > deadline:
             _kill(process)
             raise MigrateError(f"the command {shown_command(command)} timed out and was killed")
     if process.returncode:
-        text = said.decode("utf-8", "replace").strip()
+        text = stderr.decode("utf-8", "replace").strip()
         raise MigrateError(f"the command {shown_command(command)} exited with status {process.returncode}: {text}")
 
 
-def _said(process: subprocess.Popen[bytes]) -> bytes | None:
+def _poll_stderr(process: subprocess.Popen[bytes]) -> bytes | None:
     """Return the command's standard error output, or None if the command is still running."""
     try:
         return process.communicate(timeout=POLL_SECONDS)[1]

@@ -35,7 +35,7 @@ class Condition:
 
 
 def before_cutover(
-    state: State, replication: Replication | None, verification: Verification | None, terms: CutoverOptions
+    state: State, replication: Replication | None, verification: Verification | None, options: CutoverOptions
 ) -> list[Condition]:
     """Return the preconditions of a cutover.
 
@@ -45,15 +45,18 @@ def before_cutover(
     if state is not State.FOLLOWING or replication is None or replication.follower.lag is None or verification is None:
         return [Condition(False, f"a cutover requires the state 'following', but the state is '{state.value}'")]
     lag = replication.follower.lag
-    found = [Condition(True, "the mirror is replicating from the source"), *_verified(verification, terms)]
-    found.append(_current("the mirror", lag.revisions, lag.seconds, terms.max_lag, terms.max_lag_seconds))
-    found += _well("the source", replication.health.there)
-    found += _well("this member", replication.health.here)
+    found = [
+        Condition(True, "the mirror is replicating from the source"),
+        *_verification_conditions(verification, options),
+    ]
+    found.append(_lag_condition("the mirror", lag.revisions, lag.seconds, options.max_lag, options.max_lag_seconds))
+    found += _health_conditions("the source", replication.health.there)
+    found += _health_conditions("this member", replication.health.here)
     claimed = replication.health.claimed
     # This can be transient, because the mirror briefly has a claim that the previous process has just released at the
     # source.
     found.append(Condition(not claimed, claimed or "no other migration holds the migration lock", passing=True))
-    return [*found, *_going_on(replication.troubles)]
+    return [*found, *_stall_conditions(replication.troubles)]
 
 
 def before_rollback(state: State, replication: Replication | None, max_lag: int) -> list[Condition]:
@@ -65,8 +68,11 @@ def before_rollback(state: State, replication: Replication | None, max_lag: int)
         return [Condition(False, f"a rollback requires the state 'reversing', but the state is '{state.value}'")]
     behind = replication.reverse.lag
     text = f"the old cluster is {behind} revisions behind (limit: {max_lag})"
-    found = [Condition(behind <= max_lag, text, passing=True), *_well("the old cluster", replication.health.there)]
-    return [*found, *_going_on(replication.troubles)]
+    found = [
+        Condition(behind <= max_lag, text, passing=True),
+        *_health_conditions("the old cluster", replication.health.there),
+    ]
+    return [*found, *_stall_conditions(replication.troubles)]
 
 
 def obstacles(found: Iterable[Condition]) -> list[str]:
@@ -80,33 +86,33 @@ def may_pass(found: Iterable[Condition]) -> bool:
     return bool(unmet) and all(each.passing for each in unmet)
 
 
-def _current(who: str, revisions: int, seconds: float, most: int, most_seconds: float) -> Condition:
-    met = revisions <= most and seconds <= most_seconds
-    limits = f"limits: {most} revisions and {most_seconds:g} s"
+def _lag_condition(who: str, revisions: int, seconds: float, most: int, max_seconds: float) -> Condition:
+    met = revisions <= most and seconds <= max_seconds
+    limits = f"limits: {most} revisions and {max_seconds:g} s"
     return Condition(met, f"{who} is {revisions} revisions and {seconds:.1f} s behind ({limits})", passing=True)
 
 
-def _verified(verification: Verification, terms: CutoverOptions) -> Iterator[Condition]:
+def _verification_conditions(verification: Verification, options: CutoverOptions) -> Iterator[Condition]:
     last = verification.last()
     if not last.get("passed"):
         yield Condition(False, f"no verification has passed: {VERIFY}")
         return
     yield Condition(True, "the last verification found no differences")
     age = time.time() - last["finished"]
-    if age > terms.verify_age:
-        yield Condition(False, f"the last verification is more than {terms.verify_age:.0f} s old: {VERIFY}")
+    if age > options.verify_age:
+        yield Condition(False, f"the last verification is more than {options.verify_age:.0f} s old: {VERIFY}")
     else:
-        yield Condition(True, f"the last verification is at most {terms.verify_age:.0f} s old")
+        yield Condition(True, f"the last verification is at most {options.verify_age:.0f} s old")
 
 
-def _well(who: str, problems: list[str]) -> list[Condition]:
+def _health_conditions(who: str, problems: list[str]) -> list[Condition]:
     found = [Condition(False, f"{who} {each}", passing=each.startswith(PASSING)) for each in problems]
     return found or [Condition(True, f"{who} can accept writes")]
 
 
-def _going_on(troubles: ErrorTracker) -> list[Condition]:
+def _stall_conditions(troubles: ErrorTracker) -> list[Condition]:
     """Return a failed condition for each stalled component, which would also stall during the write pause."""
-    standing = [
+    stalled = [
         Condition(False, f"stalled: {each['what']}: {each['why']}", passing=True) for each in troubles.standing()
     ]
-    return standing or [Condition(True, "no part of the migration is stalled")]
+    return stalled or [Condition(True, "no part of the migration is stalled")]

@@ -62,10 +62,10 @@ class PrimaryLease:
         """Renew the lease. Called every RENEW_SECONDS. Errors are ignored, because reverse replication reports them."""
         with self._lock, suppress(grpc.RpcError, MigrateError):
             if self.lease not in (0, self._ended) and self.journal.state is State.REVERSING:
-                self._have()
+                self._grant_or_renew()
 
-    def _have(self) -> None:
-        cluster = self._at_once()
+    def _grant_or_renew(self) -> None:
+        cluster = self._short_timeout_client()
         if _seconds_left(cluster, self.lease) is None:
             cluster.call(GRANT, rpc.LeaseGrantRequest(ID=self.lease, TTL=TTL), rpc.LeaseGrantResponse.FromString)
         else:
@@ -83,11 +83,11 @@ class PrimaryLease:
             if self.lease in (0, self._ended):
                 return
             self._ended = self.lease
-            cluster = self._at_once()
+            cluster = self._short_timeout_client()
             if _seconds_left(cluster, self.lease) is not None:
                 cluster.call(REVOKE, rpc.LeaseRevokeRequest(ID=self.lease), rpc.LeaseRevokeResponse.FromString)
 
-    def _at_once(self) -> ClusterClient:
+    def _short_timeout_client(self) -> ClusterClient:
         """Verify the old cluster's identity, and return a client for it with a short timeout. Raises WrongCluster."""
         self.source.identity.make_sure()
         return self.source.only(self.source.endpoint, PATIENCE_SECONDS)
@@ -103,18 +103,18 @@ class PrimaryLease:
 
         The result is False if the old cluster is unreachable.
         """
-        give_up, least = time.monotonic() + WATCH_SECONDS, TTL + 1
+        deadline, lowest = time.monotonic() + WATCH_SECONDS, TTL + 1
         with suppress(grpc.RpcError, MigrateError):
-            cluster = self._at_once()
-            while time.monotonic() < give_up and (left := _seconds_left(cluster, self.lease)) is not None:
-                if left > least:
+            cluster = self._short_timeout_client()
+            while time.monotonic() < deadline and (remaining := _seconds_left(cluster, self.lease)) is not None:
+                if remaining > lowest:
                     return True
-                least = left
+                lowest = remaining
                 time.sleep(POLL_SECONDS)
         return False
 
 
 def _seconds_left(cluster: ClusterClient, lease: int) -> int | None:
     """Return the remaining TTL of a lease, or None if the lease does not exist."""
-    answer = cluster.call(TIME_TO_LIVE, rpc.LeaseTimeToLiveRequest(ID=lease), rpc.LeaseTimeToLiveResponse.FromString)
-    return int(answer.TTL) if answer.grantedTTL > 0 else None
+    response = cluster.call(TIME_TO_LIVE, rpc.LeaseTimeToLiveRequest(ID=lease), rpc.LeaseTimeToLiveResponse.FromString)
+    return int(response.TTL) if response.grantedTTL > 0 else None

@@ -47,7 +47,7 @@ class Rollback:
             last = self.member.close("hold" if self.replication.forwards else "refuse")
             report = self._switch(last, early)
         except Exception as error:  # undo after any error, because clients are waiting
-            self.replication.lock.finish(self._take_again)
+            self.replication.lock.finish(self._resume_as_primary)
             raise MigrateError(f"the rollback was undone after {self._pause_ms()} ms: {described(error)}") from error
         self.replication.fence.lower_soon()
         report["pause_ms"] = self._pause_ms()
@@ -56,7 +56,7 @@ class Rollback:
         self.replication.lock.finish(self._follow_again)
         return {**report, "old_cluster": self.replication.fence.way_in()}
 
-    def _take_again(self) -> None:
+    def _resume_as_primary(self) -> None:
         self.member.open({})
         self.reverse.stop()  # two reverse replicators would write every change twice
         self.replication.start_reverse()

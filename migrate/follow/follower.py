@@ -53,7 +53,7 @@ class Follower:
             return
         self.lag = Lag(self.member.revision)
         self.troubles.log.info("mirror follows", source=",".join(self.source.endpoints), revision=self.member.revision)
-        self._work = Supervised("the mirror", self._follow, self.troubles, on_failure=self._answer)
+        self._work = Supervised("the mirror", self._follow, self.troubles, on_failure=self._handle_failure)
         self._work.start()
 
     def end(self) -> None:
@@ -78,16 +78,16 @@ class Follower:
         if not self._work.stopped.is_set():  # ``end`` may have run before this session existed
             session.run(self._work.goes_on)
 
-    def _answer(self, problem: Exception) -> float:
+    def _handle_failure(self, problem: Exception) -> float:
         if isinstance(problem, (SourceCompacted, Diverged)):
-            self._copy_anew(problem)
+            self._recopy(problem)
         elif isinstance(problem, DiskFailure) and not isinstance(problem, DamagedState):
-            self._start_again_when_there_is_room(problem)
+            self._restart_if_disk_has_space(problem)
         elif self._session is not None:
             self.source.next_endpoint(self._session.endpoint)
         return AGAIN_SECONDS
 
-    def _copy_anew(self, problem: SourceCompacted | Diverged) -> None:
+    def _recopy(self, problem: SourceCompacted | Diverged) -> None:
         assert self._work is not None
         self.diverged = isinstance(problem, Diverged)
         self.source.identity.doubt()
@@ -95,7 +95,7 @@ class Follower:
         self._work.stop()
         self.renewal.begin(problem)
 
-    def _start_again_when_there_is_room(self, problem: DiskFailure) -> None:
+    def _restart_if_disk_has_space(self, problem: DiskFailure) -> None:
         """Restart the process once there is space. After a failed WAL write, a member accepts no writes until then."""
         if shutil.disk_usage(self.journal.data_dir).free > FREE_BYTES:
             self.troubles.record("restarting the member now that there is disk space for its WAL", problem)

@@ -22,74 +22,74 @@ class Forward:
     def __init__(self, source: ClusterClient) -> None:
         self.source = source
 
-    def send(self, path: str, message: bytes, answered: OnAnswer) -> Callable[[], None]:
+    def send(self, path: str, message: bytes, on_response: OnAnswer) -> Callable[[], None]:
         """Forward a request, and return a function that cancels it.
 
-        ``answered`` is called on an arbitrary thread with (body, 0, "") or (b"", code, text).
+        ``on_response`` is called on an arbitrary thread with (body, 0, "") or (b"", code, text).
         """
         if path == KEEP_ALIVE:
-            threading.Thread(target=self._renew, args=(message, answered), daemon=True).start()
+            threading.Thread(target=self._renew, args=(message, on_response), daemon=True).start()
             return lambda: None
         if self.source.identity.is_proven(self.source.endpoint):
-            return self._begin(path, message, answered)
-        threading.Thread(target=self._begin_late, args=(path, message, answered), daemon=True).start()
+            return self._begin(path, message, on_response)
+        threading.Thread(target=self._verify_and_begin, args=(path, message, on_response), daemon=True).start()
         return lambda: None
 
-    def _begin(self, path: str, message: bytes, answered: OnAnswer) -> Callable[[], None]:
+    def _begin(self, path: str, message: bytes, on_response: OnAnswer) -> Callable[[], None]:
         endpoint = self.source.endpoint
         future = self.source.begin(path, message)
-        future.add_done_callback(lambda done: self._done(endpoint, done, answered))
+        future.add_done_callback(lambda done: self._done(endpoint, done, on_response))
         return lambda: _cancel(future)
 
-    def _begin_late(self, path: str, message: bytes, answered: OnAnswer) -> None:
+    def _verify_and_begin(self, path: str, message: bytes, on_response: OnAnswer) -> None:
         """Verify the cluster's identity, and then forward the request."""
         try:
             self.source.identity.admit(self.source.endpoint, path)
-            self._begin(path, message, answered)
+            self._begin(path, message, on_response)
         except grpc.RpcError as error:
-            self._refused(self.source.endpoint, error, answered)
+            self._report_error(self.source.endpoint, error, on_response)
         except Exception as error:  # a client is waiting, so report every kind of error
-            answered(b"", UNAVAILABLE, described(error))
+            on_response(b"", UNAVAILABLE, described(error))
 
     def latest(self, known: OnRevision) -> None:
         """Query the source's revision.
 
         ``known`` is called on an arbitrary thread with (revision, "") or (0, error message).
         """
-        threading.Thread(target=self._ask_revision, args=(known,), daemon=True).start()
+        threading.Thread(target=self._query_revision, args=(known,), daemon=True).start()
 
-    def _ask_revision(self, known: OnRevision) -> None:
+    def _query_revision(self, known: OnRevision) -> None:
         try:
             known(self.source.revision(), "")
         except Exception as error:  # a client is waiting, so report every kind of error
             known(0, described(error))
 
-    def _done(self, endpoint: str, future: Any, answered: OnAnswer) -> None:
+    def _done(self, endpoint: str, future: Any, on_response: OnAnswer) -> None:
         try:
             body = future.result()
         except grpc.RpcError as error:
-            self._refused(endpoint, error, answered)
+            self._report_error(endpoint, error, on_response)
         except grpc.FutureCancelledError:
-            answered(b"", UNAVAILABLE, "etcdserver: the forwarded request was canceled")
+            on_response(b"", UNAVAILABLE, "etcdserver: the forwarded request was canceled")
         else:
-            answered(body, 0, "")
+            on_response(body, 0, "")
 
-    def _renew(self, message: bytes, answered: OnAnswer) -> None:
+    def _renew(self, message: bytes, on_response: OnAnswer) -> None:
         endpoint = self.source.endpoint
         try:
-            answers = list(self.source.stream(KEEP_ALIVE, iter([message]), timeout=5.0))
+            responses = list(self.source.stream(KEEP_ALIVE, iter([message]), timeout=5.0))
         except grpc.RpcError as error:
-            self._refused(endpoint, error, answered)
+            self._report_error(endpoint, error, on_response)
         except Exception as error:
-            answered(b"", UNAVAILABLE, described(error))
+            on_response(b"", UNAVAILABLE, described(error))
         else:
-            answered(answers[0], 0, "")
+            on_response(responses[0], 0, "")
 
-    def _refused(self, endpoint: str, error: grpc.RpcError, answered: OnAnswer) -> None:
+    def _report_error(self, endpoint: str, error: grpc.RpcError, on_response: OnAnswer) -> None:
         self.source.met(endpoint, error)
         if error.code() in ELSEWHERE:
             self.source.next_endpoint(endpoint)
-        answered(b"", error.code().value[0], details(error))
+        on_response(b"", error.code().value[0], details(error))
 
 
 def _cancel(future: Any) -> None:

@@ -19,17 +19,17 @@ class Lag:
         self._lock = Lock()
         self.mirrored = self.source = mirrored
         self.transactions = 0  # number of replicated transactions
-        self._asked: float | None = None
+        self._requested_at: float | None = None
         self._repeated = 0.0
-        self._answers: deque[tuple[float, int]] = deque(maxlen=256)  # (request time, source revision)
+        self._responses: deque[tuple[float, int]] = deque(maxlen=256)  # (request time, source revision)
         self._current_at = time.monotonic()
 
     def ask(self) -> bool:
         """Return whether to send a progress request now. Only one request is outstanding at a time."""
         with self._lock:
             now = time.monotonic()
-            if self._asked is None:
-                self._asked = now
+            if self._requested_at is None:
+                self._requested_at = now
             elif now - self._repeated < ASK_AGAIN_SECONDS:
                 return False
             self._repeated = now
@@ -44,9 +44,9 @@ class Lag:
         """Record a progress response. ``revision`` is at least the source's revision at the time of the request."""
         with self._lock:
             self.source = max(self.source, revision)
-            if self._asked is not None:
-                self._answers.append((self._asked, revision))
-                self._asked = None
+            if self._requested_at is not None:
+                self._responses.append((self._requested_at, revision))
+                self._requested_at = None
             self._settle()
 
     def reached(self, revision: int, transactions: int = 0) -> None:
@@ -58,8 +58,8 @@ class Lag:
             self._settle()
 
     def _settle(self) -> None:
-        while self._answers and self._answers[0][1] <= self.mirrored:
-            self._current_at = max(self._current_at, self._answers.popleft()[0])
+        while self._responses and self._responses[0][1] <= self.mirrored:
+            self._current_at = max(self._current_at, self._responses.popleft()[0])
 
     @property
     def revisions(self) -> int:

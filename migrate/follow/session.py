@@ -47,9 +47,9 @@ class FollowSession:
         self.transactions = Transactions(replica.revision, gapless)
         self._inbox: queue.Queue[Any] = queue.Queue(WAITING)
         self._outbox: queue.SimpleQueue[bytes | None] = queue.SimpleQueue()
-        self._heard = time.monotonic()
+        self._last_response_at = time.monotonic()
         self._call: Any = None
-        self._answered = False  # whether the source has responded to a progress request
+        self._has_progress_response = False  # whether the source has responded to a progress request
         self._stopped = threading.Event()
 
     def run(self, current: Callable[[], object]) -> None:
@@ -61,12 +61,12 @@ class FollowSession:
             self._call = self.source.stream(WATCH, self._requests())
         except grpc.RpcError as error:
             raise SourceLost(f"{self.endpoint}: {details(error)}") from None
-        self._heard = time.monotonic()  # verifying the source's identity may have taken a long time
+        self._last_response_at = time.monotonic()  # verifying the source's identity may have taken a long time
         reader = threading.Thread(target=self._read, name="watch", daemon=True)
         reader.start()
         try:
             while not self._stopped.is_set():
-                if self._carry():
+                if self._apply_batch():
                     current()
         finally:
             self._outbox.put(None)
@@ -98,21 +98,21 @@ class FollowSession:
     # -- responses from the source ----------------------------------------------------------------------------------
 
     def _read(self) -> None:
-        ending: Any = SourceLost(f"{self.endpoint} closed the watch stream")
+        failure: Any = SourceLost(f"{self.endpoint} closed the watch stream")
         try:
             for body in self._call:
-                self._heard = time.monotonic()
+                self._last_response_at = time.monotonic()
                 if self._stopped.is_set():
                     break
-                self._take(rpc.WatchResponse.FromString(body))
+                self._handle_response(rpc.WatchResponse.FromString(body))
         except grpc.RpcError as error:
             self.source.met(self.endpoint, error)
-            ending = SourceLost(f"{self.endpoint}: {details(error)}")
+            failure = SourceLost(f"{self.endpoint}: {details(error)}")
         except Exception as error:  # the applying thread raises every error
-            ending = error
-        self._inbox.put(ending)
+            failure = error
+        self._inbox.put(failure)
 
-    def _take(self, response: rpc.WatchResponse) -> None:
+    def _handle_response(self, response: rpc.WatchResponse) -> None:
         if response.created:  # the stream may be on a new connection
             self.source.identity.make_sure(self.endpoint)
         if response.compact_revision:
@@ -127,22 +127,22 @@ class FollowSession:
             self._inbox.put(transaction)
         if response.watch_id == STREAM:
             self.lag.answered(response.header.revision)
-            self._answered = True
+            self._has_progress_response = True
         else:
             self.lag.seen(response.header.revision)
 
     # -- applying to the mirror -------------------------------------------------------------------------------------
 
-    def _carry(self) -> bool:
+    def _apply_batch(self) -> bool:
         """Apply one batch, or check for a silent source. Return whether the mirror has everything received so far."""
         try:
             first = self._inbox.get(timeout=0.1)
         except queue.Empty:
             self.lag.reached(self.replica.revision)
-            if time.monotonic() - self._heard > SILENCE_SECONDS:
+            if time.monotonic() - self._last_response_at > SILENCE_SECONDS:
                 raise SourceLost(f"{self.endpoint} has not responded for {SILENCE_SECONDS:.0f} s") from None
-            return self._answered
-        batch, ending = self._batch(first)
+            return self._has_progress_response
+        batch, failure = self._batch(first)
         if batch:
             different = self.replica.mirror(self._encode(batch))
             self.lag.reached(batch[-1].revision, len(batch))
@@ -150,8 +150,8 @@ class FollowSession:
             if different and self.transactions.gapless:  # other implementations assign versions differently
                 keys = ", ".join(different[:5])
                 raise Diverged(f"at revision {batch[-1].revision}, these keys (in hex) differ from the source: {keys}")
-        if ending is not None and not self._stopped.is_set():  # stop() also ends the watch
-            raise ending
+        if failure is not None and not self._stopped.is_set():  # stop() also ends the watch
+            raise failure
         return True
 
     def _batch(self, first: Any) -> tuple[list[Transaction], Exception | None]:

@@ -33,8 +33,8 @@ class Users:
 
     def are_current(self) -> bool:
         """Return whether the mirror has the source's auth revision. The result is True if the source reports none."""
-        there, here = auth_status(self.source), self.member.auth()
-        return there is None or there == (here.enabled, here.revision)
+        remote, local = auth_status(self.source), self.member.auth()
+        return remote is None or remote == (local.enabled, local.revision)
 
 
 def auth_by_api(source: ClusterClient) -> mirror.MirroredAuth:

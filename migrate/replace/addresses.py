@@ -25,17 +25,17 @@ def _old(exchange: Exchange, view: ClusterView, command_of: CommandOf) -> Member
     if leaver and leaver.answers and not old.listen_urls:
         return replace(old, listen_urls=urls_of(command_of(leaver), "listen-client-urls"))
     if old == NOBODY and new and new.answers:
-        words = command_of(new)
-        return MemberAddress("", (), urls_of(words, "inherited-from"), urls_of(words, "inherited-client-urls"))
+        argv = command_of(new)
+        return MemberAddress("", (), urls_of(argv, "inherited-from"), urls_of(argv, "inherited-client-urls"))
     return old
 
 
 def urls_of(words: Sequence[str], flag: str) -> tuple[str, ...]:
     """Return the URLs of an etcd flag that is written as ``--flag=a,b``, ``-flag=a,b`` or ``--flag a,b``."""
     text = ""
-    for word, following in zip(words, [*words[1:], ""], strict=False):
-        name, is_one, value = word.lstrip("-").partition("=")
-        if name == flag and word.startswith("-"):
-            text = value if is_one else following
+    for arg, next_arg in zip(words, [*words[1:], ""], strict=False):
+        name, has_value, value = arg.lstrip("-").partition("=")
+        if name == flag and arg.startswith("-"):
+            text = value if has_value else next_arg
     urls = [each.strip().rstrip("/").replace("//localhost:", "//127.0.0.1:") for each in text.split(",")]
     return tuple(each for each in urls if urlsplit(each).scheme in ("http", "https"))

@@ -72,8 +72,8 @@ class ClusterView:
 
 def is_quorum(answers: Iterable[bool]) -> bool:
     """Return whether more than half of these are true."""
-    there = list(answers)
-    return 2 * sum(there) > len(there)
+    votes = list(answers)
+    return 2 * sum(votes) > len(votes)
 
 
 @dataclass(frozen=True, slots=True)

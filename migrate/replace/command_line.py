@@ -33,42 +33,42 @@ def command_line(program: Program, exchange: Exchange, view: ClusterView, folder
 
     Each member gets a new data directory, because the directory of a removed member cannot be reused.
     """
-    place, new = exchange.joins, exchange.newcomer(view)
+    address, new = exchange.joins, exchange.newcomer(view)
     id = f"{new.id:x}" if new else "ID"
-    words = [
+    argv = [
         *program.words,
-        f"--name={place.name}",
-        f"--data-dir={folder}/{place.name}-{id}.etcd",
-        f"--listen-client-urls={_for_clients(place)}",
-        f"--advertise-client-urls={','.join(place.client_urls)}",
-        f"--listen-peer-urls={','.join(map(_listened, place.peer_urls))}",
-        f"--initial-advertise-peer-urls={','.join(place.peer_urls)}",
-        f"--initial-cluster={_initial_cluster(place, view)}",
+        f"--name={address.name}",
+        f"--data-dir={folder}/{address.name}-{id}.etcd",
+        f"--listen-client-urls={_client_listen_urls(address)}",
+        f"--advertise-client-urls={','.join(address.client_urls)}",
+        f"--listen-peer-urls={','.join(map(_listen_url, address.peer_urls))}",
+        f"--initial-advertise-peer-urls={','.join(address.peer_urls)}",
+        f"--initial-cluster={_initial_cluster(address, view)}",
         "--initial-cluster-state=existing",
     ]
     if quota := max((each.quota for each in view.members), default=0):
-        words.append(f"--quota-backend-bytes={quota}")
+        argv.append(f"--quota-backend-bytes={quota}")
     if program.is_ours:
-        words += _of_ours(exchange, view)
-    return words + [each.replace("{name}", place.name).replace("{host}", host_of(place)) for each in program.flags]
+        argv += _pyetcd_flags(exchange, view)
+    return argv + [each.replace("{name}", address.name).replace("{host}", host_of(address)) for each in program.flags]
 
 
-def _of_ours(exchange: Exchange, view: ClusterView) -> Iterator[str]:
+def _pyetcd_flags(exchange: Exchange, view: ClusterView) -> Iterator[str]:
     """Yield pyetcd's own flags: the version to emulate until completion, and the URLs of the replaced member."""
     if not exchange.completes and (release := oldest_release(view.members)) in OLDER_RELEASES:
         yield f"--compat-release={release}"
     old = exchange.old
     if old.peer_urls and (old.client_urls or old.listen_urls) and host_of(old) == host_of(exchange.joins):
-        yield f"--inherited-client-urls={_for_clients(old)}"
+        yield f"--inherited-client-urls={_client_listen_urls(old)}"
         yield f"--inherited-from={','.join(old.peer_urls)}"
 
 
-def _for_clients(place: MemberAddress) -> str:
+def _client_listen_urls(place: MemberAddress) -> str:
     """Return a member's client listen URLs, or derive them from its advertised URLs if they are unknown."""
-    return ",".join(place.listen_urls or map(_listened, place.client_urls))
+    return ",".join(place.listen_urls or map(_listen_url, place.client_urls))
 
 
-def _listened(url: str) -> str:
+def _listen_url(url: str) -> str:
     """Return the listen URL for an advertised URL. etcd requires an IP address, so a host name becomes 0.0.0.0."""
     if _has_address(url):
         return url
@@ -92,8 +92,8 @@ def _initial_cluster(place: MemberAddress, view: ClusterView) -> str:
 
 def oldest_release(members: Sequence[MemberView]) -> str:
     """Return ``3.6`` if the oldest member is 3.6.14, or "" if no member has reported its version."""
-    told = [numbers for each in members if (numbers := parse_version(each.version))]
-    return ".".join(map(str, min(told)[:2])) if told else ""
+    versions = [numbers for each in members if (numbers := parse_version(each.version))]
+    return ".".join(map(str, min(versions)[:2])) if versions else ""
 
 
 def shown(words: Sequence[str]) -> str:

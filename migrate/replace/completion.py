@@ -15,21 +15,21 @@ def completed(view: ClusterView, exchanges: Sequence[Exchange]) -> list[Exchange
     Raises MigrateError if etcd members remain or if a member does not respond.
     """
     new = {member.id for each in exchanges if (member := each.newcomer(view))}
-    official = [each.shown for each in view.members if each.id not in new]
-    if official:
+    etcd_members = [each.shown for each in view.members if each.id not in new]
+    if etcd_members:
         raise MigrateError(
-            f"cannot complete the migration, because etcd members remain: {', '.join(official)}. Run 'pyetcd migrate "
-            "replace start' and wait for it to finish"
+            f"cannot complete the migration, because etcd members remain: {', '.join(etcd_members)}. Run 'pyetcd "
+            "migrate replace start' and wait for it to finish"
         )
-    if silent := [each.shown for each in view.members if not each.answers]:
+    if unresponsive := [each.shown for each in view.members if not each.answers]:
         raise MigrateError(
-            f"cannot restart the members while these members do not respond: {', '.join(silent)}. Start them, and try "
-            "again"
+            f"cannot restart the members while these members do not respond: {', '.join(unresponsive)}. Start them, "
+            "and try again"
         )
     return [replace(each, completes=True) for each in exchanges]
 
 
 def restarting(program: Sequence[str]) -> list[str]:
     """Return the command prefix that stops a running member and starts the command line that follows it."""
-    flags = next((at for at, word in enumerate(program) if word.startswith("--")), len(program))
+    flags = next((at for at, arg in enumerate(program) if arg.startswith("--")), len(program))
     return [*program[:flags], "migrate", "replace", "restart"]

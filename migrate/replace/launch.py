@@ -25,16 +25,16 @@ SHOWN_LINE = 300
 class Launcher:
     """Starts members, which keep running after this process exits.
 
-    ``run`` is an optional shell command template with ``{name}``, ``{host}`` and ``{command}``. ``say`` prints a
+    ``run`` is an optional shell command template with ``{name}``, ``{host}`` and ``{command}``. ``output`` prints a
     message for the user.
     """
 
-    def __init__(self, folder: Path, run: str, say: Callable[[str], None]) -> None:
-        self._folder = folder
+    def __init__(self, folder: Path, run: str, output: Callable[[str], None]) -> None:
+        self._directory = folder
         self._run = run
-        self._say = say
+        self._output = output
         self._started: dict[str, tuple[subprocess.Popen[bytes], float]] = {}
-        self._told: set[str] = set()
+        self._printed: set[str] = set()
 
     def start(self, place: MemberAddress, words: Sequence[str], before: Sequence[str] = ()) -> None:
         """Start a member. If it was already started, raise MigrateError with its status.
@@ -42,9 +42,9 @@ class Launcher:
         ``before`` is a command prefix that runs the member's command line.
         """
         process, since = self._started.get(place.name, (None, 0.0))
-        self._note(place, words)
+        self._save_command(place, words)
         if not self._run and not is_here(host_of(place)):
-            self._tell(place, [*before, *words])
+            self._print_command(place, [*before, *words])
         elif process is None or _has_failed(process, time.monotonic() - since):
             self._launch(place, [*before, *words])
         elif process.returncode:
@@ -54,20 +54,20 @@ class Launcher:
 
     def has_started(self, place: MemberAddress, words: Sequence[str]) -> bool:
         """Return whether this command or an earlier one has started a member with this data directory."""
-        known = shlex.split(self._noted(place))
-        return any(word in known for word in words if word.startswith("--data-dir="))
+        known = shlex.split(self._saved_command(place))
+        return any(arg in known for arg in words if arg.startswith("--data-dir="))
 
     def has_done_its_part(self, place: MemberAddress) -> bool:
         """Return whether the user's command succeeded so long ago that the member should be running."""
         process, since = self._started.get(place.name, (None, 0.0))
-        has_ended_well = bool(self._run) and process is not None and process.poll() == 0
-        return has_ended_well and time.monotonic() - since > LEFT_SECONDS
+        succeeded = bool(self._run) and process is not None and process.poll() == 0
+        return succeeded and time.monotonic() - since > LEFT_SECONDS
 
-    def _tell(self, place: MemberAddress, words: Sequence[str]) -> None:
+    def _print_command(self, place: MemberAddress, words: Sequence[str]) -> None:
         text = shown(words)
-        if text not in self._told:
-            self._told.add(text)
-            self._say(
+        if text not in self._printed:
+            self._printed.add(text)
+            self._output(
                 f"run this command on {host_of(place)}; the replacement then continues automatically:\n\n    {text}\n"
             )
 
@@ -82,17 +82,17 @@ class Launcher:
                 raise MigrateError(f"cannot start {command[0]}: {error.strerror}") from None
         self._started[place.name] = process, time.monotonic()
 
-    def _note(self, place: MemberAddress, words: Sequence[str]) -> None:
+    def _save_command(self, place: MemberAddress, words: Sequence[str]) -> None:
         """Write the member's command line to a file, for later use in a process supervisor."""
-        if self._noted(place) != shown(words) + "\n":
-            write_whole(self._folder / f"{place.name}.command", shown(words))
+        if self._saved_command(place) != shown(words) + "\n":
+            write_whole(self._directory / f"{place.name}.command", shown(words))
 
-    def _noted(self, place: MemberAddress) -> str:
-        file = self._folder / f"{place.name}.command"
+    def _saved_command(self, place: MemberAddress) -> str:
+        file = self._directory / f"{place.name}.command"
         return file.read_text() if file.exists() else ""
 
     def _log(self, place: MemberAddress) -> Path:
-        return self._folder / f"{place.name}.log"
+        return self._directory / f"{place.name}.log"
 
     def _last_line(self, place: MemberAddress) -> str:
         lines = self._log(place).read_text(errors="replace").strip().splitlines()

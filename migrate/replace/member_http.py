@@ -20,15 +20,15 @@ def clock_offset(url: str, access: Access) -> float | None:
     try:
         before = time.time()
         connection.request("GET", "/version")
-        said = connection.getresponse().getheader("Date")
+        date = connection.getresponse().getheader("Date")
         after = time.time()
     except (OSError, HTTPException):
         return None
     finally:
         connection.close()
-    if said is None:
+    if date is None:
         return None
-    return parsedate_to_datetime(said).timestamp() + 0.5 - (before + after) / 2
+    return parsedate_to_datetime(date).timestamp() + 0.5 - (before + after) / 2
 
 
 def command_of(url: str, access: Access) -> list[str]:

@@ -31,11 +31,11 @@ def parse_place(text: str) -> MemberAddress:
 
 def parse_places(texts: Sequence[str]) -> list[MemberAddress]:
     """Parse the new members, whose names and URLs must be unique. Raises MigrateError."""
-    places = [parse_place(each) for each in texts]
-    said = [word for each in places for word in (each.name, *each.client_urls, *each.peer_urls)]
-    if twice := next((word for word in said if said.count(word) > 1), ""):
-        raise MigrateError(f"{twice} appears twice in --new; each member needs a unique name and unique URLs")
-    return places
+    addresses = [parse_place(each) for each in texts]
+    values = [value for each in addresses for value in (each.name, *each.client_urls, *each.peer_urls)]
+    if duplicate := next((value for value in values if values.count(value) > 1), ""):
+        raise MigrateError(f"{duplicate} appears twice in --new; each member needs a unique name and unique URLs")
+    return addresses
 
 
 def _is_url(text: str) -> bool:
@@ -51,35 +51,36 @@ def host_of(place: MemberAddress) -> str:
     return next((urlsplit(each).hostname or "" for each in place.peer_urls), "")
 
 
-def exchanges_of(view: ClusterView, places: Sequence[MemberAddress]) -> list[Exchange]:
-    """Pair every member that is not in ``places`` with a new member, preferably on the same host. Raises MigrateError.
+def exchanges_of(view: ClusterView, addresses: Sequence[MemberAddress]) -> list[Exchange]:
+    """Pair every member that is not in ``addresses`` with a new member, preferably on the same host.
 
-    New members that have already joined stay, so a replacement can resume after its state file is lost.
+    New members that have already joined stay, so a replacement can resume after its state file is lost. Raises
+    MigrateError.
     """
-    for place in places:
+    for place in addresses:
         if (member := view.at(place.peer_urls)) and member.name not in ("", place.name):
             raise MigrateError(
                 f"the member {member.name} already uses {place.peer_urls[0]}; choose another port for {place.name}"
             )
-    leaving = [each for each in view.members if not any(view.at(place.peer_urls) is each for place in places)]
-    there = [place for place in places if view.at(place.peer_urls)]
-    coming = [place for place in places if place not in there]
-    there.sort(key=lambda place: _learns(view, place))
-    over = len(places) - len(leaving)
-    if over < 0 or over > len(there):
+    leaving = [each for each in view.members if not any(view.at(place.peer_urls) is each for place in addresses)]
+    joined = [place for place in addresses if view.at(place.peer_urls)]
+    joining = [place for place in addresses if place not in joined]
+    joined.sort(key=lambda place: _is_learner(view, place))
+    surplus = len(addresses) - len(leaving)
+    if surplus < 0 or surplus > len(joined):
         raise MigrateError(
-            f"{len(leaving)} members would leave ({', '.join(each.shown for each in leaving)}), but {len(coming)} "
-            f"would join; pass one --new for each member that leaves{_silent(view)}"
+            f"{len(leaving)} members would leave ({', '.join(each.shown for each in leaving)}), but {len(joining)} "
+            f"would join; pass one --new for each member that leaves{_unresponsive_advice(view)}"
         )
-    pairs = [Exchange(0, NOBODY, place, stays=not _learns(view, place)) for place in there[:over]]
-    for place in [*there[over:], *coming]:
+    pairs = [Exchange(0, NOBODY, place, stays=not _is_learner(view, place)) for place in joined[:surplus]]
+    for place in [*joined[surplus:], *joining]:
         old = next((each for each in leaving if host_of(place_of(each)) == host_of(place)), leaving[0])
         leaving.remove(old)
         pairs.append(Exchange(old.id, place_of(old), place))
     return pairs
 
 
-def _silent(view: ClusterView) -> str:
+def _unresponsive_advice(view: ClusterView) -> str:
     """Return advice about unresponsive members, which may no longer be real members."""
     names = ", ".join(each.shown for each in view.members if each.name and not each.answers)
     return (
@@ -95,17 +96,17 @@ def corrected(view: ClusterView, exchanges: Sequence[Exchange]) -> list[Exchange
 
     An old member that was added again has a new ID, and a new member that was removed must join again.
     """
-    return [_corrected(view, each) for each in exchanges]
+    return [_correct_pair(view, each) for each in exchanges]
 
 
-def _corrected(view: ClusterView, exchange: Exchange) -> Exchange:
+def _correct_pair(view: ClusterView, exchange: Exchange) -> Exchange:
     if exchange.stays and exchange.newcomer(view) is None:
         exchange = replace(exchange, stays=False)
-    anew = view.at(exchange.old.peer_urls)
-    return replace(exchange, leaver=anew.id) if anew and exchange.has_left(view) else exchange
+    readded = view.at(exchange.old.peer_urls)
+    return replace(exchange, leaver=readded.id) if readded and exchange.has_left(view) else exchange
 
 
-def _learns(view: ClusterView, place: MemberAddress) -> bool:
+def _is_learner(view: ClusterView, place: MemberAddress) -> bool:
     """Return whether the member at ``place`` is a learner."""
     member = view.at(place.peer_urls)
     return member is not None and member.is_learner
@@ -117,10 +118,10 @@ def turned_round(view: ClusterView, exchanges: Sequence[Exchange]) -> list[Excha
     An old member that has not left stays. Every replacement is kept, even one that had not started, so that the
     direction can be reversed again. Raises MigrateError.
     """
-    return [_turned(view, each) for each in exchanges]
+    return [_reverse_pair(view, each) for each in exchanges]
 
 
-def _turned(view: ClusterView, exchange: Exchange) -> Exchange:
+def _reverse_pair(view: ClusterView, exchange: Exchange) -> Exchange:
     if not exchange.old.name:
         raise MigrateError(f"the member that {exchange.joins.name} replaced is unknown; pass one --new for each member")
     new = exchange.newcomer(view)
@@ -137,11 +138,13 @@ def exchange_as_dict(exchange: Exchange) -> dict[str, Any]:
 
 def exchange_from_dict(record: dict[str, Any]) -> Exchange:
     """Parse a replacement. Raises KeyError, TypeError or ValueError for a malformed record."""
-    facts = {name: bool(record[name]) for name in ("stays", "compared", "completes")}
-    return Exchange(int(record["leaver"]), _place(record["old"]), _place(record["joins"]), **facts)
+    values = {name: bool(record[name]) for name in ("stays", "compared", "completes")}
+    return Exchange(
+        int(record["leaver"]), _address_from_dict(record["old"]), _address_from_dict(record["joins"]), **values
+    )
 
 
-def _place(record: dict[str, Any]) -> MemberAddress:
+def _address_from_dict(record: dict[str, Any]) -> MemberAddress:
     return MemberAddress(
         str(record["name"]), *(tuple(record[name]) for name in ("client_urls", "peer_urls", "listen_urls"))
     )

@@ -38,25 +38,25 @@ class Membership:
         self.cluster_id = cluster_id
         self.client = ClusterClient(endpoints, access)
         """A client for the voting members, because learners reject most requests."""
-        self._each = self.client
+        self._all_members = self.client
         """A client for all members, for status requests."""
         self._known: tuple[list[str], list[str]] = ([], [])
 
     def close(self) -> None:
         self.client.close()
-        self._each.close()
+        self._all_members.close()
 
     # -- queries ------------------------------------------------------------------------------------------------------
 
     def poll(self) -> ClusterView:
         """Return the member list from a linearizable read, with each status. Raises SourceLost or WrongCluster."""
-        answer = self._list()
-        self._must_be_known(answer.header.cluster_id)
-        self._follow(answer.members)
-        self._each.metadata(self.client.endpoint)  # learners accept auth tokens but cannot issue them
-        listed = sorted(answer.members, key=lambda each: each.name)
-        with ThreadPoolExecutor(len(listed)) as asked:
-            found = list(asked.map(self._status, listed))
+        response = self._list()
+        self._check_cluster_id(response.header.cluster_id)
+        self._update_endpoints(response.members)
+        self._all_members.metadata(self.client.endpoint)  # learners accept auth tokens but cannot issue them
+        listed = sorted(response.members, key=lambda each: each.name)
+        with ThreadPoolExecutor(len(listed)) as pool:
+            found = list(pool.map(self._status, listed))
         members = tuple(_view(member, status) for member, status in zip(listed, found, strict=True))
         latest = max((each for each in found if each), key=lambda each: each.raftTerm, default=None)
         return ClusterView(self.cluster_id, members, latest.leader if latest else 0)
@@ -70,7 +70,7 @@ class Membership:
                 raise MigrateError(f"authentication is enabled; {LOGIN_ADVICE}") from None
             raise
 
-    def _must_be_known(self, cluster_id: int) -> None:
+    def _check_cluster_id(self, cluster_id: int) -> None:
         if self.cluster_id not in (0, cluster_id):
             raise WrongCluster(
                 f"{self.client.endpoint} belongs to cluster {cluster_id:x}, but cluster {self.cluster_id:x} was "
@@ -78,7 +78,7 @@ class Membership:
             )
         self.cluster_id = cluster_id
 
-    def _follow(self, members: Iterable[rpc.Member]) -> None:
+    def _update_endpoints(self, members: Iterable[rpc.Member]) -> None:
         """Point the clients at the current members."""
         urls = sorted((each.isLearner, url) for each in members for url in each.clientURLs)
         known = [url for is_learner, url in urls if not is_learner], [url for _, url in urls]
@@ -86,23 +86,23 @@ class Membership:
             self.close()
             self._known = known
             self.client = ClusterClient(known[0], self.access)
-            self._each = ClusterClient(known[1], self.access)
+            self._all_members = ClusterClient(known[1], self.access)
 
     def _status(self, member: rpc.Member) -> rpc.StatusResponse | None:
         """Return a member's status, or None if none of its URLs responds as that member."""
         for url in member.clientURLs:
-            status = _status_at(self._each, url)
+            status = _status_at(self._all_members, url)
             if status is not None and status.header.member_id == member.ID:
                 return status
         return None
 
     def serves(self, view: ClusterView, url: str) -> bool:
         """Return whether a current member serves ``url``. A member that has inherited the URL releases it in time."""
-        there = ClusterClient([url], self.access)
+        client = ClusterClient([url], self.access)
         try:
-            status = _status_at(there, url)
+            status = _status_at(client, url)
         finally:
-            there.close()
+            client.close()
         return status is not None and view.by_id(status.header.member_id) is not None
 
     def command_of(self, member: MemberView) -> list[str]:
@@ -159,8 +159,8 @@ class Membership:
         """
         revision = self.client.revision()
         members = [each for each in view.voters if each.answers]
-        with ThreadPoolExecutor(len(members)) as asked:
-            hashes = list(asked.map(partial(self._hash, revision), members))
+        with ThreadPoolExecutor(len(members)) as pool:
+            hashes = list(pool.map(partial(self._hash, revision), members))
         if len({each.compact_revision for each in hashes}) != 1:
             return False
         if len({each.hash for each in hashes}) != 1:

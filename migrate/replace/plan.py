@@ -66,14 +66,14 @@ class ReplacePlan(Verdict):
 def steps_to_come(view: ClusterView, exchanges: Sequence[Exchange]) -> list[str]:
     """Describe all remaining steps."""
     lines: list[str] = []
-    left = list(exchanges)
-    while exchange := next_exchange(view, left):
+    remaining = list(exchanges)
+    while exchange := next_exchange(view, remaining):
         first = next_step(view, exchange)
         assert first is not None, "next_exchange returned a finished replacement"
-        left.remove(exchange)
+        remaining.remove(exchange)
         ahead = [each for each in STEPS[STEPS.index(first) :] if not _is_idle(each, view, exchange)]
-        place = f" ({host_of(exchange.joins)})"
-        lines += [each.described(exchange) + (place if each is STEPS[0] else "") for each in ahead]
+        host_suffix = f" ({host_of(exchange.joins)})"
+        lines += [each.described(exchange) + (host_suffix if each is STEPS[0] else "") for each in ahead]
     return lines
 
 

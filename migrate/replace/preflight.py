@@ -39,25 +39,25 @@ def findings_of(
     membership: Membership, view: ClusterView, exchanges: Sequence[Exchange], folder: Path
 ) -> list[Finding]:
     """Check the cluster, and then the addresses of the new members."""
-    found = [*_members(membership, view, exchanges), *versions_of(view), *_login(membership), *_quota(view)]
+    found = [*_members(membership, view, exchanges), *versions_of(view), *_auth(membership), *_quota(view)]
     if all(each.what != "auth" or each.level == OK for each in found):  # otherwise the request would be denied
         found += _alarms(membership)
     found += _clocks(membership, view)
-    coming = [each.joins for each in exchanges if each.newcomer(view) is None]
-    for place in coming:
-        found += _place(membership, view, place)
-    return found + list(_disk(view, coming, folder))
+    joining = [each.joins for each in exchanges if each.newcomer(view) is None]
+    for address in joining:
+        found += _new_member(membership, view, address)
+    return found + list(_disk(view, joining, folder))
 
 
 def _members(membership: Membership, view: ClusterView, exchanges: Sequence[Exchange]) -> Iterator[Finding]:
     """Check the members, except those that this replacement has partly added."""
     known = {new.id for each in exchanges if (new := each.newcomer(view)) and not each.stays}
     known |= {each.leaver for each in exchanges if each.stays}
-    silent = any(not each.answers for each in view.members)
-    there = membership.raft_members(view) if silent else frozenset()
+    unresponsive = any(not each.answers for each in view.members)
+    raft_ids = membership.raft_members(view) if unresponsive else frozenset()
     for each in view.members:
         if each.id not in known:
-            yield _member(view, each, there)
+            yield _member(view, each, raft_ids)
 
 
 def _member(view: ClusterView, member: MemberView, there: Collection[int]) -> Finding:
@@ -123,7 +123,7 @@ def _alarms(membership: Membership) -> Iterator[Finding]:
         yield Finding("alarms", OK, "none")
 
 
-def _login(membership: Membership) -> Iterator[Finding]:
+def _auth(membership: Membership) -> Iterator[Finding]:
     """Check that the user has the ``root`` role, which membership changes require."""
     status, user = auth_status(membership.client), membership.access.user
     if status is None or not status[0]:
@@ -133,11 +133,11 @@ def _login(membership: Membership) -> Iterator[Finding]:
         yield Finding("auth", BLOCKER, f"enabled; {LOGIN_ADVICE}")
         return
     try:
-        may = is_root(membership.client)
+        has_root = is_root(membership.client)
     except (grpc.RpcError, MigrateError) as error:
         yield Finding("auth", BLOCKER, details(error) if isinstance(error, grpc.RpcError) else str(error))
         return
-    if may:
+    if has_root:
         yield Finding(
             "auth",
             OK,
@@ -160,8 +160,10 @@ def _quota(view: ClusterView) -> Iterator[Finding]:
 
 def _clocks(membership: Membership, view: ClusterView) -> Iterator[Finding]:
     """Compare the members' clocks with this machine's."""
-    asked = {each.shown: clock_offset(each.client_urls[0], membership.access) for each in view.members if each.answers}
-    known = {name: offset for name, offset in asked.items() if offset is not None}
+    offsets = {
+        each.shown: clock_offset(each.client_urls[0], membership.access) for each in view.members if each.answers
+    }
+    known = {name: offset for name, offset in offsets.items() if offset is not None}
     if not known:
         yield Finding(
             "clocks", WARNING, "no member reports its time; check that the clocks of all machines are synchronized"
@@ -182,7 +184,7 @@ def _clocks(membership: Membership, view: ClusterView) -> Iterator[Finding]:
 # -- new members ------------------------------------------------------------------------------------------------------
 
 
-def _place(membership: Membership, view: ClusterView, place: MemberAddress) -> Iterator[Finding]:
+def _new_member(membership: Membership, view: ClusterView, place: MemberAddress) -> Iterator[Finding]:
     what = f"new member {place.name}"
     if any(each.name == place.name for each in view.members):
         yield Finding(what, BLOCKER, "a member with this name already exists; choose another name")
@@ -215,18 +217,18 @@ def _is_busy(url: str) -> bool:
         return False
 
 
-def _disk(view: ClusterView, coming: Sequence[MemberAddress], folder: Path) -> Iterator[Finding]:
+def _disk(view: ClusterView, joining: Sequence[MemberAddress], folder: Path) -> Iterator[Finding]:
     """Check the free space for the members that start on this machine. Other machines cannot be checked."""
-    here = sum(is_here(host_of(place)) for place in coming)
+    local_count = sum(is_here(host_of(address)) for address in joining)
     needed = COPIES * max((each.size for each in view.members), default=0)
-    if here:
+    if local_count:
         existing, free = free_space(folder.absolute())
-        text = f"{size(free)} free in {existing}, {size(here * needed)} required"
-        enough = free > here * needed
+        text = f"{size(free)} free in {existing}, {size(local_count * needed)} required"
+        enough = free > local_count * needed
         yield Finding(
             "disk",
             OK if enough else BLOCKER,
             text + ("" if enough else "; free some space, or choose another --data-dir"),
         )
-    if here < len(coming):
+    if local_count < len(joining):
         yield Finding("disk", WARNING, f"check that each remote machine has {size(needed)} of free disk space")

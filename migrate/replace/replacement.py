@@ -38,7 +38,7 @@ class Replacement:
         program: Program,
         launcher: Launcher,
         troubles: ErrorTracker,
-        say: Callable[[str], None],
+        output: Callable[[str], None],
     ) -> None:
         self.record = record
         self.troubles = troubles
@@ -51,8 +51,8 @@ class Replacement:
         self._membership = membership
         self._program = program
         self._launcher = launcher
-        self._say = say
-        self._polled, self._since, self._told = 0.0, time.monotonic(), ""
+        self._output = output
+        self._polled, self._since, self._printed_reason = 0.0, time.monotonic(), ""
         self._stopped = threading.Event()
 
     def stop(self) -> None:
@@ -68,7 +68,7 @@ class Replacement:
         """Replace the members. Return True if the replacement finished, or False if it was stopped."""
         while not self._stopped.is_set() and not self.record.is_over:
             try:
-                self._turn()
+                self._run_once()
             except FORESEEN as problem:  # etcd often rejects requests temporarily during membership changes
                 self._wait_for(described(problem))
             except Exception as problem:  # also retried, after the next poll
@@ -77,7 +77,7 @@ class Replacement:
         self.has_ended = True
         return self.record.is_over
 
-    def _turn(self) -> None:
+    def _run_once(self) -> None:
         """Poll the cluster once, and perform at most one step."""
         self.view = view = self._membership.poll()
         self._polled = time.time()
@@ -100,35 +100,35 @@ class Replacement:
 
     def _announce(self, text: str) -> None:
         if text != self.step:
-            self.step, self._since, self._told = text, time.monotonic(), ""
-            self._tell(text)
+            self.step, self._since, self._printed_reason = text, time.monotonic(), ""
+            self._report(text)
 
     def _wait_for(self, why: str) -> None:
         """Record why the step is waiting, and print the reason if the wait is long."""
         self.waits_for = why
-        if why != self._told and time.monotonic() - self._since > QUIET_SECONDS:
-            self._told = why
-            self._tell(f"  waiting: {why}")
+        if why != self._printed_reason and time.monotonic() - self._since > QUIET_SECONDS:
+            self._printed_reason = why
+            self._report(f"  waiting: {why}")
 
-    def _tell(self, text: str) -> None:
+    def _report(self, text: str) -> None:
         self.said.append({"at": time.time(), "text": text.strip()})
-        self._say(f"{time.strftime('%H:%M:%S')} {text}")
+        self._output(f"{time.strftime('%H:%M:%S')} {text}")
 
-    def _act(self, act: Action, view: ClusterView, exchange: Exchange) -> None:
+    def _act(self, action: Action, view: ClusterView, exchange: Exchange) -> None:
         new = exchange.newcomer(view)
-        if act is Action.ADD:
+        if action is Action.ADD:
             self._membership.add_learner(view, exchange.joins.peer_urls)
-        elif act is Action.START:
+        elif action is Action.START:
             self._start(view, exchange)
-        elif act is Action.RESTART:
+        elif action is Action.RESTART:
             self._restart(view, exchange)
-        elif act is Action.PROMOTE and new:
+        elif action is Action.PROMOTE and new:
             self._membership.promote(view, new.id)
-        elif act is Action.COMPARE and self._membership.compare(view):
-            self._note_compared(exchange)
-        elif act is Action.HAND_OVER and (next_leader := successor(view, exchange)):
+        elif action is Action.COMPARE and self._membership.compare(view):
+            self._mark_compared(exchange)
+        elif action is Action.HAND_OVER and (next_leader := successor(view, exchange)):
             self._membership.move_leader(view, next_leader.id)
-        elif act is Action.REMOVE:
+        elif action is Action.REMOVE:
             self._membership.remove(view, exchange.leaver)
 
     def _command_line(self, view: ClusterView, exchange: Exchange) -> list[str]:
@@ -139,28 +139,28 @@ class Replacement:
 
         Raises MigrateError if the member's data is elsewhere, because it would forget its votes on an empty directory.
         """
-        new, place, words = exchange.newcomer(view), exchange.joins, self._command_line(view, exchange)
-        if new and new.name and not self._launcher.has_started(place, words):
+        new, address, argv = exchange.newcomer(view), exchange.joins, self._command_line(view, exchange)
+        if new and new.name and not self._launcher.has_started(address, argv):
             raise MigrateError(
-                f"{place.name} does not respond, and it was not started from this data directory; restart that "
+                f"{address.name} does not respond, and it was not started from this data directory; restart that "
                 "member, or remove it"
             )
-        self._launcher.start(place, words)
+        self._launcher.start(address, argv)
 
     def _restart(self, view: ClusterView, exchange: Exchange) -> None:
         """Restart the new member.
 
         Raises MigrateError if a restart did not change its version. A unit file may be overriding the command line.
         """
-        new, place = exchange.newcomer(view), exchange.joins
-        if new and new.answers and self._launcher.has_done_its_part(place):
+        new, address = exchange.newcomer(view), exchange.joins
+        if new and new.answers and self._launcher.has_done_its_part(address):
             raise MigrateError(
-                f"{place.name} was restarted but still reports version {new.version}; remove --compat-release from "
+                f"{address.name} was restarted but still reports version {new.version}; remove --compat-release from "
                 "its command line, and restart it"
             )
-        self._launcher.start(place, self._command_line(view, exchange), restarting(self._program.words))
+        self._launcher.start(address, self._command_line(view, exchange), restarting(self._program.words))
 
-    def _note_compared(self, exchange: Exchange) -> None:
+    def _mark_compared(self, exchange: Exchange) -> None:
         at = self.record.exchanges.index(exchange)
         self.record.exchanges[at] = replace(exchange, compared=True)
         self.record.write()
@@ -189,11 +189,11 @@ class Replacement:
 
     def status(self) -> dict[str, Any]:
         """Return the status for JSON output. Fields without a value are omitted."""
-        shown = {
+        result = {
             **summary(self.record, self.view),
             "step": self.step,
             "learner": self.learner(),
             "waits_for": self.waits_for,
             "stands_still": self.troubles.standing(),
         }
-        return {name: fact for name, fact in shown.items() if fact}
+        return {name: value for name, value in result.items() if value}

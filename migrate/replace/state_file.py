@@ -66,8 +66,8 @@ class ReplaceRecord:
         """Record the cluster's addresses, including those that the user has ``named``. Return whether they changed."""
         before = self.endpoints, self.addresses
         self.endpoints = sorted(url for each in view.members if _serves(each) for url in each.client_urls) or before[0]
-        there = (url for each in view.members for url in each.client_urls)
-        self.addresses = sorted({*self.addresses, *map(plain, (*named, *there))})
+        urls = (url for each in view.members for url in each.client_urls)
+        self.addresses = sorted({*self.addresses, *map(plain, (*named, *urls))})
         self.cluster_id = view.cluster_id
         return before != (self.endpoints, self.addresses)
 
@@ -79,9 +79,9 @@ class ReplaceRecord:
         """
         if not self.endpoints:
             return list(named)
-        if strange := [each for each in named if plain(each) not in self.addresses]:
+        if unknown := [each for each in named if plain(each) not in self.addresses]:
             raise MigrateError(
-                f"{strange[0]} is not an address of the cluster that is being replaced ({', '.join(self.endpoints)}); "
+                f"{unknown[0]} is not an address of the cluster that is being replaced ({', '.join(self.endpoints)}); "
                 "omit --from to resume that replacement, or choose another --data-dir"
             )
         return self.endpoints
@@ -123,23 +123,23 @@ def exchanges_for(record: ReplaceRecord, towards: str, view: ClusterView, new: S
 
     ``new`` has the values of the --new options, if there are any. Raises MigrateError.
     """
-    places, goes_on = parse_places(new), record.towards == towards
-    known = [each.joins if goes_on else each.old for each in record.exchanges]
-    if known and (not places or _named(known) == _named(places)):
-        return record.exchanges if goes_on else turned_round(view, record.exchanges)
-    if not places:
+    addresses, same_direction = parse_places(new), record.towards == towards
+    known = [each.joins if same_direction else each.old for each in record.exchanges]
+    if known and (not addresses or _named(known) == _named(addresses)):
+        return record.exchanges if same_direction else turned_round(view, record.exchanges)
+    if not addresses:
         raise MigrateError(
             f"the cluster has {len(view.members)} members; pass one --new NAME=CLIENT_URL,PEER_URL for each member, "
             "with the name and URLs of its replacement"
         )
-    if known and goes_on and not record.is_over:
+    if known and same_direction and not record.is_over:
         names = ", ".join(each.name for each in known)
         raise MigrateError(
             f"a replacement with the new members {names} is in progress; finish it or roll it back before you pass "
             "different --new options"
         )
-    return exchanges_of(view, places)
+    return exchanges_of(view, addresses)
 
 
-def _named(places: Iterable[MemberAddress]) -> set[tuple[str, tuple[str, ...]]]:
-    return {(each.name, each.peer_urls) for each in places}
+def _named(addresses: Iterable[MemberAddress]) -> set[tuple[str, tuple[str, ...]]]:
+    return {(each.name, each.peer_urls) for each in addresses}

@@ -23,7 +23,7 @@ def summary(record: ReplaceRecord, view: ClusterView | None) -> dict[str, Any]:
     Each entry of ``exchanges`` has the member that ``leaves``, the member that ``joins``, and the ``next`` step. That
     step is a value of Action, or "" if the replacement is finished.
     """
-    exchanges = [_shown(each, view) for each in record.exchanges if not each.rests]
+    exchanges = [_pair_status(each, view) for each in record.exchanges if not each.rests]
     is_completed = any(each.completes for each in record.exchanges)
     return {
         "state": STATES[is_completed, record.is_over],
@@ -36,16 +36,16 @@ def summary(record: ReplaceRecord, view: ClusterView | None) -> dict[str, Any]:
 
 def name_of(member: MemberView, record: ReplaceRecord, view: ClusterView) -> str:
     """Return a member's name, or its future name if it has not started yet."""
-    places = (each.joins for each in record.exchanges if each.newcomer(view) == member)
-    return next((place.name for place in places), member.shown)
+    addresses = (each.joins for each in record.exchanges if each.newcomer(view) == member)
+    return next((address.name for address in addresses), member.shown)
 
 
-def _shown(exchange: Exchange, view: ClusterView | None) -> dict[str, str]:
-    shown = {"leaves": exchange.old.name, "joins": exchange.joins.name}
+def _pair_status(exchange: Exchange, view: ClusterView | None) -> dict[str, str]:
+    result = {"leaves": exchange.old.name, "joins": exchange.joins.name}
     if view is None:
-        return shown
+        return result
     step = next_step(view, exchange)
-    return {**shown, "next": step.act.value if step else ""}
+    return {**result, "next": step.act.value if step else ""}
 
 
 def role_of(member: MemberView, view: ClusterView) -> str:

@@ -61,7 +61,7 @@ def _is_started(view: ClusterView, exchange: Exchange) -> bool:
     return exchange.stays or (new is not None and bool(new.name) and new.answers)
 
 
-def _is_in_step(view: ClusterView, exchange: Exchange) -> bool:
+def _is_caught_up(view: ClusterView, exchange: Exchange) -> bool:
     new, leader = exchange.newcomer(view), view.by_id(view.leader)
     if new is None or not new.is_learner:
         return True
@@ -77,7 +77,7 @@ def _is_compared(view: ClusterView, exchange: Exchange) -> bool:
     return exchange.stays or exchange.compared or exchange.has_left(view)
 
 
-def _is_handed_over(view: ClusterView, exchange: Exchange) -> bool:
+def _is_leadership_transferred(view: ClusterView, exchange: Exchange) -> bool:
     return exchange.has_left(view) or view.leader not in (0, exchange.leaver)
 
 
@@ -93,7 +93,7 @@ def _is_complete(view: ClusterView, exchange: Exchange) -> bool:
 # -- preconditions ----------------------------------------------------------------------------------------------------
 
 
-def _may_add(view: ClusterView, exchange: Exchange) -> str:
+def _add_blocker(view: ClusterView, exchange: Exchange) -> str:
     for each in view.members:
         if each.is_learner:
             return f"{each.shown} is a learner; promote or remove it first"
@@ -102,37 +102,39 @@ def _may_add(view: ClusterView, exchange: Exchange) -> str:
     return "" if view.has_quorum_without(0) else "the cluster has no quorum"
 
 
-def _may_promote(view: ClusterView, exchange: Exchange) -> str:
+def _promote_blocker(view: ClusterView, exchange: Exchange) -> str:
     new = exchange.newcomer(view)
     if new is None or view.has_quorum_with(new.id):
         return ""
-    return f"promoting the learner would lose quorum; members that do not respond: {_silent(view)}"
+    return f"promoting the learner would lose quorum; members that do not respond: {_unresponsive_names(view)}"
 
 
-def _may_hand_over(view: ClusterView, exchange: Exchange) -> str:
+def _transfer_blocker(view: ClusterView, exchange: Exchange) -> str:
     return "" if successor(view, exchange) else "no other voting member is available to become the leader"
 
 
-def _may_remove(view: ClusterView, exchange: Exchange) -> str:
+def _remove_blocker(view: ClusterView, exchange: Exchange) -> str:
     if not view.leader:
         return "the cluster has no leader"
     if view.has_quorum_without(exchange.leaver):
         return ""
-    return f"removing the member would lose quorum; members that do not respond: {_silent(view)}"
+    return f"removing the member would lose quorum; members that do not respond: {_unresponsive_names(view)}"
 
 
-def _may_restart(view: ClusterView, exchange: Exchange) -> str:
+def _restart_blocker(view: ClusterView, exchange: Exchange) -> str:
     """Allow only one member to restart at a time, so that the other members keep serving."""
     new = exchange.newcomer(view)
-    silent = [each.shown for each in view.members if not each.answers and each is not new]
-    return f"cannot restart a member while these members do not respond: {', '.join(silent)}" if silent else ""
+    unresponsive = [each.shown for each in view.members if not each.answers and each is not new]
+    return (
+        f"cannot restart a member while these members do not respond: {', '.join(unresponsive)}" if unresponsive else ""
+    )
 
 
-def _at_any_time(view: ClusterView, exchange: Exchange) -> str:
+def _no_blocker(view: ClusterView, exchange: Exchange) -> str:
     return ""
 
 
-def _silent(view: ClusterView) -> str:
+def _unresponsive_names(view: ClusterView) -> str:
     return ", ".join(each.shown for each in view.members if not each.answers) or "none"
 
 
@@ -146,17 +148,22 @@ def successor(view: ClusterView, exchange: Exchange) -> MemberView | None:
 # -- the steps, in order ----------------------------------------------------------------------------------------------
 
 STEPS = (
-    ReplaceStep(Action.ADD, _is_added, _may_add, "add {new} as a learner (a non-voting member)"),
-    ReplaceStep(Action.START, _is_started, _at_any_time, "start {new}"),
-    ReplaceStep(Action.CATCH_UP, _is_in_step, _at_any_time, "wait for {new} to catch up with the leader"),
-    ReplaceStep(Action.PROMOTE, _is_promoted, _may_promote, "promote {new} to a voting member"),
-    ReplaceStep(Action.COMPARE, _is_compared, _at_any_time, "compare the hashes of all members at the same revision"),
-    ReplaceStep(Action.HAND_OVER, _is_handed_over, _may_hand_over, "transfer leadership from {old} to another member"),
-    ReplaceStep(Action.REMOVE, _is_removed, _may_remove, "remove {old} from the cluster, which stops its process"),
+    ReplaceStep(Action.ADD, _is_added, _add_blocker, "add {new} as a learner (a non-voting member)"),
+    ReplaceStep(Action.START, _is_started, _no_blocker, "start {new}"),
+    ReplaceStep(Action.CATCH_UP, _is_caught_up, _no_blocker, "wait for {new} to catch up with the leader"),
+    ReplaceStep(Action.PROMOTE, _is_promoted, _promote_blocker, "promote {new} to a voting member"),
+    ReplaceStep(Action.COMPARE, _is_compared, _no_blocker, "compare the hashes of all members at the same revision"),
+    ReplaceStep(
+        Action.HAND_OVER,
+        _is_leadership_transferred,
+        _transfer_blocker,
+        "transfer leadership from {old} to another member",
+    ),
+    ReplaceStep(Action.REMOVE, _is_removed, _remove_blocker, "remove {old} from the cluster, which stops its process"),
     ReplaceStep(
         Action.RESTART,
         _is_complete,
-        _may_restart,
+        _restart_blocker,
         "restart {new} so that it reports its real version",
     ),
 )
@@ -173,11 +180,11 @@ def next_exchange(view: ClusterView, exchanges: Iterable[Exchange]) -> Exchange 
     A replacement in progress comes first, followed by members that are down. The leader is last, so that leadership is
     transferred only once.
     """
-    left = [each for each in exchanges if next_step(view, each) is not None]
-    return min(left, key=lambda each: _turn(view, each), default=None)
+    remaining = [each for each in exchanges if next_step(view, each) is not None]
+    return min(remaining, key=lambda each: _priority(view, each), default=None)
 
 
-def _turn(view: ClusterView, exchange: Exchange) -> tuple[bool, bool, bool, bool]:
+def _priority(view: ClusterView, exchange: Exchange) -> tuple[bool, bool, bool, bool]:
     old, new = view.by_id(exchange.leaver), exchange.newcomer(view)
     has_begun, leads = new is not None, view.leader in (exchange.leaver, new and new.id)
     return old is not None, not has_begun, old is not None and old.answers, leads

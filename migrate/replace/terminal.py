@@ -52,9 +52,9 @@ def _steps(status: dict[str, Any]) -> Table:
     return table
 
 
-def _marks(names: list[str], following: str | None) -> list[str]:
-    """Mark each step as done, in progress or pending. The marks are empty if ``following`` is None (unknown)."""
-    if following is None:
+def _marks(names: list[str], next_action: str | None) -> list[str]:
+    """Mark each step as done, in progress or pending. The marks are empty if ``next_action`` is None (unknown)."""
+    if next_action is None:
         return [""] * len(names)
-    done = names.index(following) if following else len(names)
+    done = names.index(next_action) if next_action else len(names)
     return ["✓" if at < done else "…" if at == done else "" for at in range(len(names))]

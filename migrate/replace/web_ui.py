@@ -25,7 +25,7 @@ def subject(replacement: Replacement) -> PageModel:
         page=live_page("replacement"),
         picture=partial(picture, replacement, actions),
         actions=actions,
-        metrics=lambda: exposed(partial(_figures, replacement)),
+        metrics=lambda: exposed(partial(_metrics, replacement)),
         plan=_no_plan,
     )
 
@@ -45,7 +45,7 @@ def picture(replacement: Replacement, actions: Actions) -> dict[str, Any]:
         "acts": acts(status["state"]),
         "members": _members(replacement),
         "said": list(replacement.said),
-        "ways": _ways(replacement),
+        "ways": _next_commands(replacement),
         "troubles": replacement.troubles.recent(),
     }
 
@@ -60,28 +60,28 @@ def _members(replacement: Replacement) -> list[dict[str, Any]]:
     ]
 
 
-def _ways(replacement: Replacement) -> list[tuple[str, str]]:
+def _next_commands(replacement: Replacement) -> list[tuple[str, str]]:
     """Return the commands that can follow this one, each with its purpose."""
     record = replacement.record
-    on, folder = "start" if record.towards == TO_OURS else "rollback", f"--data-dir {record.path.parent}"
-    back = ("Roll back", f"pyetcd migrate replace rollback {folder} --program /path/to/etcd")
-    last = ("Complete", f"pyetcd migrate replace complete {folder}")
+    command, dir_flag = "start" if record.towards == TO_OURS else "rollback", f"--data-dir {record.path.parent}"
+    back = ("Roll back", f"pyetcd migrate replace rollback {dir_flag} --program /path/to/etcd")
+    last = ("Complete", f"pyetcd migrate replace complete {dir_flag}")
     if any(each.completes for each in record.exchanges):
         return [] if record.is_over else [last]
     if not record.is_over:
-        return [("Resume", f"pyetcd migrate replace {on} {folder}"), *([back] if on == "start" else [])]
-    return [back, last] if on == "start" else []
+        return [("Resume", f"pyetcd migrate replace {command} {dir_flag}"), *([back] if command == "start" else [])]
+    return [back, last] if command == "start" else []
 
 
 def _no_plan(name: str) -> dict[str, Any]:
     raise MigrateError(f"no plan is available for {name!r}")
 
 
-def _figures(replacement: Replacement) -> Iterator[Metric]:
+def _metrics(replacement: Replacement) -> Iterator[Metric]:
     status = replacement.status()
-    left = sum(bool(each.get("next", True)) for each in status["exchanges"])
+    remaining = sum(bool(each.get("next", True)) for each in status["exchanges"])
     yield GaugeMetricFamily(
-        "pyetcd_migrate_members_to_replace", "Number of members that still have to be replaced.", value=left
+        "pyetcd_migrate_members_to_replace", "Number of members that still have to be replaced.", value=remaining
     )
     yield CounterMetricFamily(
         "pyetcd_migrate_errors", "Number of errors that the replacement has handled.", value=replacement.troubles.count

@@ -31,15 +31,15 @@ def write(cluster: ClusterClient, operations: list[rpc.RequestOp]) -> int:
     for part in parts(operations):
         request = rpc.TxnRequest(compare=as_left(cluster), success=part)
         try:
-            answer = cluster.once(TXN, request, rpc.TxnResponse.FromString, timeout=ANSWER_SECONDS)
+            response = cluster.once(TXN, request, rpc.TxnResponse.FromString, timeout=ANSWER_SECONDS)
         except grpc.RpcError as error:
             if error.code() in ELSEWHERE:
                 raise Unanswered(details(error)) from None
             raise
-        if not answer.succeeded:
+        if not response.succeeded:
             cluster.identity.refused()
             raise UnexpectedWrite(f"{cluster.endpoint} changed unexpectedly; another client is writing to that cluster")
-        revision = answer.header.revision
+        revision = response.header.revision
         cluster.identity.wrote(part, revision)
     return revision
 
@@ -66,16 +66,16 @@ def write_joined(
 
 def joined(changes: Sequence[tuple[int, Changes]]) -> Iterator[tuple[int, Changes]]:
     """Merge complete transactions up to the operation limit. Yield each batch with its last revision."""
-    together: list[tuple[bool, bytes]] = []
+    batch: list[tuple[bool, bytes]] = []
     last = 0
     for revision, each in changes:
-        if together and len(together) + len(each) > MAX_OPS:
-            yield last, together
-            together = []
-        together = [*together, *each]
+        if batch and len(batch) + len(each) > MAX_OPS:
+            yield last, batch
+            batch = []
+        batch = [*batch, *each]
         last = revision
-    if together:
-        yield last, together
+    if batch:
+        yield last, batch
 
 
 def as_operations(changes: Changes) -> tuple[list[rpc.RequestOp], set[int]]:
@@ -103,11 +103,11 @@ def parts(operations: list[rpc.RequestOp]) -> Iterator[list[rpc.RequestOp]]:
     part: list[rpc.RequestOp] = []
     size = 0
     for operation in operations:
-        bytes_of_it = operation.ByteSize()
-        if part and (len(part) == MAX_OPS or size + bytes_of_it > MAX_BYTES):
+        operation_size = operation.ByteSize()
+        if part and (len(part) == MAX_OPS or size + operation_size > MAX_BYTES):
             yield part
             part, size = [], 0
         part.append(operation)
-        size += bytes_of_it
+        size += operation_size
     if part:
         yield part

@@ -87,17 +87,17 @@ class Export:
         self.lag = Lag(self.position)
         self.leases = ReverseLeases(target, self.truth, lambda revision: self.position >= revision, self.troubles)
         self.foreign_keys = 0  # number of keys in the target that other clients wrote
-        self._way = LockstepWriter(target, self.leases)
+        self._writer = LockstepWriter(target, self.leases)
         self._session: FollowSession | None = None
-        self._work = Supervised("the export", self._follow, self.troubles, on_failure=self._begin_anew)
+        self._work = Supervised("the export", self._follow, self.troubles, on_failure=self._handle_failure)
         self._repair: Callable[[], object] | None = None  # runs before replication resumes
-        self._noted = 0.0
+        self._saved_at = 0.0
 
     def run(self) -> None:
         """Replicate until ``stop`` is called. Raises MigrateError if the target must not be written to."""
         try:
-            self._recognise()
-            self._find_place()
+            self._verify_clusters()
+            self._find_position()
         except grpc.RpcError as error:
             raise MigrateError(details(error)) from None
         self.leases.start()
@@ -106,7 +106,7 @@ class Export:
         self._work.run()
         compactions.stop()
         self.leases.stop()
-        self._note()
+        self._save_position()
 
     def _follow(self) -> None:
         """Run one watch on one endpoint, starting at the target's position."""
@@ -115,22 +115,22 @@ class Export:
             self._repair = None
         session = self._session = FollowSession(self.source, self, None, self.lag, gapless=False)
         if not self._work.stopped.is_set():  # ``stop`` may have run before this session existed
-            session.run(self._current)
+            session.run(self._on_caught_up)
 
-    def _current(self) -> None:
+    def _on_caught_up(self) -> None:
         self._work.goes_on()
-        if self.journal.get("position") != self.position and time.monotonic() - self._noted > NOTE_SECONDS:
-            self._note()
+        if self.journal.get("position") != self.position and time.monotonic() - self._saved_at > NOTE_SECONDS:
+            self._save_position()
 
-    def _begin_anew(self, problem: Exception) -> float:
+    def _handle_failure(self, problem: Exception) -> float:
         """Schedule a new search for the target's position, because a response may have been lost.
 
         Returns the seconds to wait until no earlier write can still be applied.
         """
         if isinstance(problem, (SourceCompacted, Diverged)):
-            self._repair = self._mend
+            self._repair = self._reconcile
         elif self._repair is None:
-            self._repair = self._find_place
+            self._repair = self._find_position
         for cluster in (self.source, self.target):
             cluster.identity.doubt()  # the error may have come from a different cluster
             cluster.next_endpoint(cluster.endpoint)
@@ -144,24 +144,28 @@ class Export:
             self._session.stop()
 
     def status(self, _: dict[str, Any] | None = None) -> dict[str, Any]:
-        shown: dict[str, Any] = {"state": "following", "source": self.source.endpoints, "target": self.target.endpoints}
+        result: dict[str, Any] = {
+            "state": "following",
+            "source": self.source.endpoints,
+            "target": self.target.endpoints,
+        }
         lockstep = self.lockstep and not self._work.stands_still
-        shown |= {"revision": self.position, "lockstep": lockstep, "transactions": self.lag.transactions}
-        shown |= {"lag_revisions": self.lag.revisions, "lag_seconds": round(self.lag.seconds, 3)}
+        result |= {"revision": self.position, "lockstep": lockstep, "transactions": self.lag.transactions}
+        result |= {"lag_revisions": self.lag.revisions, "lag_seconds": round(self.lag.seconds, 3)}
         if self.foreign_keys:
-            shown["foreign_keys"] = self.foreign_keys
-        if standing := self.troubles.standing():
-            shown["stands_still"] = standing
+            result["foreign_keys"] = self.foreign_keys
+        if stalled := self.troubles.standing():
+            result["stands_still"] = stalled
         if self.troubles.last:
-            shown |= {"last_error": self.troubles.last, "last_error_at": self.troubles.last_at}
-        return {**shown, "not_carried": list(CANNOT)}
+            result |= {"last_error": self.troubles.last, "last_error_at": self.troubles.last_at}
+        return {**result, "not_carried": list(CANNOT)}
 
     # -- cluster identity --------------------------------------------------------------------------------------------
 
-    def _recognise(self) -> None:
+    def _verify_clusters(self) -> None:
         """Verify both clusters before anything is written. Raises WrongCluster.
 
-        A target that has never been written to is only read until ``_find_place`` adopts it.
+        A target that has never been written to is only read until ``_find_position`` adopts it.
         """
         source = ClusterIdentity(self.source, self.journal, "source", lambda cluster: None, lambda: REMEDY)
         if not (self.position or self.journal.get("target")):
@@ -169,7 +173,7 @@ class Export:
             return
         try:
             source.check_endpoints(strict=self.overwrite)
-            self._know_target().check_endpoints(strict=self.overwrite)
+            self._target_identity().check_endpoints(strict=self.overwrite)
         except WrongCluster as problem:
             if not self.overwrite:
                 raise
@@ -179,7 +183,7 @@ class Export:
             source.forget()
             source.settle()
 
-    def _know_target(self) -> ClusterIdentity:
+    def _target_identity(self) -> ClusterIdentity:
         return ClusterIdentity(self.target, self.journal, "target", self._has_history_of_source, lambda: REMEDY)
 
     def _has_history_of_source(self, cluster: ClusterClient) -> bool | None:
@@ -189,27 +193,27 @@ class Export:
 
     # -- starting position -------------------------------------------------------------------------------------------
 
-    def _find_place(self) -> None:
+    def _find_position(self) -> None:
         """Find the target's position. In lockstep, this is the target's revision if its hash matches."""
-        there = self.target.revision()
-        if self.lockstep and there == self.position:
+        target_revision = self.target.revision()
+        if self.lockstep and target_revision == self.position:
             return
         fresh = isinstance(self.target.identity, AnyCluster)
-        if (self.lockstep or fresh) and self._is_copy_at(there):
+        if (self.lockstep or fresh) and self._is_copy_at(target_revision):
             if fresh:
-                self._know_target().settle()
-            self.target.identity.owns(there)
-            self.position, self.lockstep = there, True
-            self._note()
+                self._target_identity().settle()
+            self.target.identity.owns(target_revision)
+            self.position, self.lockstep = target_revision, True
+            self._save_position()
             return
         if fresh and not self.overwrite and self._holds_keys():
             raise MigrateError(
                 "the target already contains keys and is not a copy of the source; pass --overwrite to replace its keys"
             )
         if fresh:
-            self._know_target().settle()
+            self._target_identity().settle()
         if self.lockstep or not self.position:
-            self._mend()
+            self._reconcile()
 
     def _is_copy_at(self, revision: int) -> bool:
         behind = self.position < revision <= self.source.revision()
@@ -218,14 +222,14 @@ class Export:
     def _holds_keys(self) -> bool:
         return self.target.range(rpc.RangeRequest(key=b"\0", range_end=b"\0", limit=1)).count > 0
 
-    def _mend(self) -> None:
+    def _reconcile(self) -> None:
         self.lockstep = False
         self.target.identity.doubt()  # verify the target again, because reconciling deletes keys
         self.foreign_keys = 0
-        self.position = reconcile(self.target, self.truth, self.leases, self._spares)
-        self._note()
+        self.position = reconcile(self.target, self.truth, self.leases, self._should_keep)
+        self._save_position()
 
-    def _spares(self, kv: Any, only_there: bool) -> bool:
+    def _should_keep(self, kv: Any, only_there: bool) -> bool:
         """Return whether to keep a key. Another client's key is kept unless --overwrite is set."""
         foreign = only_there and not self.overwrite and self.target.identity.is_foreign(kv)
         self.foreign_keys += foreign
@@ -251,8 +255,8 @@ class Export:
 
     def hash_kv(self, revision: int) -> tuple[int, int]:
         request = rpc.HashKVRequest(revision=revision)
-        answer = self.target.call(HASH_KV, request, rpc.HashKVResponse.FromString, timeout=60.0)
-        return answer.hash, answer.compact_revision
+        response = self.target.call(HASH_KV, request, rpc.HashKVResponse.FromString, timeout=60.0)
+        return response.hash, response.compact_revision
 
     def compact(self, revision: int) -> None:
         self.compact_revision = revision
@@ -262,7 +266,7 @@ class Export:
 
     def _write_in_lockstep(self, changes: list[tuple[int, Changes]]) -> list[tuple[int, Changes]]:
         """Write transactions until the revisions diverge, and return the changes that remain."""
-        for done, (revision, got) in enumerate(self._way.carry(changes), start=1):
+        for done, (revision, got) in enumerate(self._writer.carry(changes), start=1):
             self.position = revision
             if got != revision:
                 self.lockstep = False
@@ -278,9 +282,9 @@ class Export:
         if self.lockstep:
             follow_compaction(self.source, self)
 
-    def _note(self) -> None:
+    def _save_position(self) -> None:
         """Save the position. A failed write blocks nothing, because the position can be recovered from the target."""
-        self._noted = time.monotonic()
-        facts = {"position": self.position, "lockstep": self.lockstep}
-        facts |= {**self.source.identity.record(), **self.target.identity.record()}
-        self.troubles.attempt(JOURNAL, lambda: self.journal.note(**facts))
+        self._saved_at = time.monotonic()
+        values = {"position": self.position, "lockstep": self.lockstep}
+        values |= {**self.source.identity.record(), **self.target.identity.record()}
+        self.troubles.attempt(JOURNAL, lambda: self.journal.note(**values))

@@ -45,8 +45,8 @@ class ReverseLeases:
         self._renewed: dict[int, float] = {}
         self._ttl: dict[int, int] = {}  # granted TTLs, including those of leases that have ended here
         self._lock = threading.Lock()
-        work = "leases of the other cluster", self._round, troubles
-        self._work = Supervised(*work, every=ROUND_SECONDS, on_failure=self._begin_anew)
+        work = "leases of the other cluster", self._sync_once, troubles
+        self._work = Supervised(*work, every=ROUND_SECONDS, on_failure=self._handle_failure)
 
     def start(self) -> None:
         self._work.start()
@@ -58,19 +58,19 @@ class ReverseLeases:
         """Grant these leases in the old cluster if they are missing. Raises grpc.RpcError or SourceLost."""
         with self._lock:
             if self.known is None:
-                self.known = self._there()
+                self.known = self._remote_lease_ids()
             new = set(ids) - self.known
             if new:
-                here = self.original.leases()
+                local = self.original.leases()
                 for lease in new:
-                    self._grant(lease, here.get(lease, LOST_TTL))
+                    self._grant(lease, local.get(lease, LOST_TTL))
 
     def have_all(self) -> None:
         """Grant all of this member's leases in the old cluster, including those without keys. Raises like ``have``."""
         self.forget()
         self.have(self.original.leases())
 
-    def _begin_anew(self, _: Exception) -> float:
+    def _handle_failure(self, _: Exception) -> float:
         self.forget()
         return AGAIN_SECONDS
 
@@ -79,23 +79,23 @@ class ReverseLeases:
         with self._lock:
             self.known = None
 
-    def _round(self) -> None:
+    def _sync_once(self) -> None:
         """Replicate grants, renewals and revocations.
 
         Renewals run before any slow step, because a lease must not expire in the old cluster on its own.
         """
-        here = self.original.leases()
+        local = self.original.leases()
         revision = self.original.revision  # covers every change that refers to a lease that has ended by now
         with self._lock:
-            there = self.known = self._there()
-            for lease in here.keys() - there:
-                self._grant(lease, here[lease])
-            there = set(there)
-        self._renew(here, there)
+            remote = self.known = self._remote_lease_ids()
+            for lease in local.keys() - remote:
+                self._grant(lease, local[lease])
+            remote = set(remote)
+        self._renew(local, remote)
         if self.has(revision):
-            self._end(sorted(there - here.keys()))
+            self._revoke_empty(sorted(remote - local.keys()))
 
-    def _there(self) -> set[int]:
+    def _remote_lease_ids(self) -> set[int]:
         return set(lease_ids(self.source)) - {self.spared}
 
     def _grant(self, lease: int, ttl: int) -> None:
@@ -108,7 +108,7 @@ class ReverseLeases:
         assert self.known is not None
         self.known.add(lease)
 
-    def _end(self, leases: list[int]) -> None:
+    def _revoke_empty(self, leases: list[int]) -> None:
         """Revoke leases that have ended here, once the replicated changes have deleted all their keys."""
         empty = [each.ID for each in describe_leases(self.source, leases, keys=True) if not each.keys]
         with self._lock:

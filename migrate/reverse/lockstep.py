@@ -64,15 +64,15 @@ class LockstepWriter:
             for revision in self._write(window):
                 written += 1
                 yield waiting.popleft().revision, revision
-            self._learn(len(window), written)
+            self._adjust_window(len(window), written)
 
     def _write(self, window: Sequence[tuple[Step, Guards]]) -> Iterator[int]:
         if len(window) == 1:
             yield write(self.cluster, window[0][0].operations)
         else:
-            yield from _write_together(self.cluster, window)
+            yield from _write_pipelined(self.cluster, window)
 
-    def _learn(self, sent: int, written: int) -> None:
+    def _adjust_window(self, sent: int, written: int) -> None:
         if written < sent:
             self.together = written + 1
         else:
@@ -104,7 +104,7 @@ class PendingChanges:
     """Tracks the changes that the steps of a window make. ``left`` holds before the first step."""
 
     def __init__(self, left: Guards) -> None:
-        self._names_the_cluster = bool(left)
+        self._has_identity_guard = bool(left)
         self._changes = {each.key: each for each in left}  # guards that still hold
         self._touched: set[bytes] = set()
 
@@ -124,7 +124,7 @@ class PendingChanges:
         newest = list(self._changes.values())[-1:]
         if put:
             return newest
-        if gone is None or (self._names_the_cluster and not newest):
+        if gone is None or (self._has_identity_guard and not newest):
             return None
         return [_last_changed(gone, 0), *newest]
 
@@ -143,20 +143,20 @@ def key_of(operation: rpc.RequestOp) -> bytes:
     return operation.request_put.key if is_put(operation) else operation.request_delete_range.key
 
 
-def _write_together(cluster: ClusterClient, window: Sequence[tuple[Step, Guards]]) -> Iterator[int]:
+def _write_pipelined(cluster: ClusterClient, window: Sequence[tuple[Step, Guards]]) -> Iterator[int]:
     """Pipeline a window of transactions, and yield the revisions of those that were written.
 
     After all requests have finished, raises the first error. Unanswered takes priority, because a write that may still
     be applied must not overlap with the next attempt.
     """
     requests = [rpc.TxnRequest(success=step.operations, compare=guards) for step, guards in window]
-    answers = cluster.together(TXN, requests, rpc.TxnResponse.FromString, ANSWER_SECONDS)
-    errors = [answer for answer in answers if isinstance(answer, grpc.RpcError)]
-    for (step, _), answer in zip(window, answers, strict=True):
-        if isinstance(answer, grpc.RpcError) or not answer.succeeded:
+    responses = cluster.together(TXN, requests, rpc.TxnResponse.FromString, ANSWER_SECONDS)
+    errors = [response for response in responses if isinstance(response, grpc.RpcError)]
+    for (step, _), response in zip(window, responses, strict=True):
+        if isinstance(response, grpc.RpcError) or not response.succeeded:
             break
-        cluster.identity.wrote(step.operations, answer.header.revision)
-        yield answer.header.revision
+        cluster.identity.wrote(step.operations, response.header.revision)
+        yield response.header.revision
     for error in errors:
         if error.code() in ELSEWHERE:
             raise Unanswered(details(error)) from None

@@ -60,10 +60,10 @@ class Reverse:
         self.unmended: bool = journal.get("unmended", False)  # whether a reconciliation was started and not finished
         spared = lease_of(journal.get("claim"))
         self.leases = ReverseLeases(source, member, lambda revision: self.position >= revision, troubles, spared)
-        self._way = LockstepWriter(source, self.leases)
-        self._work = Supervised("the reverse mirror", self._step, troubles, on_failure=self._begin_anew)
+        self._writer = LockstepWriter(source, self.leases)
+        self._work = Supervised("the reverse mirror", self._step, troubles, on_failure=self._handle_failure)
         self._has_begun = False
-        self._noted = 0.0
+        self._saved_at = 0.0
         self._trend = 0.0, 0  # the time of the last lag measurement, and the lag in revisions
         self._compacted = -1  # the old cluster's last known compact revision
 
@@ -77,7 +77,7 @@ class Reverse:
         self.leases.stop()
         if not self._work.has_ended(30):
             raise MigrateError("replication to the old cluster did not stop within 30 seconds")
-        self._note()
+        self._save_position()
 
     @property
     def lag(self) -> int:
@@ -93,11 +93,11 @@ class Reverse:
 
     def _begin(self) -> None:
         self.source.to_the_leader()
-        self._find_place()
+        self._find_position()
         self._trend = time.monotonic(), self.lag
         self._has_begun = True
 
-    def _begin_anew(self, problem: Exception) -> float:
+    def _handle_failure(self, problem: Exception) -> float:
         """Schedule a new search for the old cluster's position, because a response may have been lost.
 
         Returns the seconds to wait until no earlier write can still be applied.
@@ -109,22 +109,25 @@ class Reverse:
         may_arrive = isinstance(problem, Unanswered) or not isinstance(problem, FORESEEN)
         return UNANSWERED_SECONDS if may_arrive else AGAIN_SECONDS
 
-    def _find_place(self) -> None:
+    def _find_position(self) -> None:
         """Find the old cluster's position. In lockstep, this is its revision if its hash matches."""
         if self.unmended:
             self._reconcile("the previous reconciliation was interrupted")
         if not self.lockstep:
             return
         self.source.identity.owns(self.position)
-        there = self.source.revision()
-        if there == self.position:
+        old_revision = self.source.revision()
+        if old_revision == self.position:
             return
         self.follow_compaction()
-        if self.position < there <= self.member.revision and compare_hashes(self.source, self.member, there)["equal"]:
-            self.source.identity.owns(there)
-            self.position = there
+        if (
+            self.position < old_revision <= self.member.revision
+            and compare_hashes(self.source, self.member, old_revision)["equal"]
+        ):
+            self.source.identity.owns(old_revision)
+            self.position = old_revision
         else:
-            self._reconcile_after(there - self.position)
+            self._reconcile_after(old_revision - self.position)
 
     def shares_history(self, cluster: ClusterClient) -> bool | None:
         """Return whether a cluster has the replicated history, even if other clients have written to it since.
@@ -153,8 +156,8 @@ class Reverse:
     def _step(self) -> None:
         if not self._has_begun:
             self._begin()
-        if time.monotonic() - self._noted > NOTE_SECONDS:
-            self._note()
+        if time.monotonic() - self._saved_at > NOTE_SECONDS:
+            self._save_position()
         self.follow_compaction()
         try:
             changes = self.member.changes(self.position, BATCH)
@@ -167,9 +170,9 @@ class Reverse:
         if self.lockstep and self._falls_behind():
             self._leave_lockstep(0)
         if self.lockstep:
-            self._carry_in_lockstep(changes)
+            self._write_in_lockstep(changes)
         else:
-            self._carry_joined(changes)
+            self._write_merged(changes)
 
     def _falls_behind(self) -> bool:
         """Return whether the lag is large and will not clear soon.
@@ -183,8 +186,8 @@ class Reverse:
         self._trend = now, lag
         return lag > JOIN_BEHIND and (before - lag) * SOON < lag
 
-    def _carry_in_lockstep(self, changes: Sequence[tuple[int, Changes]]) -> None:
-        for revision, got in self._way.carry(changes):
+    def _write_in_lockstep(self, changes: Sequence[tuple[int, Changes]]) -> None:
+        for revision, got in self._writer.carry(changes):
             if got != revision:  # leave lockstep before the hashes can be compared at this revision
                 self._leave_lockstep(got - revision)
             self.position = revision
@@ -192,7 +195,7 @@ class Reverse:
                 self._reconcile(FOREIGN)
                 return
 
-    def _carry_joined(self, changes: Sequence[tuple[int, Changes]]) -> None:
+    def _write_merged(self, changes: Sequence[tuple[int, Changes]]) -> None:
         for revision in write_joined(self.source, self.leases, changes):
             self.position = revision
             if self._work.stopped.is_set():
@@ -206,7 +209,7 @@ class Reverse:
             self.log.warn(
                 "mirror: the revision numbers of the old cluster have diverged", foreign_writes=self.foreign_writes
             )
-            self._note()
+            self._save_position()
 
     def _reconcile_after(self, foreign: int) -> None:
         """Reconcile all keys, because another client has made an unknown change in the old cluster."""
@@ -217,13 +220,13 @@ class Reverse:
         self.log.warn("mirror: reconciling all keys of the old cluster", reason=reason)
         self._leave_lockstep(0)
         self.unmended = True
-        self._note()
+        self._save_position()
         self.source.identity.doubt()  # verify the cluster again, because reconciling deletes keys
-        self.position = reconcile(self.source, self.member, self.leases, self._replaces)
+        self.position = reconcile(self.source, self.member, self.leases, self._save_foreign_key)
         self.unmended = False
-        self._note()
+        self._save_position()
 
-    def _replaces(self, kv: Any, _: bool) -> bool:
+    def _save_foreign_key(self, kv: Any, _: bool) -> bool:
         """Save a copy of another client's key before it is replaced, because that write was acknowledged."""
         if self.source.identity.is_foreign(kv):
             fields = {"revision": kv.mod_revision, "lease": kv.lease}
@@ -231,19 +234,19 @@ class Reverse:
             append_line(self.journal.folder / REPLACED, json.dumps(fields))
         return False
 
-    def _note(self) -> None:
+    def _save_position(self) -> None:
         """Save the position if it changed. A failed write blocks nothing, because the old cluster also shows it."""
-        self._noted = time.monotonic()
-        facts = {"reverse_at": self.position, "lockstep": self.lockstep, "foreign_writes": self.foreign_writes}
-        facts |= {"unmended": self.unmended, **self.source.identity.record()}
-        if any(self.journal.get(name) != fact for name, fact in facts.items()):
-            self.troubles.attempt(JOURNAL, lambda: self.journal.note(**facts))
+        self._saved_at = time.monotonic()
+        values = {"reverse_at": self.position, "lockstep": self.lockstep, "foreign_writes": self.foreign_writes}
+        values |= {"unmended": self.unmended, **self.source.identity.record()}
+        if any(self.journal.get(name) != value for name, value in values.items()):
+            self.troubles.attempt(JOURNAL, lambda: self.journal.note(**values))
 
     def status(self) -> dict[str, Any]:
         """Return the position and the lag. While replication is stalled, lockstep is unknown and reported as false."""
         problem = self.last_error
         lockstep = self.lockstep and not problem
-        shown = {"position": self.position, "lag_revisions": self.lag, "lockstep": lockstep}
+        result = {"position": self.position, "lag_revisions": self.lag, "lockstep": lockstep}
         if self.foreign_writes:
-            shown["foreign_writes"] = self.foreign_writes
-        return {**shown, **({"last_error": problem} if problem else {})}
+            result["foreign_writes"] = self.foreign_writes
+        return {**result, **({"last_error": problem} if problem else {})}

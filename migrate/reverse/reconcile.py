@@ -26,12 +26,12 @@ def reconcile(
     revision = original.revision
     start: bytes | None = b"\0"
     while start is not None:
-        here = rpc.RangeResponse.FromString(
+        local = rpc.RangeResponse.FromString(
             original.range(rpc.RangeRequest(key=start, range_end=b"\0", limit=PAGE, revision=revision))
         )
-        end = here.kvs[-1].key + b"\0" if here.more else None
-        there = cluster.range(rpc.RangeRequest(key=start, range_end=end or b"\0")).kvs
-        write(cluster, _differences(there, here.kvs, leases, spared))
+        end = local.kvs[-1].key + b"\0" if local.more else None
+        remote = cluster.range(rpc.RangeRequest(key=start, range_end=end or b"\0")).kvs
+        write(cluster, _differences(remote, local.kvs, leases, spared))
         start = end
     return revision
 
@@ -44,10 +44,10 @@ def _differences(
     leases.have({lease for _, lease in wanted.values() if lease})
     operations = []
     for kv in there:
-        ours = wanted.get(kv.key)
-        if ours == (kv.value, kv.lease) or spared(kv, ours is None):
+        expected = wanted.get(kv.key)
+        if expected == (kv.value, kv.lease) or spared(kv, expected is None):
             wanted.pop(kv.key, None)
-        elif ours is None:
+        elif expected is None:
             operations.append(rpc.RequestOp(request_delete_range=rpc.DeleteRangeRequest(key=kv.key)))
     for key, (value, lease) in wanted.items():
         operations.append(rpc.RequestOp(request_put=rpc.PutRequest(key=key, value=value, lease=lease)))

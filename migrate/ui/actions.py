@@ -40,11 +40,11 @@ FENCES = ("auth", "corrupt", "nospace", "none")
 class Actions:
     """Runs the actions that the web UI requests.
 
-    ``verbs`` are the commands of the control socket. ``offered`` maps each action name to one of those commands.
+    ``handlers`` are the commands of the control socket. ``offered`` maps each action name to one of those commands.
     """
 
-    def __init__(self, verbs: Mapping[str, Verb], offered: Mapping[str, ActionSpec]) -> None:
-        self._verbs = verbs
+    def __init__(self, handlers: Mapping[str, Verb], offered: Mapping[str, ActionSpec]) -> None:
+        self._verbs = handlers
         self._offered = offered
         self._lock = threading.Lock()
         self._last: dict[str, Any] = {}
@@ -64,13 +64,13 @@ class Actions:
             return dict(self._last)
 
     def _run(self, name: str, request: dict[str, Any]) -> None:
-        came: dict[str, Any]
+        result: dict[str, Any]
         try:
-            came = {"report": self._verbs[self._offered[name].verb](request)}
+            result = {"report": self._verbs[self._offered[name].verb](request)}
         except Exception as error:  # the web UI shows every kind of error
-            came = {"error": described(error)}
+            result = {"error": described(error)}
         with self._lock:
-            self._last = {**self._last, "running": False, "ended": time.time(), **came}
+            self._last = {**self._last, "running": False, "ended": time.time(), **result}
 
 
 def checked(offered: Mapping[str, ActionSpec], name: str, given: Any) -> dict[str, Any]:

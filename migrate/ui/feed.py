@@ -19,30 +19,30 @@ KEPT = 600  # five minutes of points
 class Feed:
     """Publishes each update to every open page.
 
-    ``look`` returns the complete view data, whose ``point`` is a Unix time followed by the values to plot. A slow page
+    ``poll`` returns the complete view data, whose ``point`` is a Unix time followed by the values to plot. A slow page
     skips updates instead of queueing them.
     """
 
-    def __init__(self, look: Callable[[], dict[str, Any]], troubles: ErrorTracker) -> None:
-        self._look = look
+    def __init__(self, poll: Callable[[], dict[str, Any]], troubles: ErrorTracker) -> None:
+        self._poll = poll
         self._points: deque[list[float | None]] = deque(maxlen=KEPT)
-        self._news = threading.Condition()
+        self._updated = threading.Condition()
         self._number = 0
-        self._picture: dict[str, Any] = {}
+        self._view: dict[str, Any] = {}
         self._stopped = False
-        work = "what the page shows", self._show, troubles
-        self._work = Supervised(*work, every=SECONDS, on_failure=self._show_problem)
+        work = "what the page shows", self._update, troubles
+        self._work = Supervised(*work, every=SECONDS, on_failure=self._publish_error)
         self._work.start()
 
     def next(self, seen: int) -> tuple[int, dict[str, Any]] | None:
         """Wait for an update after number ``seen`` and return the newest. Return None after the final update."""
-        with self._news:
-            self._news.wait_for(lambda: self._stopped or self._number > seen)
-            return (self._number, self._picture) if self._number > seen else None
+        with self._updated:
+            self._updated.wait_for(lambda: self._stopped or self._number > seen)
+            return (self._number, self._view) if self._number > seen else None
 
     def points(self) -> list[list[float | None]]:
         """Return the chart points of the last few minutes."""
-        with self._news:
+        with self._updated:
             return list(self._points)
 
     def stop(self) -> None:
@@ -50,21 +50,21 @@ class Feed:
         self._work.stop()
         self._work.has_ended(STOP_SECONDS)
         self._work.turn()
-        with self._news:
+        with self._updated:
             self._stopped = True
-            self._news.notify_all()
+            self._updated.notify_all()
 
-    def _show(self) -> None:
-        picture = self._look()
-        with self._news:
-            self._points.append(picture["point"])
-        self._publish(picture)
+    def _update(self) -> None:
+        view = self._poll()
+        with self._updated:
+            self._points.append(view["point"])
+        self._publish(view)
 
-    def _show_problem(self, problem: Exception) -> float:
+    def _publish_error(self, problem: Exception) -> float:
         self._publish({"at": time.time(), "problem": described(problem)})
         return SECONDS
 
     def _publish(self, picture: dict[str, Any]) -> None:
-        with self._news:
-            self._picture, self._number = picture, self._number + 1
-            self._news.notify_all()
+        with self._updated:
+            self._view, self._number = picture, self._number + 1
+            self._updated.notify_all()

@@ -46,29 +46,29 @@ Gauges without a value are omitted.
 """
 
 
-class _Figures(Collector):
-    def __init__(self, figures: Callable[[], Iterable[Metric]]) -> None:
-        self._figures = figures
+class _CallbackCollector(Collector):
+    def __init__(self, collect: Callable[[], Iterable[Metric]]) -> None:
+        self._collect = collect
 
     def describe(self) -> list[Metric]:
         return []
 
     def collect(self) -> Iterable[Metric]:
-        return self._figures()
+        return self._collect()
 
 
-def exposed(figures: Callable[[], Iterable[Metric]]) -> bytes:
+def exposed(collect: Callable[[], Iterable[Metric]]) -> bytes:
     """Render the metrics in the Prometheus text format."""
     registry = CollectorRegistry()
-    registry.register(_Figures(figures))
+    registry.register(_CallbackCollector(collect))
     return generate_latest(registry)
 
 
 def exposition(migration: Migration) -> bytes:
-    return exposed(partial(_of_migration, migration))
+    return exposed(partial(_migration_metrics, migration))
 
 
-def _of_migration(migration: Migration) -> Iterator[Metric]:
+def _migration_metrics(migration: Migration) -> Iterator[Metric]:
     status = status_of(migration)
     yield _state(status["state"])
     for name, (text, find) in GAUGES.items():

@@ -20,7 +20,7 @@ Look = Callable[[], tuple[str, int, int]]
 
 
 @contextmanager
-def bar(look: Look) -> Iterator[None]:
+def bar(poll: Look) -> Iterator[None]:
     """Show a progress bar while the block runs."""
     if not sys.stderr.isatty():
         yield
@@ -29,22 +29,22 @@ def bar(look: Look) -> Iterator[None]:
     from rich.progress import BarColumn, Progress, TextColumn
 
     progress = Progress(BarColumn(), TextColumn("{task.description}"), console=Console(stderr=True), transient=True)
-    over = threading.Event()
-    drawer = threading.Thread(target=_draw, args=(progress, look, over), name="progress bar", daemon=True)
+    finished = threading.Event()
+    drawer = threading.Thread(target=_draw, args=(progress, poll, finished), name="progress bar", daemon=True)
     drawer.start()
     try:
         yield
     finally:
-        over.set()
+        finished.set()
         drawer.join()
 
 
-def _draw(progress: Progress, look: Look, over: threading.Event) -> None:
+def _draw(progress: Progress, poll: Look, finished: threading.Event) -> None:
     with progress:
         task = progress.add_task("", total=None)
-        while not over.wait(SECONDS):
+        while not finished.wait(SECONDS):
             with suppress(MigrateError):  # the process may be about to exit
-                text, done, total = look()
+                text, done, total = poll()
                 progress.update(task, description=text, completed=done, total=total or None)
 
 

@@ -60,17 +60,17 @@ class Site:
     ``folder`` is the directory that stores the access token.
     """
 
-    def __init__(self, address: str, subject: PageModel, folder: Path, troubles: ErrorTracker) -> None:
+    def __init__(self, address: str, model: PageModel, folder: Path, troubles: ErrorTracker) -> None:
         key = lasting_key(folder)
-        self.subject = subject
+        self.subject = model
         self.streams = threading.BoundedSemaphore(STREAMS)
         self._log = troubles.log
         try:
-            self._server = PageServer(address, self._handler, self._tell)
+            self._server = PageServer(address, self._handler, self._log_error)
         except PageError as error:
             raise MigrateError(str(error)) from None
         self._access = access(self._server.host, key)
-        self.feed = Feed(subject.picture, troubles)
+        self.feed = Feed(model.picture, troubles)
         self._work = Supervised("the web page", self._server.handle_request, troubles)
         self._work.start()
         self.url = page_url(self._server.host, self._server.port, key)
@@ -79,7 +79,7 @@ class Site:
     def _handler(self, *arguments: Any) -> _Handler:
         return _Handler(self, self.subject.page, self._access, *arguments)
 
-    def _tell(self, problem: BaseException | None) -> None:
+    def _log_error(self, problem: BaseException | None) -> None:
         self._log.error("mirror: failed to handle an HTTP request", problem=problem)
 
     def close(self) -> None:
@@ -127,10 +127,10 @@ class _Handler(PageHandler):
         if not size.isdecimal() or int(size) > BODY_BYTES:
             raise MigrateError(f"the request requires a Content-Length of at most {BODY_BYTES} bytes")
         try:
-            given = json.loads(self.rfile.read(int(size)))
+            arguments = json.loads(self.rfile.read(int(size)))
         except ValueError:
             raise MigrateError("the request body is not valid JSON") from None
-        self.site.subject.actions.begin(self.path.removeprefix("/do/"), given)
+        self.site.subject.actions.begin(self.path.removeprefix("/do/"), arguments)
         self.answer_json({"begun": True})
 
     # -- server-sent events -------------------------------------------------------------------------------------------
@@ -146,9 +146,9 @@ class _Handler(PageHandler):
             self.send_head(HTTPStatus.OK, "text/event-stream")
             self._event("points", self.site.feed.points())
             seen = 0
-            while (news := self.site.feed.next(seen)) is not None:
-                seen, shown = news
-                self._event("picture", shown)
+            while (update := self.site.feed.next(seen)) is not None:
+                seen, view = update
+                self._event("picture", view)
         finally:
             self.site.streams.release()
 

@@ -34,31 +34,31 @@ class Rows(Protocol):
     def line(self, status: dict[str, Any]) -> str: ...
 
 
-def watch(look: Look, rows: Rows, as_json: bool) -> None:
+def watch(poll: Look, rows: Rows, as_json: bool) -> None:
     """Show the status continuously until Ctrl-C."""
     try:
         if sys.stdout.isatty() and not as_json:
-            _redraw(look, rows)
+            _redraw(poll, rows)
         else:
-            _print_changes(look, rows, as_json)
+            _print_changes(poll, rows, as_json)
     except KeyboardInterrupt:
         pass
 
 
-def _redraw(look: Look, rows: Rows) -> None:
+def _redraw(poll: Look, rows: Rows) -> None:
     with Live(console=Console(), auto_refresh=False) as live:
         while True:
-            shown = Group(
-                rows.drawn(look()), Text("Press Ctrl-C to close this view. The migration keeps running.", style="dim")
+            view = Group(
+                rows.drawn(poll()), Text("Press Ctrl-C to close this view. The migration keeps running.", style="dim")
             )
-            live.update(shown, refresh=True)
+            live.update(view, refresh=True)
             time.sleep(SECONDS)
 
 
-def _print_changes(look: Look, rows: Rows, as_json: bool) -> None:
+def _print_changes(poll: Look, rows: Rows, as_json: bool) -> None:
     last = None
     while True:
-        status = look()
+        status = poll()
         if (now := rows.essence(status)) != last:
             last = now
             text = json.dumps(status) if as_json else f"{time.strftime('%H:%M:%S')} {rows.line(status)}"

@@ -21,9 +21,9 @@ if TYPE_CHECKING:
     from ..migration import Migration
 
 
-def subject(migration: Migration, verbs: Mapping[str, Verb]) -> PageModel:
-    """Return the web UI's model of a migration. ``verbs`` are the commands of the control socket."""
-    actions = Actions(verbs, OF_MIGRATION)
+def subject(migration: Migration, handlers: Mapping[str, Verb]) -> PageModel:
+    """Return the web UI's model of a migration. ``handlers`` are the commands of the control socket."""
+    actions = Actions(handlers, OF_MIGRATION)
     return PageModel(
         page=live_page("migration"),
         picture=partial(picture, migration, actions),

@@ -18,11 +18,11 @@ RELEASES = {"o": OFFICIAL, "6": (f"{OFFICIAL[0]}-3.6",), "5": (f"{OFFICIAL[0]}-3
 """The upstream etcd command for each kind letter: ``o`` is 3.7.1, ``6`` is 3.6 and ``5`` is 3.5."""
 
 
-def eventually(question: Callable[[], T], seconds: float = 60) -> T:
+def eventually(condition: Callable[[], T], seconds: float = 60) -> T:
     """Call the function until it returns a true value, and return that value. Fail after ``seconds``."""
     end = time.monotonic() + seconds
-    while not (answer := question()):
-        assert time.monotonic() < end, f"{question} still returned {answer!r} after {seconds} s"
+    while not (answer := condition()):
+        assert time.monotonic() < end, f"{condition} still returned {answer!r} after {seconds} s"
         time.sleep(0.1)
     return answer
 

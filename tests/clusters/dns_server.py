@@ -16,9 +16,9 @@ IN_ITS_WORLD = 'mount --bind "$0" /etc/resolv.conf && exec "$@"'
 
 def can_redirect() -> bool:
     """Return whether a test has permission to give a process its own /etc/resolv.conf."""
-    words = ["unshare", "--mount", "sh", "-c", IN_ITS_WORLD, "/dev/null", "true"]
+    argv = ["unshare", "--mount", "sh", "-c", IN_ITS_WORLD, "/dev/null", "true"]
     try:
-        return subprocess.run(words, capture_output=True).returncode == 0
+        return subprocess.run(argv, capture_output=True).returncode == 0
     except OSError:
         return False
 

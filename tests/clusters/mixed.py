@@ -81,12 +81,12 @@ def snapshot(cluster: MixedCluster) -> None:
     assert eventually(cluster.in_step)
     assert "applied snapshot" in member.log_text(member.log_start)
     assert "[leased]" in cluster.ask(cluster.behind, "lease", "timetolive", "--keys", lease)
-    _come_and_go(cluster)
+    _add_and_remove_learner(cluster)
     member.kill()
     member.start()
 
 
-def _come_and_go(cluster: MixedCluster) -> None:
+def _add_and_remove_learner(cluster: MixedCluster) -> None:
     """Add and remove a learner. etcd members look it up in the v2 store of the snapshot that they received."""
     new = cluster.ask(cluster.first, "member", "add", "x", "--learner", "--peer-urls=http://127.0.0.1:9").split()[1]
     cluster.ask(cluster.behind, "member", "remove", new)
@@ -97,14 +97,14 @@ def restart(cluster: MixedCluster) -> None:
     for name, member in cluster.members.items():
         member.stop()
         if name != "a":
-            _judge_file(cluster, member)
+            _check_database_file(cluster, member)
         member.start()
     for member in cluster.members.values():
         member.kill()
     cluster.__enter__()
 
 
-def _judge_file(cluster: MixedCluster, member: Server) -> None:
+def _check_database_file(cluster: MixedCluster, member: Server) -> None:
     """Check that etcdutl computes the same hash from the database file as the running members report."""
     database = member.data_dir / "member" / "snap" / "db"
     assert tool("snapshot", "status", str(database))

@@ -96,20 +96,20 @@ def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--keys", type=int, default=300_000)
     parser.add_argument("--fence", default="auth")
-    given = parser.parse_args()
+    args = parser.parse_args()
     with tempfile.TemporaryDirectory(prefix="migrate-bench-") as name:
         folder = Path(name)
         # etcd's default cost, which matters because the fence adds a user
         source = official(folder / "source", "--bcrypt-cost=10")
         source.start()
         try:
-            fill(Client(source.endpoint), given.keys)
+            fill(Client(source.endpoint), args.keys)
             slow = make_mirror_rate(source, folder / "make-mirror")
             print(f"make-mirror: {slow:.0f} keys/s")
             for way in ("snapshot", "range"):
-                rate = copy_rate(source, folder / way, given.keys, f"--copy={way}")
+                rate = copy_rate(source, folder / way, args.keys, f"--copy={way}")
                 print(f"{way} copy, until the mirror serves all keys: {rate:.0f} keys/s, {rate / slow:.0f}x")
-            there_and_back(source, folder / "mirror", given.fence)
+            there_and_back(source, folder / "mirror", args.fence)
         finally:
             source.kill()
 

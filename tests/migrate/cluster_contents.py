@@ -42,8 +42,8 @@ class Bystander:
     def check(self) -> None:
         now = picture(Client(self.endpoint))
         names = [each.name for each in fields(Picture) if each.compare and each.name != "keys"]
-        told = {name: (getattr(self._before, name), getattr(now, name)) for name in names}
-        assert now == self._before, f"the cluster at {self.endpoint} was modified: {told}"
+        changes = {name: (getattr(self._before, name), getattr(now, name)) for name in names}
+        assert now == self._before, f"the cluster at {self.endpoint} was modified: {changes}"
         renewed = [each for each, left in now.seconds_left.items() if left > self._before.seconds_left[each]]
         assert not renewed, f"leases were renewed in the cluster at {self.endpoint}: {renewed}"
 

@@ -36,8 +36,8 @@ def disk_full(life: Life, _: Bystanders) -> None:
         if life.state in NO_MEMBER:
             life.copy_now()
         life.proxy.mend()
-        give_up = time.monotonic() + FULL_SECONDS
-        while time.monotonic() < give_up:
+        deadline = time.monotonic() + FULL_SECONDS
+        while time.monotonic() < deadline:
             life.ledger.writable()
             time.sleep(0.1)
         if life.switch is not None:

@@ -153,13 +153,13 @@ class World:
 
     def command(self, name: str, *arguments: str) -> dict[str, Any]:
         """Retry a subcommand until it succeeds, and return its output."""
-        give_up = time.monotonic() + 90
+        deadline = time.monotonic() + 90
         while True:
             outcome = verb(name, self.mirror.data_dir, *arguments, check=False)
             if outcome["exit_status"] == 0:
                 return outcome
             self.log.append(f"{name}: {outcome['stderr'].strip()[-160:]}")
-            if time.monotonic() > give_up:
+            if time.monotonic() > deadline:
                 raise AssertionError(f"{name} kept failing: {outcome}")
             time.sleep(0.5)
 
@@ -262,9 +262,9 @@ def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--seeds", type=int, default=20)
     parser.add_argument("--first", type=int, default=1)
-    given = parser.parse_args()
+    args = parser.parse_args()
     failed = []
-    for seed in range(given.first, given.first + given.seeds):
+    for seed in range(args.first, args.first + args.seeds):
         folder = Path(tempfile.mkdtemp(prefix=f"migrate-{seed}-"))
         begun = time.monotonic()
         try:

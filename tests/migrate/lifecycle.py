@@ -97,10 +97,10 @@ class Life:
         if way[-1] != self.state:
             self._plan()
         steps: dict[str, Callable[[], object]] = {
-            "copying": self._copy_for_ever,
+            "copying": self._start_endless_copy,
             "failed": self._fail_to_copy,
             "following": self.mirror.start,
-            "cutting over": self._stall_in_the_switch,
+            "cutting over": self._stall_in_cutover,
             "reversing": self.cut_over,
             "done": self._complete,
             "rolled back": lambda: self.ask("rollback", **PATIENT),
@@ -134,7 +134,7 @@ class Life:
         mirror.environment = {"PYTHONPATH": str(CLOCK), "WRONG_CLOCK": str(self.clock)}
         return mirror
 
-    def _copy_for_ever(self) -> None:
+    def _start_endless_copy(self) -> None:
         """Start a copy that never finishes, because it is limited to one byte per second."""
         self.mirror.flags = ("--max-rate=1",)
         self.mirror.launch()
@@ -149,7 +149,7 @@ class Life:
         self.mirror.command = command
         assert Journal(self.data_dir).state is State.FAILED
 
-    def _stall_in_the_switch(self) -> None:
+    def _stall_in_cutover(self) -> None:
         """Start a cutover, and hold back the response to the request that fences the source."""
         assert self.ask("verify")["passed"]
         self.proxy.stall_at(AUTH.encode() + b"AuthEnable")

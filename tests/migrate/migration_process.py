@@ -60,8 +60,8 @@ def verb(name: str, data_dir: Path, *arguments: str, check: bool = True) -> dict
         if not check or LEASES_ENDED not in done.stderr:
             break
     assert not check or done.returncode == 0, done.stderr.decode()
-    shown: dict[str, Any] = json.loads(done.stdout or b"{}")
-    return {**shown, "exit_status": done.returncode, "stderr": done.stderr.decode()}
+    result: dict[str, Any] = json.loads(done.stdout or b"{}")
+    return {**result, "exit_status": done.returncode, "stderr": done.stderr.decode()}
 
 
 def official(folder: Path, *flags: str, program: Sequence[str] = OFFICIAL) -> Server:

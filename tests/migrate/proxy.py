@@ -19,7 +19,7 @@ class Proxy:
         self._passing = threading.Event()
         self._passing.set()
         self._allowed = 0
-        self._last_words = b""
+        self._stall_marker = b""
         self._is_closed = False
         self._acceptor = threading.Thread(target=self._accept, name="proxy acceptor", daemon=True)
         self._acceptor.start()
@@ -30,7 +30,7 @@ class Proxy:
 
     def mend(self) -> None:
         self._cut = False
-        self._last_words = b""
+        self._stall_marker = b""
         self._passing.set()
 
     def stall_after(self, count: int) -> None:
@@ -40,7 +40,7 @@ class Proxy:
 
     def stall_at(self, words: bytes) -> None:
         """Deliver the data that contains these bytes, and then stall all traffic until ``mend`` is called."""
-        self._last_words = words
+        self._stall_marker = words
 
     def lead(self, target: str) -> None:
         """Switch to another endpoint, and close all connections."""
@@ -56,7 +56,7 @@ class Proxy:
         self._acceptor.join()
         self._listener.close()
         self.cut()
-        self._last_words = b""
+        self._stall_marker = b""
         self._passing.set()
 
     def _end_all(self) -> None:
@@ -79,18 +79,18 @@ class Proxy:
             for one, other in ((client, server), (server, client)):
                 one.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)  # as the client and the server do
                 self._open.add(one)
-                threading.Thread(target=self._carry, args=(one, other), name="proxy", daemon=True).start()
+                threading.Thread(target=self._forward, args=(one, other), name="proxy", daemon=True).start()
             if target != self._target:  # the target changed while this connection was being opened
                 self._end_all()
 
-    def _carry(self, source: socket.socket, target: socket.socket) -> None:
+    def _forward(self, source: socket.socket, target: socket.socket) -> None:
         with contextlib.suppress(OSError):
             carried = 0
             while data := source.recv(65536):
                 carried += len(data)
                 if carried > self._allowed and not self._is_closed:
                     self._passing.wait()
-                if self._last_words and self._last_words in data:
+                if self._stall_marker and self._stall_marker in data:
                     self.stall_after(0)  # stall before sending, because the response can arrive immediately
                 target.sendall(data)
         for each in (source, target):

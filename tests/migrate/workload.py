@@ -247,18 +247,18 @@ class Watcher(threading.Thread):
 
     def finish(self, upto: int, seconds: float = 120.0) -> list[Event]:
         """Wait for all events up to a revision, stop watching, and return those events."""
-        give_up = time.monotonic() + seconds
-        while self.next <= upto and time.monotonic() < give_up and not self.problem:
+        deadline = time.monotonic() + seconds
+        while self.next <= upto and time.monotonic() < deadline and not self.problem:
             time.sleep(0.02)
         self.end()
         return [event for event in self.events if event[0] <= upto]
 
 
-def until(true: Any, seconds: float = 120.0) -> bool:
+def until(condition: Any, seconds: float = 120.0) -> bool:
     """Poll a condition, and return whether it became true within ``seconds``."""
-    give_up = time.monotonic() + seconds
-    while not true():
-        if time.monotonic() > give_up:
+    deadline = time.monotonic() + seconds
+    while not condition():
+        if time.monotonic() > deadline:
             return False
         time.sleep(0.02)
     return True

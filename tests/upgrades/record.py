@@ -29,11 +29,11 @@ AMONG_OTHERS = LANDED[LANDED.index("4289078") :]
 
 def main() -> None:
     RECORDED.mkdir(exist_ok=True)
-    told = record(OFFICIAL)
-    ANSWERS.write_text(json.dumps(told, indent=1) + "\n")
+    expected = record(OFFICIAL)
+    ANSWERS.write_text(json.dumps(expected, indent=1) + "\n")
     for version in sys.argv[1:] or LANDED:
         archive = RECORDED / f"{version}.tar.xz"
-        assert record(installed(version), archive) == told, f"the responses of {version} differ from those of etcd"
+        assert record(installed(version), archive) == expected, f"the responses of {version} differ from those of etcd"
         if version in AMONG_OTHERS:
             record_one_of_three(installed(version, engine=True), RECORDED / f"{version}-member.tar.xz")
         print(f"{version}: {archive.stat().st_size} bytes", flush=True)

@@ -36,26 +36,26 @@ SETTLED_SECONDS = 1.0  # The time after which the startup log lines have been wr
 
 def main(arguments: Sequence[str]) -> int:
     """Run a subcommand and return the exit status. If the arguments begin with an option, run ``start``."""
-    words = list(arguments)
-    if words[:1] == ["replace"]:
+    argv = list(arguments)
+    if argv[:1] == ["replace"]:
         from pyetcd.cli.migrate.replace import replace_members
 
-        return replace_members(words[1:])
-    if words and words[0].startswith("-") and words[0] not in ("-h", "--help"):
-        words.insert(0, "start")
+        return replace_members(argv[1:])
+    if argv and argv[0].startswith("-") and argv[0] not in ("-h", "--help"):
+        argv.insert(0, "start")
     parser = build_parser()
-    given, rest = parser.parse_known_args(words, argparse.Namespace(words=words))
-    if rest and given.verb not in ("plan", "start"):
-        print(f"pyetcd migrate {given.verb}: {parser.selected_by(words).describe_unknown(rest[0])}", file=sys.stderr)
+    args, rest = parser.parse_known_args(argv, argparse.Namespace(words=argv))
+    if rest and args.verb not in ("plan", "start"):
+        print(f"pyetcd migrate {args.verb}: {parser.selected_by(argv).describe_unknown(rest[0])}", file=sys.stderr)
         return FAILED
     from pyetcd.migrate.errors import MigrateError
 
     try:
-        if given.verb not in ("start", "export"):
+        if args.verb not in ("start", "export"):
             from pyetcd.cli.migrate.lookup import open_what_was_left_closed
 
-            open_what_was_left_closed(Path(given.data_dir))
-        return RUN[given.verb](given, rest)
+            open_what_was_left_closed(Path(args.data_dir))
+        return RUN[args.verb](args, rest)
     except MigrateError as error:
         print(f"Error: {error}", file=sys.stderr)
     except KeyboardInterrupt:
@@ -84,11 +84,11 @@ def _options(given: argparse.Namespace, config: Config, flags: Sequence[str]) ->
         overwrite=given.overwrite,
         forward_writes=given.forward_writes,
         ui=given.ui,
-        afterwards=_in_lines(["pyetcd", f"--data-dir={Path(given.data_dir).absolute()}", *flags]),
+        afterwards=_format_command(["pyetcd", f"--data-dir={Path(given.data_dir).absolute()}", *flags]),
     )
 
 
-def _in_lines(words: Sequence[str]) -> str:
+def _format_command(words: Sequence[str]) -> str:
     """Format a shell command with one argument per line and with its secrets redacted."""
     return " \\\n  ".join(map(shlex.quote, without_secrets(words)))
 
@@ -178,13 +178,13 @@ def _stop(given: argparse.Namespace, _: list[str]) -> int:
     return 0
 
 
-def _print(shown: dict[str, Any], as_json: bool) -> None:
+def _print(result: dict[str, Any], as_json: bool) -> None:
     if as_json:
-        print(json.dumps(shown))
+        print(json.dumps(result))
         return
     from pyetcd.migrate.cutover.fence_recovery import clock
 
-    for name, value in shown.items():
+    for name, value in result.items():
         text = clock(value) if name.endswith("_at") else value
         print(f"{name}: {text if isinstance(text, (str, int, float)) else json.dumps(text)}")
 
@@ -206,13 +206,13 @@ def _start(given: argparse.Namespace, rest: list[str]) -> int:
         config, log = member_config("start", given.data_dir, rest)
     except FatalExit as ending:
         return end_as(ending)
-    held = claim_for(given.data_dir, MIGRATED)
+    lock_fd = claim_for(given.data_dir, MIGRATED)
     migration = _migration(given, config, rest, log)
     status = _run(migration, config, log)
     end_at_once_from_now_on()
     if migration.restart_needed and not migration.told_to_end and status == 0:
         log.info("mirror: restarting to load the new copy")
-        pass_on_lock(held)
+        pass_on_lock(lock_fd)
         start_again(["migrate", *with_login(given.words, migration.options.access)])
     if closed := left_closed(migration.journal):
         log.error(f"mirror: {closed}; run 'pyetcd migrate status' on this data directory to remove the fence")
@@ -236,7 +236,7 @@ def _run(migration: Migration, config: Config, log: Logger) -> int:
     from pyetcd.migrate.ui.progress_bar import bar, of_copy
 
     m = migration
-    verbs: dict[str, Verb] = {
+    handlers: dict[str, Verb] = {
         "status": lambda _: status_of(m),
         "verify": m.verify,
         "cutover": m.cutover,
@@ -244,7 +244,7 @@ def _run(migration: Migration, config: Config, log: Logger) -> int:
         "stop": m.stop,
     }
     with ExitStack() as closing:
-        control = Control(m.options.data_dir, verbs, m.troubles)
+        control = Control(m.options.data_dir, handlers, m.troubles)
         closing.callback(control.close)
         m.end_copying = partial(end_copying, control.close)
         show_page: Callable[[], object] = _no_page
@@ -252,7 +252,7 @@ def _run(migration: Migration, config: Config, log: Logger) -> int:
             from pyetcd.migrate.ui.server import Site
             from pyetcd.migrate.ui.view_model import subject
 
-            site = Site(m.options.ui, subject(m, verbs), m.journal.folder, m.troubles)
+            site = Site(m.options.ui, subject(m, handlers), m.journal.folder, m.troubles)
             closing.callback(site.close)
             if sys.stdout.isatty():  # Scripts read the URL from the log instead.
                 show_page = partial(print, f"\nWeb UI of this migration:\n{site.url}\n", flush=True)

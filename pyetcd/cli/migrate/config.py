@@ -25,17 +25,17 @@ def member_config(verb: str, data_dir: str, flags: Sequence[str], *, quiet: bool
 
     Raises FatalExit as ``load_config`` does, and MigrateError for settings that a migration does not support.
     """
-    words = [*flags, f"--data-dir={data_dir}"]
+    argv = [*flags, f"--data-dir={data_dir}"]
     try:
-        settings = parse_command_line(words)
+        settings = parse_command_line(argv)
     except (HelpWanted, UsageError) as error:
         raise MigrateError(str(error) or "run 'pyetcd --help' for the server flags") from None
     path = settings.text("config-file") or os.environ.get("ETCD_CONFIG_FILE", "")
     environ = os.environ if path else _without_data_dir(os.environ, data_dir)
-    kept = _Kept()
+    kept = _BufferedSink()
     try:
         config, log = load_config(
-            [sys.argv[0], "migrate", verb, *words],
+            [sys.argv[0], "migrate", verb, *argv],
             settings,
             environ,
             Logger(LogOutput((), sinks=[kept]), Level.WARN) if quiet else None,
@@ -44,12 +44,12 @@ def member_config(verb: str, data_dir: str, flags: Sequence[str], *, quiet: bool
         sys.stderr.write(kept.text)
         raise
     if path:
-        _must_be(data_dir, config.data_dir or f"{config.name}.etcd", f"the configuration file {path}")
-    _must_fit(config)
+        _check_same_directory(data_dir, config.data_dir or f"{config.name}.etcd", f"the configuration file {path}")
+    _check_supported(config)
     return config._replace(data_dir=data_dir), log
 
 
-class _Kept:
+class _BufferedSink:
     """A log sink that buffers its lines, so that the caller can print them after an error."""
 
     def __init__(self) -> None:
@@ -65,17 +65,17 @@ def _without_data_dir(environ: Mapping[str, str], data_dir: str) -> Mapping[str,
     The server would otherwise reject the variable, because ``--data-dir`` is also set.
     """
     if named := environ.get("ETCD_DATA_DIR"):
-        _must_be(data_dir, named, "ETCD_DATA_DIR")
+        _check_same_directory(data_dir, named, "ETCD_DATA_DIR")
     return {name: value for name, value in environ.items() if name != "ETCD_DATA_DIR"}
 
 
-def _must_be(data_dir: str, other: str, who: str) -> None:
+def _check_same_directory(data_dir: str, other: str, who: str) -> None:
     """Raise MigrateError if the setting ``who`` names a different directory than ``--data-dir``."""
     if os.path.realpath(data_dir) != os.path.realpath(other):
         raise MigrateError(f"--data-dir is {data_dir}, but {who} specifies {other}; use the same directory in both")
 
 
-def _must_fit(config: Config) -> None:
+def _check_supported(config: Config) -> None:
     """Raise MigrateError for unsupported settings, so that they fail before the source is copied."""
     if config.wal_dir:
         raise MigrateError(
@@ -99,15 +99,15 @@ def claim_for(data_dir: str, allowed: frozenset[DirKind]) -> int:
     Raises MigrateError if another process holds the lock, or if the directory is not of an ``allowed`` kind.
     """
     try:
-        held = lock_directory(data_dir)
+        lock_fd = lock_directory(data_dir)
     except DirectoryInUse as error:
         raise MigrateError(str(error)) from None
     except OSError as error:
         raise MigrateError(f"cannot access data directory: {sentence(error)}") from None
     if problem := examine(data_dir).refusal(allowed):
-        os.close(held)
+        os.close(lock_fd)
         raise MigrateError(problem)
-    return held
+    return lock_fd
 
 
 def obstacle(data_dir: str) -> str:

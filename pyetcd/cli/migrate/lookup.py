@@ -26,19 +26,19 @@ def asked(data_dir: Path, verb: str, timeout: float | None = None, **arguments: 
     return answer_of(data_dir, lambda: ask(data_dir, verb, timeout, **arguments), once=once)
 
 
-def answer_of(data_dir: Path, question: Question, *, once: bool = False) -> dict[str, Any]:
-    """Call ``question`` and return its result. Retry while the migration process restarts on a new copy.
+def answer_of(data_dir: Path, request: Question, *, once: bool = False) -> dict[str, Any]:
+    """Call ``request`` and return its result. Retry while the migration process restarts on a new copy.
 
     If ``once`` is true, an interrupted request is not repeated. Raises NotRunning if no process is going to respond.
     """
-    give_up = time.monotonic() + START_SECONDS
+    deadline = time.monotonic() + START_SECONDS
     while True:
         try:
-            return question()
+            return request()
         except NotRunning as problem:
             if (
                 (once and isinstance(problem, RequestInterrupted))
-                or time.monotonic() > give_up
+                or time.monotonic() > deadline
                 or not _is_starting(data_dir)
             ):
                 raise
@@ -50,8 +50,8 @@ def _is_starting(data_dir: Path) -> bool:
     from pyetcd.storage.directory import lock_holder
 
     try:
-        under_way = Journal(data_dir).state not in (State.PLANNED, State.DONE)
-        return under_way and lock_holder(str(data_dir)) not in (0, os.getpid())
+        in_progress = Journal(data_dir).state not in (State.PLANNED, State.DONE)
+        return in_progress and lock_holder(str(data_dir)) not in (0, os.getpid())
     except (OSError, MigrateError):
         return False
 
@@ -71,7 +71,7 @@ def open_what_was_left_closed(data_dir: Path) -> None:
     from pyetcd.server.datadir.contents import MIGRATED
 
     try:
-        held = claim_for(str(data_dir), MIGRATED)
+        lock_fd = claim_for(str(data_dir), MIGRATED)
     except MigrateError:
         return
     try:
@@ -84,4 +84,4 @@ def open_what_was_left_closed(data_dir: Path) -> None:
                 file=sys.stderr,
             )
     finally:
-        os.close(held)
+        os.close(lock_fd)

@@ -42,13 +42,13 @@ def replace_members(arguments: Sequence[str]) -> int:
     if arguments[:1] == ["restart"]:  # Used by `complete`. The arguments are a member's command line.
         return restart(arguments[1:])
     parser = parser_of_replace()
-    given, rest = parser.parse_known_args(list(arguments))
-    if rest and (given.verb in ("status", "stop") or not rest[0].startswith("--")):
+    args, rest = parser.parse_known_args(list(arguments))
+    if rest and (args.verb in ("status", "stop") or not rest[0].startswith("--")):
         command = parser.selected_by(arguments)
         print(f"{command.prog}: {command.describe_unknown(rest[0])}", file=sys.stderr)
         return FAILED
     try:
-        return RUN[given.verb](given, rest)
+        return RUN[args.verb](args, rest)
     except (MigrateError, grpc.RpcError) as error:
         print(f"Error: {described(error)}", file=sys.stderr)
     return FAILED
@@ -72,22 +72,22 @@ def _program(settings: dict[str, Any], towards: str, exchanges: Sequence[Exchang
     from pyetcd.migrate.replace.member_pairs import host_of
     from pyetcd.migrate.replace.state_file import TO_OURS
 
-    is_ours, words = towards == TO_OURS, words_of(settings["program"])
+    is_ours, argv = towards == TO_OURS, words_of(settings["program"])
     starts_here = not settings["run"] and any(is_here(host_of(each.joins)) for each in exchanges if not each.stays)
     name = "pyetcd" if is_ours else "etcd"
-    words = words or (_found(name) if starts_here else [name])
-    if not words:
+    argv = argv or (_find_program(name) if starts_here else [name])
+    if not argv:
         raise MigrateError("etcd was not found in PATH; pass --program /path/to/etcd")
-    if starts_here and shutil.which(words[0]) is None:
-        raise MigrateError(f"cannot find the executable {words[0]}; check --program")
-    return Program(words, is_ours, settings["flags"])
+    if starts_here and shutil.which(argv[0]) is None:
+        raise MigrateError(f"cannot find the executable {argv[0]}; check --program")
+    return Program(argv, is_ours, settings["flags"])
 
 
-def _found(name: str) -> list[str]:
+def _find_program(name: str) -> list[str]:
     """Return the command for a program on this machine, or an empty list. pyetcd itself is always found."""
-    beside = Path(sys.executable).parent / name
+    sibling = Path(sys.executable).parent / name
     if name == "pyetcd":
-        return [str(beside)] if beside.exists() else list(python_module("pyetcd.cli.main"))
+        return [str(sibling)] if sibling.exists() else list(python_module("pyetcd.cli.main"))
     path = shutil.which(name)
     return [path] if path else []
 
@@ -117,18 +117,18 @@ def _start(given: argparse.Namespace, rest: list[str]) -> int:
 def _rollback(given: argparse.Namespace, rest: list[str]) -> int:
     from pyetcd.migrate.replace.state_file import TO_OFFICIAL
 
-    _end_running(Path(given.data_dir))
+    _stop_running(Path(given.data_dir))
     return _run(given, rest, TO_OFFICIAL)
 
 
 def _complete(given: argparse.Namespace, rest: list[str]) -> int:
     from pyetcd.migrate.replace.state_file import TO_OURS
 
-    return _run(given, rest, TO_OURS, _to_complete)
+    return _run(given, rest, TO_OURS, _prepare_completion)
 
 
-def _run(given: argparse.Namespace, rest: list[str], towards: str, begun: Begun | None = None) -> int:
-    """Replace members until all are replaced or a signal arrives. ``begun`` overrides the preparation step."""
+def _run(given: argparse.Namespace, rest: list[str], towards: str, prepare: Begun | None = None) -> int:
+    """Replace members until all are replaced or a signal arrives. ``prepare`` overrides the preparation step."""
     from pyetcd.cli.migrate.config import claim_for
     from pyetcd.migrate.control_socket import Control, Verb
     from pyetcd.migrate.replace.launch import Launcher
@@ -143,25 +143,27 @@ def _run(given: argparse.Namespace, rest: list[str], towards: str, begun: Begun 
     record = read_replacement(data_dir)
     membership = membership_of(given, record)
     settings = _settings(given, rest, record, towards)
-    if not (begun or _begun)(record, membership, towards, settings, given):
+    if not (prepare or _prepare_replacement)(record, membership, towards, settings, given):
         return FAILED
-    program, troubles = _program(settings, towards, record.exchanges), ErrorTracker(_Lines())
-    replacement = Replacement(record, membership, program, Launcher(data_dir, settings["run"], _say), troubles, _say)
+    program, errors = _program(settings, towards, record.exchanges), ErrorTracker(_StderrLogger())
+    replacement = Replacement(
+        record, membership, program, Launcher(data_dir, settings["run"], _print_line), errors, _print_line
+    )
     for number in (signal.SIGINT, signal.SIGTERM):
         signal.signal(number, lambda *_: replacement.stop())
-    verbs: dict[str, Verb] = {"status": lambda _: replacement.status(), "stop": replacement.end}
+    handlers: dict[str, Verb] = {"status": lambda _: replacement.status(), "stop": replacement.end}
     with ExitStack() as closing:
-        closing.callback(Control(data_dir, verbs, troubles).close)
+        closing.callback(Control(data_dir, handlers, errors).close)
         if given.ui:
-            closing.callback(_page(given.ui, replacement, data_dir).close)
+            closing.callback(_start_web_ui(given.ui, replacement, data_dir).close)
         closing.enter_context(bar(replacement.progress))
         is_over = replacement.run()
-    ends = COMPLETE if begun is _to_complete else OVER if towards == TO_OURS else BACK
-    _say(ends if is_over else "stopped: run the same command again to resume")
+    ends = COMPLETE if prepare is _prepare_completion else OVER if towards == TO_OURS else BACK
+    _print_line(ends if is_over else "stopped: run the same command again to resume")
     return 0
 
 
-def _page(address: str, replacement: Replacement, data_dir: Path) -> Site:
+def _start_web_ui(address: str, replacement: Replacement, data_dir: Path) -> Site:
     from pyetcd.migrate.journal import FOLDER
     from pyetcd.migrate.replace.web_ui import subject
     from pyetcd.migrate.ui.server import Site
@@ -169,7 +171,7 @@ def _page(address: str, replacement: Replacement, data_dir: Path) -> Site:
     return Site(address, subject(replacement), data_dir / FOLDER, replacement.troubles)
 
 
-def _begun(
+def _prepare_replacement(
     record: ReplaceRecord, membership: Membership, towards: str, settings: dict[str, Any], given: argparse.Namespace
 ) -> bool:
     """Resume the saved replacement or begin a new one. If the preflight checks fail, print them and return False."""
@@ -193,7 +195,7 @@ def _begun(
     return True
 
 
-def _to_complete(
+def _prepare_completion(
     record: ReplaceRecord, membership: Membership, towards: str, settings: dict[str, Any], given: argparse.Namespace
 ) -> bool:
     """Begin the final step of a replacement, which restarts the members as version 3.7.
@@ -223,7 +225,7 @@ def _to_complete(
     return True
 
 
-def _end_running(data_dir: Path) -> None:
+def _stop_running(data_dir: Path) -> None:
     """Stop the replacement process if it is running, so that a rollback can begin."""
     from pyetcd.migrate.control_socket import NotRunning, end
 
@@ -238,11 +240,11 @@ def _stop(given: argparse.Namespace, _: list[str]) -> int:
     return 0
 
 
-def _say(text: str) -> None:
+def _print_line(text: str) -> None:
     print(text, flush=True)
 
 
-class _Lines:
+class _StderrLogger:
     """A logger that prints unexpected errors to standard error as plain text."""
 
     def info(self, text: str, /, **fields: Any) -> None:

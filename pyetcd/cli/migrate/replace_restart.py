@@ -22,24 +22,24 @@ FLAG = "--data-dir="
 
 def restart(command: Sequence[str]) -> int:
     """Replace this process with the member's command. The function returns only if that fails."""
-    path = next((word.removeprefix(FLAG) for word in command if word.startswith(FLAG)), "")
+    path = next((arg.removeprefix(FLAG) for arg in command if arg.startswith(FLAG)), "")
     if not os.path.isdir(path):
         print(f"Error: cannot restart the member: {FLAG}{path} is not a directory", file=sys.stderr)
         return FAILED
     try:
-        pass_on_lock(_freed(path))
+        pass_on_lock(_stop_holder_and_lock(path))
         os.execvp(command[0], list(command))
     except (DirectoryInUse, OSError) as error:
         print(f"Error: {sentence(error) if isinstance(error, OSError) else error}", file=sys.stderr)
     return FAILED
 
 
-def _freed(path: str) -> int:
+def _stop_holder_and_lock(path: str) -> int:
     """Send SIGTERM to the process that holds the directory, wait for the lock, and return its file descriptor.
 
     Raises DirectoryInUse if the directory is still locked after ``PATIENCE_SECONDS``.
     """
-    end, told = time.monotonic() + PATIENCE_SECONDS, 0
+    end, signaled_pid = time.monotonic() + PATIENCE_SECONDS, 0
     while True:
         try:
             return lock_directory(path)
@@ -47,7 +47,7 @@ def _freed(path: str) -> int:
             if time.monotonic() > end:
                 raise
         process = lock_holder(path)
-        if process not in (0, told):
+        if process not in (0, signaled_pid):
             os.kill(process, signal.SIGTERM)
-            told = process
+            signaled_pid = process
         time.sleep(PAUSE_SECONDS)

@@ -35,12 +35,12 @@ def show_status(given: argparse.Namespace, _: list[str]) -> int:
 
         watch(status, ReplacementRows(), given.json)
         return 0
-    shown = status()
+    result = status()
     if given.json:
-        print(json.dumps(shown))
+        print(json.dumps(result))
         return 0
-    shown["exchanges"] = ", ".join(map(_exchange, shown["exchanges"]))
-    print("\n".join(f"{name}: {_plain(fact)}" for name, fact in shown.items()))
+    result["exchanges"] = ", ".join(map(_format_pair, result["exchanges"]))
+    print("\n".join(f"{name}: {_format_value(value)}" for name, value in result.items()))
     return 0
 
 
@@ -50,10 +50,10 @@ def _read_status(given: argparse.Namespace) -> dict[str, Any]:
     try:
         return ask(Path(given.data_dir), "status", timeout=30)
     except NotRunning:
-        return {"running": False, **_looked_at(given)}
+        return {"running": False, **_status_from_cluster(given)}
 
 
-def _looked_at(given: argparse.Namespace) -> dict[str, Any]:
+def _status_from_cluster(given: argparse.Namespace) -> dict[str, Any]:
     """Build the status from the state file and the cluster, for a replacement that is not running."""
     from pyetcd.migrate.errors import MigrateError
     from pyetcd.migrate.replace.state_file import read_replacement
@@ -71,12 +71,12 @@ def _looked_at(given: argparse.Namespace) -> dict[str, Any]:
         membership.close()
 
 
-def _plain(fact: Any) -> str:
-    if isinstance(fact, dict):
-        return ", ".join(f"{name} ({each})" for name, each in fact.items())
-    return fact if isinstance(fact, str) else json.dumps(fact)
+def _format_value(value: Any) -> str:
+    if isinstance(value, dict):
+        return ", ".join(f"{name} ({each})" for name, each in value.items())
+    return value if isinstance(value, str) else json.dumps(value)
 
 
-def _exchange(shown: dict[str, str]) -> str:
-    following = f" (next: {shown['next']})" if shown.get("next") else ""
-    return f"{shown['joins']} replaces {shown['leaves'] or 'no member'}{following}"
+def _format_pair(result: dict[str, str]) -> str:
+    next_action = f" (next: {result['next']})" if result.get("next") else ""
+    return f"{result['joins']} replaces {result['leaves'] or 'no member'}{next_action}"

@@ -28,17 +28,17 @@ from tests.migrate.kubernetes.report import report
 
 def main() -> int:
     """Return 1 if data was lost or a client had to relist, and 2 if Kubernetes cannot be built."""
-    given = options()
+    args = options()
     try:
         programs = build.programs()
     except NotRun as reason:
         print(reason, file=sys.stderr)
         return 2
     folder = Path(tempfile.mkdtemp(prefix="migrate-kubernetes-"))
-    store = Replaced(folder) if given.replace else Mirrored(folder, given.haproxy)
-    world = World(programs, store.urls, folder, given.scale)
+    store = Replaced(folder) if args.replace else Mirrored(folder, args.haproxy)
+    world = World(programs, store.urls, folder, args.scale)
     try:
-        found = play(world, store, given.seconds)
+        found = play(world, store, args.seconds)
     finally:
         world.plane.stop()
         store.close()

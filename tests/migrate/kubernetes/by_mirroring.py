@@ -49,5 +49,5 @@ class Mirrored:
 
     def _switch(self, name: str, *flags: str) -> None:
         """Run ``cutover`` or ``rollback``, and print its result."""
-        said = verb(name, self.mirror.data_dir, *flags)
-        print(f"{name}: pause {said['pause_ms']} ms, hashes equal: {said['hash']['equal']}", flush=True)
+        result = verb(name, self.mirror.data_dir, *flags)
+        print(f"{name}: pause {result['pause_ms']} ms, hashes equal: {result['hash']['equal']}", flush=True)

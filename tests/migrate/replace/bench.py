@@ -102,14 +102,14 @@ def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--keys", type=int, default=300_000)
     parser.add_argument("--runs", type=int, default=3, help="Number of leader CPU measurements (default: 3).")
-    given = parser.parse_args()
+    args = parser.parse_args()
     taken: dict[str, list[float]] = {"oo": [], "pp": []}
-    for _ in range(given.runs):
+    for _ in range(args.runs):
         for followers, found in taken.items():
             with tempfile.TemporaryDirectory(dir=ROOT / "build") as folder:
                 found.append(leader_cpu(followers, Path(folder)))
     with tempfile.TemporaryDirectory(dir=ROOT / "build") as folder:
-        costs = there_and_back(given.keys, Path(folder))
+        costs = there_and_back(args.keys, Path(folder))
     rows = [
         (cost.way, f"{cost.seconds:.0f}", f"{cost.writes:,}", f"{cost.longest_gap * 1000:.0f}", str(cost.refused))
         for cost in costs

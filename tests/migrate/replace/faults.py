@@ -91,29 +91,29 @@ class World:
         ]
 
     def launch(self, verb: str, source: str) -> subprocess.Popen[bytes]:
-        words = [*our_command(), "migrate", "replace", verb, f"--data-dir={self.data_dir}", f"--from=http://{source}"]
+        argv = [*our_command(), "migrate", "replace", verb, f"--data-dir={self.data_dir}", f"--from=http://{source}"]
         with (self.folder / f"{verb}.log").open("ab") as log:
-            return subprocess.Popen([*words, *self.flags(verb)], stdout=log, stderr=log)
+            return subprocess.Popen([*argv, *self.flags(verb)], stdout=log, stderr=log)
 
     def carry_out(self, verb: str) -> None:
         """Run the command while injecting faults, and repeat it until it succeeds."""
-        troubles = [
+        faults = [
             self.random.choice(
                 (self.kill_command, self.kill_member, self.freeze_member, self.cut_network, self.mistype)
             )
             for _ in range(FAULTS)
         ]
-        give_up = time.monotonic() + PATIENCE
+        deadline = time.monotonic() + PATIENCE
         while True:
             self.command = self.launch(verb, self.random.choice(self.old))
-            while troubles and self.command.poll() is None:
+            while faults and self.command.poll() is None:
                 time.sleep(self.random.uniform(0.2, 4.0))
-                trouble = troubles.pop()
-                self.log.append(f"{verb}: {trouble.__name__}")
-                trouble(verb)
+                fault = faults.pop()
+                self.log.append(f"{verb}: {fault.__name__}")
+                fault(verb)
             if self.command.wait(PATIENCE) == 0:
                 return
-            assert time.monotonic() < give_up, f"{verb} did not finish in time"
+            assert time.monotonic() < deadline, f"{verb} did not finish in time"
             time.sleep(0.5)
 
     # -- faults -------------------------------------------------------------------------------------------------------
@@ -164,18 +164,18 @@ class World:
         found = []
         for process in Path("/proc").iterdir():
             if process.name.isdigit():
-                words = (process / "cmdline").read_bytes().decode().split("\0")
-                names = [word.removeprefix("--name=") for word in words if word.startswith("--name=")]
-                if names and str(self.copy.data_dir) not in " ".join(words):
+                argv = (process / "cmdline").read_bytes().decode().split("\0")
+                names = [arg.removeprefix("--name=") for arg in argv if arg.startswith("--name=")]
+                if names and str(self.copy.data_dir) not in " ".join(argv):
                     found.append((names[-1], int(process.name)))
         return sorted(found)
 
     def revive(self, name: str) -> None:
         known = self.data_dir / f"{name}.command"
         node = self._node_of(name)
-        words = [*node.machine.prefix, *shlex.split(known.read_text())] if known.exists() else node.arguments()
+        argv = [*node.machine.prefix, *shlex.split(known.read_text())] if known.exists() else node.arguments()
         with (self.folder / f"{name}.log").open("ab") as log:
-            subprocess.Popen(words, stdout=log, stderr=log)
+            subprocess.Popen(argv, stdout=log, stderr=log)
 
     def _node_of(self, name: str) -> Node:
         """Return the node on whose machine a member runs."""
@@ -208,13 +208,13 @@ def main() -> int:
     parser.add_argument("--seeds", type=int, default=20)
     parser.add_argument("--first", type=int, default=1)
     parser.add_argument("--folder", type=Path, help="Run one seed in this directory, in new namespaces.")
-    given = parser.parse_args()
-    if given.folder:
+    args = parser.parse_args()
+    if args.folder:
         enter(MODULE, sys.argv[1:], network=True)
-        print(play(given.first, given.folder), flush=True)
+        print(play(args.first, args.folder), flush=True)
         return 0
     failed = False
-    for seed in range(given.first, given.first + given.seeds):
+    for seed in range(args.first, args.first + args.seeds):
         folder, begun = Path(tempfile.mkdtemp(prefix=f"replace-{seed}-")), time.monotonic()
         command = [sys.executable, "-m", MODULE, f"--first={seed}", f"--folder={folder}"]
         done = subprocess.run(command, capture_output=True, text=True)
