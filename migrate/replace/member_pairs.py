@@ -69,8 +69,8 @@ def exchanges_of(view: ClusterView, addresses: Sequence[MemberAddress]) -> list[
     surplus = len(addresses) - len(leaving)
     if surplus < 0 or surplus > len(joined):
         raise MigrateError(
-            f"{len(leaving)} members would leave ({', '.join(each.shown for each in leaving)}), but {len(joining)} "
-            f"would join; pass one --new for each member that leaves{_unresponsive_advice(view)}"
+            f"{len(leaving)} members would leave ({', '.join(each.shown for each in leaving)}), but "
+            f"{len(joining)} would join; pass one --new for each member that leaves{_unresponsive_advice(view)}"
         )
     pairs = [Exchange(0, NOBODY, place, stays=not _is_learner(view, place)) for place in joined[:surplus]]
     for place in [*joined[surplus:], *joining]:

@@ -71,9 +71,7 @@ def _member(view: ClusterView, member: MemberView, there: Collection[int]) -> Fi
         where = ",".join(member.client_urls)
         text = f"does not respond at {where}; start it, make it reachable from this machine, or remove it (ID {id})"
         if not there and _has_release(view, DOUBTS_REMOVALS):
-            text += (
-                f". Do not remove a member that was already removed once, because that crashes etcd {DOUBTS_REMOVALS}"
-            )
+            text += f". If it was already removed once, do not remove it: etcd {DOUBTS_REMOVALS} would crash"
     elif member.is_learner:
         text = (
             f"is a learner, and etcd allows only one learner at a time; promote it, or run 'etcdctl member remove {id}'"

@@ -86,7 +86,10 @@ class ErrorTracker:
     # -- stalled components -------------------------------------------------------------------------------------------
 
     def stands_still(self, what: str, problem: Exception) -> None:
-        """Mark the component ``what`` as stalled until ``goes_on`` is called. Failed retries extend the same stall."""
+        """Mark the component ``what`` as stalled until ``goes_on`` is called.
+
+        Failed retries extend the same stall.
+        """
         why = described(problem)
         with self._lock:
             self._stalled.setdefault(what, {"what": what, "since": time.time()})["why"] = why

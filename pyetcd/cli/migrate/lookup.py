@@ -21,7 +21,10 @@ Question = Callable[[], dict[str, Any]]
 
 
 def asked(data_dir: Path, verb: str, timeout: float | None = None, **arguments: Any) -> dict[str, Any]:
-    """Send a request to the migration process, and return its response. Raises the same errors as ``answer_of``."""
+    """Send a request to the migration process, and return its response.
+
+    Raises the same errors as ``answer_of``.
+    """
     once = verb in ("cutover", "rollback") or "complete" in arguments
     return answer_of(data_dir, lambda: ask(data_dir, verb, timeout, **arguments), once=once)
 
