@@ -6,6 +6,8 @@ This package uses the generated protobuf messages but none of pyetcd's server co
 import os
 
 if __name__ != "pyetcd.conformance":
-    raise ImportError("import pyetcd.conformance; the bare folder name would make a second copy of every class")
+    raise ImportError(
+        "import this package as pyetcd.conformance. Importing it as conformance would load every class twice"
+    )
 
 os.environ.setdefault("GRPC_VERBOSITY", "NONE")  # keeps gRPC's own log messages out of the output

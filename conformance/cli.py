@@ -37,7 +37,7 @@ def main(argv: Sequence[str]) -> int:
         print(f"pyetcd conformance: {sentence(error)}", file=sys.stderr)
         return CANNOT_JUDGE
     except KeyboardInterrupt:
-        print("pyetcd conformance: interrupted, nothing was judged", file=sys.stderr)
+        print("pyetcd conformance: interrupted before the test finished", file=sys.stderr)
         return CANNOT_JUDGE
 
 

@@ -50,7 +50,7 @@ def run(arguments: argparse.Namespace) -> int:
         console.print(f"{case}: {effect}\n  {command}")
     console.print("\n".join([report.summary(), *report.left_out()]))
     if not report.judged:
-        raise CannotJudge("no case could be played on this server: " + report.first_reason())
+        raise CannotJudge("no case could run on this server: " + report.first_reason())
     return 0 if report.same else 1
 
 
@@ -62,7 +62,7 @@ def _play_all(arguments: argparse.Namespace, cases: list[Case], target: Target, 
         results.append(result)
         _say(console, result)
         if len(results) >= SILENT_MAX and all(one.broken and not one.steps for one in results[-SILENT_MAX:]):
-            raise CannotJudge(f"the server no longer answers, {len(results)} cases into the run: {result.broken}")
+            raise CannotJudge(f"the server stopped responding after {len(results)} cases: {result.broken}")
     return results
 
 
@@ -74,7 +74,9 @@ def record(arguments: argparse.Namespace) -> int:
     target = ManagedTarget(arguments.server, arguments.server)
     version = version_of(target)
     if version != RELEASE:
-        raise CannotJudge(f"recordings are made from official etcd {RELEASE} only; this server says it is {version}")
+        raise CannotJudge(
+            f"cases must be recorded from upstream etcd {RELEASE}, but this server reports version {version}"
+        )
     console = terminal()
     good = True
     for result in _progress(console, cases, lambda case: record_case(case, target), arguments.jobs):
@@ -86,10 +88,10 @@ def record(arguments: argparse.Namespace) -> int:
 def _cases(arguments: argparse.Namespace) -> list[Case]:
     root = Path(arguments.cases) if arguments.cases else CASES
     if not root.is_dir():
-        raise CannotJudge(f"{root} is not a folder of cases")
+        raise CannotJudge(f"--cases must be a directory of case files, but {root} is not a directory")
     cases = [case for case in load_all(root, arguments.only) if not any(matches(case, name) for name in arguments.skip)]
     if not cases:
-        raise CannotJudge(f"there are no cases in {root}")
+        raise CannotJudge(f"no cases to run in {root}. Check --cases and --skip")
     return cases
 
 
@@ -106,7 +108,8 @@ def _target(arguments: argparse.Namespace) -> tuple[Target, str]:
         _notice_kubernetes(arguments, channel)
     if not (version.startswith("3.7.") or arguments.any_release or arguments.kubernetes):
         raise CannotJudge(
-            f"{url} says it is release {version}; the recordings are of 3.7.1 (--any-release judges it anyway)"
+            f"{url} reports version {version}, but the cases were recorded from etcd 3.7.1. "
+            "Pass --any-release to test it anyway"
         )
     return remote, version
 
@@ -155,15 +158,15 @@ def _played(cases: list[Case], work: Callable[[Case], CaseResult], jobs: int) ->
 def _say(console: Console, result: CaseResult) -> None:
     """Print the error of a case that could not run, and the first differences of each step."""
     if result.broken:
-        console.print(f"{result.case.name}: could not be played: {result.broken}")
+        console.print(f"{result.case.name}: could not run: {result.broken}")
     for played in result.judged:
         assert played.comparison is not None
         for difference in played.comparison.differences[:3]:
             console.print(
                 f"{result.case.path.name}:{played.step.line}: {result.case.name} {played.method} {difference.where}: "
-                f"recorded {_short(difference.recorded)}, this server {_short(difference.actual)}"
+                f"expected {_short(difference.recorded)}, got {_short(difference.actual)}"
             )
 
 
 def _short(text: str) -> str:
-    return text if len(text) <= 160 else text[:150] + f"… ({len(text)})"
+    return text if len(text) <= 160 else text[:150] + f"… ({len(text)} characters)"

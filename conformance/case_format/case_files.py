@@ -21,7 +21,7 @@ def load_all(root: Path = CASES, only: list[str] | None = None) -> list[Case]:
         return found
     chosen = [case for case in found if any(matches(case, pattern) for pattern in only)]
     if not chosen:
-        raise LookupError(f"no case is called {' or '.join(only)}")
+        raise LookupError(f"no case or group matches {' or '.join(only)} in {root}")
     return chosen
 
 

@@ -57,7 +57,7 @@ def compare(
     for at, (left, (right, canonical)) in enumerate(zip(recorded.answers, pairs, strict=False)):
         prefix = f"[{at}]." if len(recorded.answers) > 1 else ""
         if is_canonical(left, kind) and not canonical and right.body is not None:
-            found.differences.append(Difference(prefix + "encoding", "fields in order, once each", right.body.hex()))
+            found.differences.append(Difference(prefix + "encoding", "canonical protobuf encoding", right.body.hex()))
         _compare_answers(left, right, kind, where, prefix, found)
     _compare_status(recorded, actual, numbers, found)
     return found

@@ -86,7 +86,7 @@ class _Reader:
 
     def _continue(self, line: str) -> None:
         if not self._last:
-            raise ValueError("an indented line continues nothing")
+            raise ValueError("unexpected indentation: an indented line must directly follow a step or a response")
         step = self.steps[-1]
         capture = _CAPTURE.match(line)
         if self._last != "source":
@@ -102,7 +102,7 @@ class _Reader:
 
     def _recorded(self, line: str) -> None:
         if not self.steps:
-            raise ValueError("an outcome before the first step")
+            raise ValueError("a recorded response appears before the first step")
         self.outcomes[-1].append(line)
         self._last = "outcome"
 
@@ -141,7 +141,7 @@ def parse_step(line: str) -> Step:
 def _call(text: str) -> Step:
     match = _CALL.fullmatch(text)
     if match is None:
-        raise ValueError(f"not a step: {text}")
+        raise ValueError(f"invalid step: {text}. Expected a request such as KV.Range, or another kind of step")
     rpc_for(match["method"])
     return Step(
         Verb.CALL,
@@ -165,7 +165,7 @@ def _options(text: str) -> dict[str, str]:
 def _fill(line: str) -> Step:
     match = _FILL.fullmatch(line)
     if match is None:
-        raise ValueError('write it as: fill 0..9 KV.Put key: "k{i}"')
+        raise ValueError('invalid fill step. Use this form: fill 0..9 KV.Put key: "k{i}"')
     step = _call(match[3])
     step.verb, step.numbers = Verb.FILL, range(int(match[1]), int(match[2]) + 1)
     return step
@@ -174,7 +174,7 @@ def _fill(line: str) -> Step:
 def _http(text: str) -> Step:
     match = re.fullmatch(r"([A-Z]+ \S+)(?:\s+\[([^\]]*)\])?\s*(.*)", text, re.S)
     if match is None:
-        raise ValueError("write it as: http POST /v3/kv/range {}")
+        raise ValueError("invalid http step. Use this form: http POST /v3/kv/range {}")
     return Step(Verb.HTTP, 0, [], method=match[1], options=_options(match[2] or ""), request=match[3])
 
 
@@ -187,10 +187,10 @@ def _stream(name: str, verb: str, rest: str) -> Step:
     elif step.verb is Verb.EXPECT:
         match = re.fullmatch(r"(\d*)\s*(any order)?", rest)
         if match is None:
-            raise ValueError("write it as: NAME expect 2 any order")
+            raise ValueError("invalid expect step. Use this form: NAME expect 2 any order")
         step.count, step.any_order = int(match[1] or 1), bool(match[2])
     elif rest:
-        raise ValueError(f"nothing may follow {verb}")
+        raise ValueError(f"{verb} takes no arguments, got {rest!r}")
     return step
 
 

@@ -54,5 +54,5 @@ def rpc_for(name: str) -> Rpc:
     if name.startswith("/"):
         return Rpc(name, name, rpc_pb2.StatusRequest, rpc_pb2.StatusRequest, False, False)
     if name not in RPCS:
-        raise KeyError(f"no RPC is called {name}")
+        raise KeyError(f"unknown RPC {name}")
     return RPCS[name]

@@ -42,7 +42,7 @@ def expand(text: str, variables: Mapping[str, int | str]) -> str:
 
     def value(name: str) -> int | str:
         if name not in variables:
-            raise TextError(f"nothing has been captured as ${name}")
+            raise TextError(f"undefined variable ${name}: no earlier step captures it")
         return variables[name]
 
     def inside(match: re.Match[str]) -> str:
@@ -96,7 +96,7 @@ def _names(text: str) -> str:
 
 def _set(part: Message, field: FieldDescriptor, item: Any) -> None:
     if field.message_type is not None and field.message_type.GetOptions().map_entry:
-        raise TypeError("map fields are printed whole")
+        raise TypeError("a map field cannot be split into separate values")
     if field.is_repeated:
         getattr(part, field.name).append(item)
     elif field.message_type is not None:
@@ -107,7 +107,7 @@ def _set(part: Message, field: FieldDescriptor, item: Any) -> None:
 
 
 def show(message: Message) -> str:
-    """Write a message as text, wrapped between field values; the ids of the recordings' member are shown by name.
+    """Format a message as text, wrapped between field values. The recorded member's IDs appear as variables.
 
     >>> from pyetcd.pb import rpc_pb2
     >>> show(rpc_pb2.PutRequest(key=b"a", lease=3))

@@ -18,7 +18,7 @@ from ..case_format.parse import CaseError
 from ..case_format.text import TextError
 from ..case_format.write import render_outcome
 from ..targets.target import ManagedTarget, Target, given_back, remote_targets
-from ..terminal import terminal
+from ..terminal import pluralize, terminal
 from ..wire.probe import CannotJudge
 from .next_step import GROUPS, Grammar
 from .recorded import recorded
@@ -49,7 +49,7 @@ def _duel(arguments: argparse.Namespace, console: Console) -> bool:
     groups = arguments.only or list(GROUPS)
     unknown = [name for name in groups if name not in GROUPS]
     if unknown:
-        raise CannotJudge(f"no group is called {unknown[0]}; there are {', '.join(GROUPS)}")
+        raise CannotJudge(f"unknown request group {unknown[0]}; choose from {', '.join(GROUPS)}")
     reference, endpoint = (_target(name, arguments) for name in (arguments.reference, arguments.endpoint))
     arena = ServerPair(reference, endpoint, arguments.members)
     with given_back(reference, endpoint):
@@ -57,7 +57,7 @@ def _duel(arguments: argparse.Namespace, console: Console) -> bool:
             return recorded(arguments.cases, arguments.seed, arena, console)
         different = _random(arena, groups, arguments, console)
     for reason, count in arena.left_out.items():
-        console.print(f"  left out, because {reason}: {count} moves")
+        console.print(f"  {pluralize(count, 'request sequence')} skipped because {reason}")
     return different
 
 
@@ -74,7 +74,9 @@ def _target(name: str, arguments: argparse.Namespace) -> Target:
     if not URL.match(name):
         return ManagedTarget(name, name, arguments.members)
     if arguments.members > 1:
-        raise CannotJudge("several members are started by this tool: --members needs two commands")
+        raise CannotJudge(
+            f"--members {arguments.members} requires server commands for --reference and --endpoint, got the URL {name}"
+        )
     (target,) = remote_targets([name], arguments)
     target.check(arguments.allow_dirty)
     return target
@@ -89,9 +91,9 @@ def _one_seed(seed: int, arena: ServerPair, groups: list[str], arguments: argpar
     if divergence is None:
         console.print(f"seed {seed}: {len(script)} steps, no difference ({rate:.0f} steps/s)")
         return False
-    console.print(f"seed {seed}: different at step {divergence.at + 1} of {len(script)}")
+    console.print(f"seed {seed}: the responses differ at step {divergence.at + 1} of {len(script)}")
     if arguments.shrink:
-        console.print(story(seed, script[divergence.at :], divergence) + "\nshrinking …")
+        console.print(story(seed, script[divergence.at :], divergence) + "\nminimizing the script …")
     short, last = reduce(script, arena, arguments.shrink, divergence)
     text = story(seed, short, last)
     console.print(text)
@@ -99,14 +101,16 @@ def _one_seed(seed: int, arena: ServerPair, groups: list[str], arguments: argpar
         path = Path(arguments.save) / f"seed_{seed}.txt"
         path.parent.mkdir(parents=True, exist_ok=True)
         path.write_text(text, encoding="utf-8")
-        console.print(f"saved as {path}; record it from official etcd before it judges")
+        console.print(
+            f"saved as {path}. To use it as a test case, record its responses with 'pyetcd conformance record'"
+        )
     return True
 
 
 def fight(
     seed: int, count: int, arena: ServerPair, groups: list[str], console: Console | None = None
 ) -> tuple[Blocks, Divergence | None]:
-    """Run up to ``count`` random steps, and return the script and the first difference. Raises Disturbed."""
+    """Run up to ``count`` random steps, and return the script and the first difference. Raises UnexpectedElection."""
     grammar = Grammar(Random(seed), groups, arena.members, arena.permits if arena.lent else None)
     script: Blocks = split(grammar.opening())
     columns = (TextColumn("seed {task.fields[seed]}"), BarColumn(), MofNCompleteColumn(), TimeElapsedColumn())
@@ -127,7 +131,7 @@ def fight(
 
 
 def _play(lockstep: Lockstep, script: Blocks, at: int, grammar: Grammar | None) -> Divergence | None:
-    """Run one move, and return its difference or None. Raises Disturbed."""
+    """Run one move, and return its difference or None. Raises UnexpectedElection."""
     for step in parse_lines(script[at]):
         outcome, divergence = lockstep.step(step, at)
         if divergence is not None and lockstep.disturbed():
@@ -165,7 +169,7 @@ def replay(blocks: Blocks, arena: ServerPair) -> Divergence | None:
 
 def story(seed: int, blocks: Blocks, divergence: Divergence) -> str:
     """Format a script as a case, with both outcomes of its last step as comments."""
-    lines = [f"# Found by a duel with seed {seed}", "rule: duel", ""]
+    lines = [f"# Found by differential testing with seed {seed}", "rule: duel", ""]
     lines += [line for block in blocks for line in block]
     lines += ["", f"# {divergence.where()}", "# reference:"]
     lines += ["#   " + line for line in render_outcome(divergence.reference, divergence.method)]

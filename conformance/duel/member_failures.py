@@ -12,9 +12,9 @@ from ..case_format.case import Step, Verb
 QUORUM = 3
 """The smallest cluster that keeps its quorum when one member is down."""
 ALL_LIVE = {
-    "Auth.Authenticate": "a member that comes back has some tokens or none, depending on when it last wrote its state",
-    "Cluster.MemberAdd": "the new member never starts, and a quorum may need all others",
-    "Cluster.MemberRemove": "of two that are left none may be missing",
+    "Auth.Authenticate": "a restarted member may have lost tokens, depending on when it last saved its database",
+    "Cluster.MemberAdd": "the new member never starts, and a quorum may require all other members",
+    "Cluster.MemberRemove": "a quorum requires both of the two remaining members",
 }
 """The requests that rule out killing a member during their case, with the reasons."""
 

@@ -64,7 +64,10 @@ class Grammar(Draw):
             if self._permits(parse_lines(lines)):
                 return lines
             vars(self.world).update(before)
-        raise CannotJudge("no call of these groups may be sent to a server that others own")
+        raise CannotJudge(
+            "no request in the selected groups is safe to send to an existing server. "
+            "Select other groups with --only, or pass server commands instead of URLs"
+        )
 
     def _draw(self) -> Lines:
         group = self.random.choices(self._groups, self._weights)[0]

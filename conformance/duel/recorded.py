@@ -17,6 +17,7 @@ from ..case_format.case_files import load_all
 from ..case_format.text import TextError
 from ..targets.shared_cluster import KeptClusters
 from ..targets.target import ManagedTarget
+from ..terminal import pluralize
 from ..wire.probe import CannotJudge
 from .member_failures import spread
 from .server_pair import ServerPair, UnexpectedElection, undisturbed
@@ -24,14 +25,14 @@ from .side_by_side import Divergence, Lockstep
 
 UNPLAYABLE = (LookupError, ValueError, TextError, grpc.RpcError)
 """The errors of a case that cannot run. A single-node case can crash a cluster member or make no sense there."""
-SAME, DIFFERENT, UNPLAYED, ENDED = "no difference", "different", "not played", "ended"
+SAME, DIFFERENT, UNPLAYED, ENDED = "no difference", "different", "skipped", "cluster failed"
 """The possible results of a case. ENDED means that a member did not start or that there was no leader."""
 
 LEFT_OUT = {
-    "kv/request_size_exact": "counts the bytes of ids, which the sides do not share",
-    "traps/25_error_texts": "removes the first member, which leads: who leads then is chance",
-    "txn/very_deep": "has answers too deep to find the ids in them",
-    "cluster/member_urls": "official members end when one of them is said to have no URL, or a senseless one",
+    "kv/request_size_exact": "the request size depends on IDs, which differ between the two clusters",
+    "traps/25_error_texts": "the case removes the leader, and the next leader is random",
+    "txn/very_deep": "the responses are nested too deeply to translate their IDs",
+    "cluster/member_urls": "etcd members crash when a member is updated with a missing or invalid URL",
 }
 OF_IDS = ("Maintenance.Hash", "POST /v3/maintenance/hash")
 """Requests whose hash includes the member IDs. They are sent, but any response is accepted."""
@@ -49,15 +50,15 @@ def recorded(names: list[str], seed: int, arena: ServerPair, console: Console) -
     if DIFFERENT in played.values():
         return True
     if ended := [name for name, outcome in played.items() if outcome == ENDED]:
-        raise CannotJudge(f"members that did not come up, or have no leader: {', '.join(ended)}")
+        raise CannotJudge(f"a cluster did not start or had no leader in these cases: {', '.join(ended)}")
     if SAME not in played.values():
-        raise CannotJudge("no case could be played")
+        raise CannotJudge("none of the selected cases could run. The lines above give the reasons")
     return False
 
 
 @contextmanager
 def _keeping(arena: ServerPair) -> Iterator[ServerPair]:
-    """Yield an arena that reuses one cluster per side for all cases that can share it."""
+    """Yield a server pair that reuses one cluster per side for all cases that can share it."""
     kept = [KeptClusters(target) for target in (arena.reference, arena.endpoint) if isinstance(target, ManagedTarget)]
     try:
         yield replace(arena, reference=kept[0], endpoint=kept[1]) if len(kept) == 2 and arena.members > 1 else arena
@@ -69,21 +70,21 @@ def _keeping(arena: ServerPair) -> Iterator[ServerPair]:
 def _outcome(case: Case, seed: int, arena: ServerPair, console: Console) -> str:
     """Run a case, print the details, and return its result."""
     if case.name in LEFT_OUT:
-        console.print(f"{case.name}: left out: {LEFT_OUT[case.name]}")
+        console.print(f"{case.name}: skipped because {LEFT_OUT[case.name]}")
         return UNPLAYED
     story = arena.story(case)
     if story.skipped:
-        console.print(f"{case.name}: left out: {story.skipped}")
+        console.print(f"{case.name}: skipped because {story.skipped}")
         return UNPLAYED
     for reason, count in story.left_out.items():
-        console.print(f"{case.name}: {count} steps left out: {reason}")
+        console.print(f"{case.name}: {pluralize(count, 'step')} skipped because {reason}")
     try:
         divergence = undisturbed(lambda: play(replace(case, steps=story.steps), arena, seed), case.name, console)
     except NotReady as error:
         console.print(f"{case.name}: {error.sentence}")
         return ENDED
     except UNPLAYABLE as error:
-        console.print(f"{case.name}: could not be played: {error}")
+        console.print(f"{case.name}: could not run: {error}")
         return UNPLAYED
     said = SAME if divergence is None else f"line {divergence.step.line} {divergence.method}: {divergence.where()}"
     console.print(f"{case.name}: {said}")
@@ -91,7 +92,7 @@ def _outcome(case: Case, seed: int, arena: ServerPair, console: Console) -> str:
 
 
 def play(case: Case, arena: ServerPair, seed: int) -> Divergence | None:
-    """Run a case, and return the first difference. Raises Disturbed."""
+    """Run a case, and return the first difference. Raises UnexpectedElection."""
     random = Random(f"{seed} {case.name}")
     with arena.fight(case) as lockstep:
         for at, step in enumerate(spread(case.steps, arena.members, random)):

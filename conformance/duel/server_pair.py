@@ -79,10 +79,13 @@ def script_case(name: str) -> Case:
 
 
 def undisturbed(play: Callable[[], Result], name: str, console: Console | None) -> Result:
-    """Call ``play``, and retry if it raises Disturbed. Raises CannotJudge if every attempt does."""
+    """Call ``play``, and retry if it raises UnexpectedElection. Raises CannotJudge if every attempt does."""
     for _ in range(TRIES):
         with suppress(UnexpectedElection):
             return play()
         if console is not None:
-            console.print(f"{name}: a side elected a leader by itself; once more")
-    raise CannotJudge("this machine is too busy: members elect new leaders by themselves")
+            console.print(f"{name}: a cluster held an unexpected election; retrying")
+    raise CannotJudge(
+        f"{name}: a cluster held an unexpected election in each of {TRIES} attempts. "
+        "Reduce the load on this machine and try again"
+    )

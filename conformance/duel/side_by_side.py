@@ -30,7 +30,7 @@ class Divergence:
     def where(self) -> str:
         """Return the first differences, with the values of both sides."""
         found = self.comparison.differences[:4]
-        return "; ".join(f"{item.where}: {item.recorded[:200]} / {item.actual[:200]}" for item in found)
+        return "; ".join(f"{item.where}: expected {item.recorded[:200]}, got {item.actual[:200]}" for item in found)
 
 
 class Lockstep:

@@ -14,6 +14,7 @@ from ..case_format.case import Case, Step
 from ..targets.external.step_filter import Story, told
 from ..targets.server_process import has_own_flags
 from ..targets.target import ManagedTarget, RemoteTarget, Session, Target
+from ..terminal import pluralize
 from ..wire.client import status_of
 from ..wire.probe import InUse
 from .kubernetes import NOT_ITS_CALLS, drop_unread
@@ -47,7 +48,7 @@ class CaseResult:
     @property
     def notes(self) -> list[str]:
         """Messages about the skipped steps."""
-        return [f"{count} steps left out, because {reason}" for reason, count in self.left_out.items()]
+        return [f"{pluralize(count, 'step')} skipped because {reason}" for reason, count in self.left_out.items()]
 
     @property
     def same(self) -> bool:
@@ -87,7 +88,7 @@ def _play(case: Case, target: Target, recording: bool) -> CaseResult:
         return result
     try:
         if "fresh" in case.needs and session.numbers.shifted:
-            result.skipped = "it needs a freshly started server"
+            result.skipped = "the case requires a newly started server"
         else:
             _play_on(story.steps, session, result, recording)
     finally:
@@ -99,9 +100,9 @@ def _play(case: Case, target: Target, recording: bool) -> CaseResult:
 def story_for(case: Case, target: Target) -> Story:
     """Return the part of the case that can run on ``target``."""
     if "managed" in case.needs and not target.managed:
-        return Story([], skipped="it needs a server started by this tool")
+        return Story([], skipped="the case requires a server that is started with --server")
     if isinstance(target, ManagedTarget) and has_own_flags(target.command) and (case.flags or case.members > 1):
-        return Story([], skipped="it needs a server that takes etcd's flags")
+        return Story([], skipped="the case requires a server that accepts etcd's flags")
     if isinstance(target, RemoteTarget) and target.borrowed is not None:
         return told(case, target.borrowed.survey)
     return Story(case.steps)

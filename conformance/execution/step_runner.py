@@ -79,7 +79,9 @@ class Player:
         if self.recording:
             self._record(step, result)
         elif step.outcome is None:
-            raise ValueError("this step has no recorded outcome; run `record` against official etcd first")
+            raise ValueError(
+                "this step has no recorded response. Run 'pyetcd conformance record' with upstream etcd first"
+            )
         else:
             result.comparison = compare(step.outcome, outcome, self.kind(step), self.numbers, step.sorts)
         return result
@@ -228,7 +230,9 @@ class Player:
                 self.numbers.variables[name] = Variable(*(["missing"] * 2 if path == "token" else [4242] * 2))
                 continue
             if kind is None or not outcome.answers or outcome.answers[0].body is None:
-                raise ValueError(f"nothing to capture ${name} from: {outcome.status}")
+                raise ValueError(
+                    f"cannot capture ${name} because the step returned no usable message (status: {outcome.status})"
+                )
             value = at_path(kind.FromString(outcome.answers[0].body), path)
             recorded = value if self.recording else step.captured.get(name, value)
             self.numbers.variables[name] = Variable(recorded, value)

@@ -44,7 +44,7 @@ def _plan(given: argparse.Namespace) -> Plan:
         raise CannotJudge(f"unknown fault {min(unknown)}; choose from {', '.join(FAULTS)}")
     if given.clients < 1 or given.keys < 1 or given.again < 0:
         raise CannotJudge(
-            "--clients and --keys must be at least 1 and --again at least 0, "
+            "--clients and --keys must be at least 1 and --repro-attempts at least 0, "
             f"got {given.clients}, {given.keys} and {given.again}"
         )
     _check_servers(given.server, members)
@@ -60,7 +60,7 @@ def _check_servers(commands: list[str], members: int) -> None:
     for command in commands:
         _check_words(command)
         if has_own_flags(command) and members > 1 and not ("{host}" in command and "{cluster}" in command):
-            raise CannotJudge(f"--server `{command}`: add {{host}} and {{cluster}} to run several members")
+            raise CannotJudge(f"--server `{command}`: add {{host}} and {{cluster}} to run a multi-node cluster")
 
 
 def _check_words(command: str) -> None:

@@ -43,4 +43,6 @@ def check_hashes(cluster: Cluster, revision: int) -> None:
             found = node.call("Maintenance/HashKV", rpc_pb2.HashKVRequest(revision=revision), rpc_pb2.HashKVResponse)
             name, expected = first.setdefault((node.status().version, found.compact_revision), (node.name, found.hash))
             if found.hash != expected:
-                raise Violated(CONSISTENT, f"members {name} and {node.name} differ in HashKV at revision {revision}")
+                raise Violated(
+                    CONSISTENT, f"members {name} and {node.name} have different HashKV hashes at revision {revision}"
+                )

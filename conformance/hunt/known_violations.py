@@ -1,4 +1,4 @@
-"""Parse the ``--known`` file of accepted violations."""
+"""Parse the ``--known-violations`` file of accepted violations."""
 
 from __future__ import annotations
 

@@ -66,14 +66,14 @@ def as_html(verdict: Verdict) -> str:
     parts = [
         f"<p>{escape(verdict.effort())}.</p>",
         *map(_section, verdict.finds.values()),
-        "<h2>Guarantees</h2>" + table(("guarantee", "meaning", "result"), guarantees),
-        "<h2>Faults</h2>" + table(("fault", "times injected"), faults),
+        "<h2>Guarantees</h2>" + table(("Guarantee", "Meaning", "Result"), guarantees),
+        "<h2>Faults</h2>" + table(("Fault", "Times injected"), faults),
     ]
     return page("Fault injection test of", verdict.name, verdict.summary(), not verdict.finds, parts)
 
 
 def _section(find: Violation) -> str:
-    also = table(("also violated after", "observation"), find.also.items()) if find.also else ""
+    also = table(("Also violated after", "Observation"), find.also.items()) if find.also else ""
     return (
         f"<section><h3>{find.guarantee} <small>after {find.seconds:.0f} s; {find.certainty()}</small></h3>"
         f"<p>{escape(find.headline())}</p><pre class=call>{escape(find.command)}</pre>{also}</section>"

@@ -14,6 +14,7 @@ from pyetcd.launch.program import NotReady
 from ..stress.command import Run, store_verdicts, watch_verdicts
 from ..stress.history import Operation
 from ..stress.traffic import Load
+from ..terminal import pluralize
 from .consistency import check_hashes, check_revisions
 from .faults.registry import FAULTS
 from .faults.target import FaultTarget
@@ -23,7 +24,6 @@ from .outages import InjectedFault
 from .plan import Plan
 from .sandbox.cluster import Cluster
 from .sandbox.node import Node
-from .verdict import counted
 from .workload import Workload
 
 ROUND_SECONDS = 6.0  # no fault begins later, once each fault has been injected often enough
@@ -57,7 +57,7 @@ class Round:
     def describe(self) -> str:
         load = " with background load" if self.plan.load == "always" else ""
         broken = f"; violates {', '.join(each.guarantee for each in self.broken)}" if self.broken else ""
-        faults = counted(len(self.blows), "fault")
+        faults = pluralize(len(self.blows), "fault")
         return f"{self.requests:5} requests, {faults}{load}: {', '.join(self.faults)}{broken}"
 
     def play(self) -> None:

@@ -74,7 +74,7 @@ def _lacks(plan: Plan, nodes: list[Node]) -> dict[Requirement, str]:
     kubernetes = plan.kubernetes or any(serves_only_kubernetes(node.channel) for node in nodes)
     questions = {
         Requirement.MEMBERS: (len(nodes) == 1, "the cluster has only one member (see --members)"),
-        Requirement.ETCD_FLAGS: (any(node.own_flags for node in nodes), "the server does not take etcd's flags"),
+        Requirement.ETCD_FLAGS: (any(node.own_flags for node in nodes), "the server does not accept etcd's flags"),
         Requirement.DEFRAGMENT: (any(map(_cannot_defragment, nodes)), "the server does not implement Defragment"),
         Requirement.ALL_CALLS: (kubernetes, "the workload is limited to the requests of Kubernetes"),
         Requirement.LEASES: (kubernetes or any(map(_cannot_renew, nodes)), "the workload does not use leases"),

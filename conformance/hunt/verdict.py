@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections import Counter, defaultdict
 from dataclasses import dataclass, field
 
+from ..terminal import pluralize
 from .faults.registry import NONE
 from .guarantees import LEASE_MEANINGS, MEANINGS
 
@@ -37,11 +38,11 @@ class Violation:
         return f"{self.guarantee} ({MEANINGS[self.guarantee]}) {when}: {self.sentence}"
 
     def certainty(self) -> str:
-        """Scripts read the text before the colon from the JSON report."""
+        """Describe how reproducible the violation is. Scripts read the text before the colon from the JSON report."""
         if not self.rounds:
             return "seen once, and not tried again"
         word = "certain" if self.again == self.rounds else "a matter of chance" if self.again else "rare"
-        return f"{word}: reproduced in {self.again} of {counted(self.rounds, 'attempt')}"
+        return f"{word}: reproduced in {self.again} of {pluralize(self.rounds, 'attempt')}"
 
 
 @dataclass
@@ -53,7 +54,7 @@ class Verdict:
         left_out: The reason for each fault that is not supported.
         leases: Whether the lease workload ran.
         faults: How often each fault was injected.
-        known: How often each guarantee was violated in a way that ``--known`` accepts.
+        known: How often each guarantee was violated in a way that ``--known-violations`` accepts.
     """
 
     name: str
@@ -80,22 +81,18 @@ class Verdict:
         return "not checked" if guarantee in LEASE_MEANINGS and not self.leases else "held"
 
     def summary(self) -> str:
-        violated = f"{counted(len(self.finds), 'guarantee')} violated ({', '.join(self.finds)})"
+        violated = f"{pluralize(len(self.finds), 'guarantee')} violated ({', '.join(self.finds)})"
         known = f", apart from known violations ({', '.join(self.known)})" if self.known else ""
-        missed = f"; no time to try {counted(len(self.not_tried), 'fault')}: {', '.join(self.not_tried)}"
+        missed = f"; no time to try {pluralize(len(self.not_tried), 'fault')}: {', '.join(self.not_tried)}"
         found = violated if self.finds else "no violations"
-        return f"{found} in {counted(self.rounds, 'round')}{known}{missed if self.not_tried else ''}"
+        return f"{found} in {pluralize(self.rounds, 'round')}{known}{missed if self.not_tried else ''}"
 
     def effort(self) -> str:
-        faults = f"{counted(self.faults.total(), 'fault')} of {counted(len(self.faults), 'kind')}"
-        return f"{counted(self.calls, 'request')} and {faults} in {self.seconds:.0f} s"
+        faults = f"{pluralize(self.faults.total(), 'fault')} of {pluralize(len(self.faults), 'kind')}"
+        return f"{pluralize(self.calls, 'request')} and {faults} in {self.seconds:.0f} s"
 
     def omissions(self) -> list[str]:
         by_reason = defaultdict(list)
         for fault, reason in self.left_out.items():
             by_reason[reason].append(fault)
         return [f"skipped because {reason}: {', '.join(faults)}" for reason, faults in by_reason.items()]
-
-
-def counted(number: int, noun: str) -> str:
-    return f"{number} {noun}{'' if number == 1 else 's'}"

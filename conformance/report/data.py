@@ -7,6 +7,7 @@ from dataclasses import dataclass
 
 from ..execution.runner import CaseResult
 from ..execution.step_runner import StepResult
+from ..terminal import pluralize
 
 
 @dataclass
@@ -49,12 +50,12 @@ class Report:
         steps = self.judged
         equal = sum(1 for step in steps if step.comparison and step.comparison.same)
         share = 100.0 * equal / len(steps) if steps else 0.0
-        text = f"{self.name} ({self.version}): {equal} of {len(steps)} steps the same ({share:.2f} %)"
-        text += f" in {len(self.results)} cases"
+        text = f"{self.name} ({self.version}): {equal} of {len(steps)} steps match ({share:.2f}%)"
+        text += f" in {pluralize(len(self.results), 'case')}"
         if self.skipped:
-            text += f", {len(self.skipped)} cases skipped"
+            text += f", {pluralize(len(self.skipped), 'case')} skipped"
         if self.broken:
-            text += f", {len(self.broken)} cases could not be played to the end"
+            text += f", {pluralize(len(self.broken), 'case')} could not run to completion"
         return text
 
     def left_out(self) -> list[str]:
@@ -69,9 +70,9 @@ class Report:
         for result in self.results:
             if result.broken or result.skipped:
                 return result.broken or result.skipped
-        return "nothing was selected"
+        return "the selected cases have no steps to compare"
 
 
 def _count(reason: str, cases: int, steps: int) -> str:
-    counted = [f"{cases} cases"] * (cases > 0) + [f"{steps} single steps"] * (steps > 0)
-    return f"  left out, because {reason}: {', '.join(counted)}"
+    counted = [pluralize(cases, "case")] * (cases > 0) + [pluralize(steps, "individual step")] * (steps > 0)
+    return f"  skipped because {reason}: {', '.join(counted)}"

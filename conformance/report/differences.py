@@ -12,6 +12,7 @@ from ..case_format.schema import rpc_for
 from ..case_format.write import describe
 from ..execution.runner import CaseResult
 from ..execution.step_runner import StepResult
+from ..terminal import pluralize
 from .data import Report
 
 SHOWN_BYTES_MAX = 2048
@@ -26,7 +27,9 @@ def differences(report: Report) -> str:
         return "<h2>Differences</h2><p>None.</p>"
     ordered = sorted(groups.items(), key=lambda group: -len(group[1]))
     count = sum(map(len, groups.values()))
-    return f"<h2>Differences ({count} steps)</h2>" + "".join(_group(fields, found) for fields, found in ordered)
+    return f"<h2>Differences ({pluralize(count, 'step')})</h2>" + "".join(
+        _group(fields, found) for fields, found in ordered
+    )
 
 
 def by_field(report: Report) -> dict[str, list[tuple[CaseResult, StepResult]]]:
@@ -52,12 +55,13 @@ def _group(fields: str, found: list[tuple[CaseResult, StepResult]]) -> str:
         f"<td>{count}</td></tr>"
         for (where, recorded, actual), count in values.most_common(SHOWN_VALUES)
     )
-    more = f"<p>and {len(values) - SHOWN_VALUES} more pairs</p>" if len(values) > SHOWN_VALUES else ""
-    head = "<tr><th>where</th><th>recorded</th><th>this server</th><th>times</th></tr>"
+    more = f"<p>Differences not shown: {len(values) - SHOWN_VALUES}</p>" if len(values) > SHOWN_VALUES else ""
+    head = "<tr><th>Field</th><th>Expected</th><th>Actual</th><th>Count</th></tr>"
     steps = "".join(_difference(result, step) for result, step in found)
     return (
-        f"<h3>{escape(fields)} <small>{len(found)} steps</small></h3><table class=where>{head}{rows}</table>{more}"
-        f"<details><summary>Step by step</summary>{steps}</details>"
+        f"<h3>{escape(fields)} <small>{pluralize(len(found), 'step')}</small></h3><table "
+        f"class=where>{head}{rows}</table>{more}"
+        f"<details><summary>Show each step</summary>{steps}</details>"
     )
 
 
@@ -73,14 +77,14 @@ def _difference(result: CaseResult, played: StepResult) -> str:
         f"<section><h3>{escape(result.case.name)} <small>line {played.step.line}</small></h3>"
         f"<p>{escape(result.case.title)}</p>"
         f"<pre class=call>{escape(short(chr(10).join(played.step.source), 1500))}</pre>"
-        f"<table class=where><tr><th>where</th><th>recorded</th><th>this server</th></tr>{where}</table>"
+        f"<table class=where><tr><th>Field</th><th>Expected</th><th>Actual</th></tr>{where}</table>"
         f"<div class=pair>{_sides(recorded, actual, played.method)}</div></section>"
     )
 
 
 def _sides(recorded: Outcome, actual: Outcome, method: str) -> str:
     """Render both outcomes, response by response, with the differing bytes highlighted."""
-    left, right = ["<h4>recorded</h4>"], ["<h4>this server</h4>"]
+    left, right = ["<h4>Expected (etcd 3.7.1)</h4>"], ["<h4>Actual (this server)</h4>"]
     for at in range(max(len(recorded.answers), len(actual.answers))):
         old = recorded.answers[at] if at < len(recorded.answers) else None
         new = actual.answers[at] if at < len(actual.answers) else None
@@ -94,7 +98,7 @@ def _sides(recorded: Outcome, actual: Outcome, method: str) -> str:
 
 def _answer(answer: Answer | None, method: str, hexadecimal: str) -> str:
     if answer is None:
-        return "<p class=absent>no message</p>"
+        return "<p class=absent>No message</p>"
     if answer.body is None:
         return f"<p>{answer.size} bytes, SHA-256 <code>{answer.digest}</code></p>"
     plain = " " in method or method == "Maintenance.Snapshot"

@@ -18,16 +18,16 @@ STYLE = Path(__file__).with_name("style.css")
 
 def write_html(report: Report) -> str:
     """Return the whole page."""
-    verdict = "the same" if report.same else "different"
-    how = "in the fields that Kubernetes reads" if report.kubernetes else "bytes against bytes"
+    verdict = "Matches etcd" if report.same else "Differs from etcd"
+    how = "in the fields that Kubernetes reads" if report.kubernetes else "byte by byte"
     parts = [
-        f"<p>{escape(report.summary())}. Judged against recordings of official etcd 3.7.1, {how}.</p>",
+        f"<p>{escape(report.summary())}. The responses were compared with recordings of etcd 3.7.1, {how}.</p>",
         _effects(report),
         _matrix(report),
         differences(report),
-        _unplayed("Could not be played to the end", [(r, r.broken) for r in report.broken]),
-        _unplayed("Skipped", [(r, r.skipped) for r in report.skipped if r.skipped != NOT_ITS_CALLS]),
-        _unplayed("Not played whole", [(r, note) for r in report.results for note in r.notes]),
+        _unplayed("Cases that could not run to completion", [(r, r.broken) for r in report.broken]),
+        _unplayed("Skipped cases", [(r, r.skipped) for r in report.skipped if r.skipped != NOT_ITS_CALLS]),
+        _unplayed("Cases with skipped steps", [(r, note) for r in report.results for note in r.notes]),
         _declared(report),
         _cases(report),
     ]
@@ -53,7 +53,7 @@ def table(columns: Iterable[str], rows: Iterable[Iterable[object]]) -> str:
 
 def _effects(report: Report) -> str:
     rows = report.effects()
-    return "<h2>What it does to Kubernetes</h2>" + table(("case", "effect", "to repeat it"), rows) if rows else ""
+    return "<h2>Effects on Kubernetes</h2>" + table(("Case", "Effect", "Command to reproduce"), rows) if rows else ""
 
 
 def _matrix(report: Report) -> str:
@@ -64,8 +64,9 @@ def _matrix(report: Report) -> str:
         data = "".join(_cell(cells.get((row, column))) for column in columns)
         lines.append(f"<tr><th scope=row>{escape(row)}</th>{_cell(rows[row])}{data}</tr>")
     return (
-        "<h2>RPC by subject</h2><p>Each cell: steps that were the same, of all; columns are pages of docs/protocol."
-        f"</p><div class=scroll><table class=matrix><thead><tr><th></th><th>all</th>{head}</tr></thead>"
+        "<h2>Results by RPC and topic</h2><p>Each column is a page of the protocol reference. A cell shows the number "
+        "of steps, or matching steps / all steps if any step differs."
+        f"</p><div class=scroll><table class=matrix><thead><tr><th>RPC</th><th>Total</th>{head}</tr></thead>"
         f"<tbody>{''.join(lines)}</tbody></table></div>"
     )
 
@@ -81,7 +82,7 @@ def _cell(cell: Cell | None) -> str:
 def _unplayed(title: str, found: list[tuple[CaseResult, str]]) -> str:
     if not found:
         return ""
-    return f"<h2>{title} ({len(found)})</h2>" + table(("case", "why"), ((r.case.name, why) for r, why in found))
+    return f"<h2>{title} ({len(found)})</h2>" + table(("Case", "Reason"), ((r.case.name, why) for r, why in found))
 
 
 def _declared(report: Report) -> str:
@@ -91,8 +92,8 @@ def _declared(report: Report) -> str:
         f"<td>{used.get(entry.path, 0)}</td></tr>"
         for entry in entries()
     )
-    head = "<tr><th>what</th><th>how</th><th>why</th><th>steps</th></tr>"
-    return f"<h2>What may differ</h2><table class=where>{head}{rows}</table>"
+    head = "<tr><th>Field</th><th>Tolerance</th><th>Reason</th><th>Steps</th></tr>"
+    return f"<h2>Permitted differences</h2><table class=where>{head}{rows}</table>"
 
 
 def _cases(report: Report) -> str:
@@ -102,7 +103,7 @@ def _cases(report: Report) -> str:
         for result in report.results
         if not result.skipped
     )
-    head = "<tr><th>case</th><th>story</th><th>steps</th><th>s</th></tr>"
+    head = "<tr><th>Case</th><th>Description</th><th>Steps</th><th>Seconds</th></tr>"
     return (
         f"<details><summary>All {len(report.results)} cases</summary><table class=where>{head}{rows}</table></details>"
     )

@@ -51,7 +51,7 @@ def stress(arguments: argparse.Namespace) -> int:
         where = addresses or [session.address]
         run = traffic(where, session.credentials, load, lambda: time.sleep(arguments.seconds))
     if not any(operation.seen for operation in run.history):
-        raise CannotJudge("no call was answered, so there is nothing to judge")
+        raise CannotJudge("no request succeeded, so no guarantee could be checked. Check that the server is healthy")
     return 0 if say(terminal(), run, verdicts(run)) else 1
 
 
@@ -62,7 +62,9 @@ def _target(arguments: argparse.Namespace) -> tuple[Target, list[str]]:
     targets = remote_targets(arguments.endpoint.split(","), arguments)
     clusters = {target.check(arguments.allow_dirty).numbers.cluster_id for target in targets}
     if len(clusters) > 1:
-        raise CannotJudge(f"{arguments.endpoint} are not of one cluster")
+        raise CannotJudge(
+            f"the endpoints {arguments.endpoint} belong to different clusters. Pass the URLs of a single cluster"
+        )
     return targets[0], [target.address for target in targets]
 
 
@@ -108,12 +110,12 @@ def wishes(load: Load, start: int) -> list[Watched]:
     """Return one watcher of each kind."""
     one = load.prefix + b"1"
     return [
-        Watched("everything", load.prefix, load.end, start, prev_kv=True),
-        Watched("everything, restless", load.prefix, load.end, start, prev_kv=True),
+        Watched("all keys", load.prefix, load.end, start, prev_kv=True),
+        Watched("all keys, reconnecting", load.prefix, load.end, start, prev_kv=True),
         Watched("one key", one, b"", start, prev_kv=False),
-        Watched("one key, restless", one, b"", start, prev_kv=True),
+        Watched("one key, reconnecting", one, b"", start, prev_kv=True),
         Watched("puts only", load.prefix, load.end, start, prev_kv=True, deletes=False),
-        Watched("deletes only, restless", load.prefix, b"\0", start, prev_kv=True, puts=False),
+        Watched("deletes only, reconnecting", load.prefix, b"\0", start, prev_kv=True, puts=False),
     ]
 
 
@@ -151,7 +153,9 @@ def watch_verdicts(run: Run) -> dict[str, list[str]]:
     found: dict[str, list[str]] = {}
     for watched in run.watched:
         if not watched.complete and watched.start <= run.last:
-            found.setdefault("bookmarkable", []).append(f"watcher {watched.name!r}: no progress up to {run.last}")
+            found.setdefault("bookmarkable", []).append(
+                f"watcher {watched.name!r}: no progress notification reached revision {run.last}"
+            )
         for name, sentence in judge(watched, run.log, run.last, run.compacted).items():
             found.setdefault(name, []).append(f"watcher {watched.name!r}: {sentence}")
     return found
@@ -162,8 +166,8 @@ def say(console: Console, run: Run, broken: dict[str, list[str]]) -> bool:
     unknown = sum(1 for operation in run.history if operation.seen is None)
     resumed = sum(watched.resumed for watched in run.watched)
     lines = [
-        f"{len(run.history)} operations ({unknown} without a known outcome), {len(run.log)} revisions, "
-        f"{len(run.watched)} watchers, {resumed} resumptions"
+        f"{len(run.history)} operations ({unknown} with an unknown outcome), {len(run.log)} revisions, "
+        f"{len(run.watched)} watchers, {resumed} watch reconnections"
     ]
     for name in ("linearizable", *GUARANTEES, "log"):
         sentences = broken.get(name, [])

@@ -49,14 +49,14 @@ class Operation:
 
     def __str__(self) -> str:
         what = "all keys" if self.kind == "list" else shown(self.key)
-        answer = f"answered at revision {self.seen[0]}" if self.seen else "not answered"
+        answer = f"response at revision {self.seen[0]}" if self.seen else "no response"
         result = f" with {self.seen[1]}" if self.seen and self.kind != "put" else ""
         return f"client {self.client}'s {self.kind} of {what} ({answer}{result})"
 
 
 @dataclass(frozen=True, slots=True)
 class ObservedEvent:
-    """One event."""
+    """One event that a watcher received."""
 
     revision: int
     key: bytes

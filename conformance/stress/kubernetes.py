@@ -36,9 +36,9 @@ class KubernetesClient(Client):
 
 def kubernetes_wishes(load: Load, start: int) -> list[Watched]:
     """Return watchers like those of the API server: with prev_kv and progress notifications, and without filters."""
-    ranges = {"everything": (load.prefix, load.end), "one key": (load.prefix + b"1", b"")}
+    ranges = {"all keys": (load.prefix, load.end), "one key": (load.prefix + b"1", b"")}
     return [
         Watched(name + manner, key, end, start, prev_kv=True, notified=True)
         for name, (key, end) in ranges.items()
-        for manner in ("", ", restless")
+        for manner in ("", ", reconnecting")
     ]

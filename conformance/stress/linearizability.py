@@ -24,12 +24,12 @@ def violation(history: list[Operation], log: Log) -> str:
             if not any(_changed(one) and one.key == event.key for one in here):
                 author = authors.of(event)
                 if author is None:
-                    return f"{event} was written by no client at that revision"
+                    return f"{event} matches no client request"
                 here = [author, *here]
         before, state = state, _after(state, log.get(revision, ()))
         for one in here:
             if one.end < latest.start:
-                return f"{one} stands after {latest}, which began when it had ended"
+                return f"{one} is ordered after {latest}, although the first request finished before the second began"
             if one.seen is not None and (wrong := _wrong(one, before, state)):
                 return f"{one}: {wrong}"
             latest = max(latest, one, key=lambda operation: operation.start)
@@ -89,14 +89,14 @@ def _wrong(one: Operation, before: dict[bytes, Pair], after: dict[bytes, Pair]) 
     assert one.seen is not None
     found, changed = after.get(one.key), _changed(one)
     if one.kind == "list":
-        return "" if one.seen[1] == tuple(sorted(after.items())) else f"there was {sorted(after.items())}"
+        return "" if one.seen[1] == tuple(sorted(after.items())) else f"the store contained {sorted(after.items())}"
     if one.kind == "get":
-        return "" if one.seen[1] == found else f"it was {found}"
+        return "" if one.seen[1] == found else f"the key's value was {found}"
     if changed and (found.value if found else b"") != (b"" if one.kind == "delete" else one.value):
-        return f"acknowledged, and lost: the log has {found}"
+        return f"the acknowledged write was lost; the store's history has {found}"
     old = (before if changed else after).get(one.key)
     if one.kind == "delete" and bool(old) != changed:
-        return f"the pair before was {old}"
+        return f"the result contradicts the key's previous value {old}"
     if one.kind == "cas" and changed != ((old.mod if old else 0) == one.expected):
-        return f"the pair before was {old}"
+        return f"the result contradicts the key's previous value {old}"
     return ""

@@ -51,11 +51,13 @@ def _order(watched: Watched, broken: dict[str, str]) -> None:
         first, last = report.events[0].revision, report.events[-1].revision
         revisions = [event.revision for event in report.events]
         if first < newest or revisions != sorted(revisions):
-            broken.setdefault("ordered", f"revision {first} after {newest}")
+            broken.setdefault("ordered", f"revision {first} arrived out of order; the latest revision was {newest}")
         if first == newest:
-            broken.setdefault("unique", f"revision {first} came twice")
+            broken.setdefault("unique", f"revision {first} arrived twice")
         if first <= promised:
-            broken.setdefault("bookmarkable", f"revision {first} after progress at {promised}")
+            broken.setdefault(
+                "bookmarkable", f"revision {first} arrived after progress was reported up to revision {promised}"
+            )
         newest = max(newest, last)
 
 
@@ -64,23 +66,25 @@ def _batches(watched: Watched, broken: dict[str, str]) -> None:
     for report in watched.reports:
         pairs = [(event.revision, event.key, event.deleted) for event in report.events]
         if len(set(pairs)) != len(pairs):
-            broken.setdefault("unique", f"an event twice in one report at revision {report.events[0].revision}")
+            broken.setdefault(
+                "unique", f"an event appears twice in the response that starts at revision {report.events[0].revision}"
+            )
 
 
 def _content(watched: Watched, events: list[ObservedEvent], log: Log, compacted: int, broken: dict[str, str]) -> None:
     """Check that only requested events arrive (filtered), and that they match the log (prev_kv and is_create)."""
     for event in events:
         if not watched.wants(event):
-            broken.setdefault("filtered", f"{event} was not asked for")
+            broken.setdefault("filtered", f"{event} was delivered but not requested")
         truth = next((one for one in log.get(event.revision, ()) if one.key == event.key), None)
         if truth is None or truth.deleted != event.deleted or truth.pair != event.pair:
-            broken.setdefault("reliable", f"{event} is not the log's")
+            broken.setdefault("reliable", f"{event} does not match the store's history")
             continue
         forgotten = event.before is None and event.revision <= compacted
         if event.before != (truth.before if watched.prev_kv else None) and not forgotten:
-            broken.setdefault("prev_kv", f"{event}: {event.before} instead of {truth.before}")
+            broken.setdefault("prev_kv", f"{event} has prev_kv {event.before} instead of {truth.before}")
         if event.pair is not None and (event.pair.create == event.pair.mod) != (truth.before is None):
-            broken.setdefault("is_create", f"{event}")
+            broken.setdefault("is_create", f"{event} has a create revision that contradicts the store's history")
 
 
 def _gaps(watched: Watched, events: list[ObservedEvent], log: Log, last: int, broken: dict[str, str]) -> None:
@@ -95,9 +99,11 @@ def _gaps(watched: Watched, events: list[ObservedEvent], log: Log, last: int, br
         if any(revision in gone for gone in watched.compacted_away):
             continue
         if revision in told:
-            broken.setdefault("atomic", f"revision {revision} came with {len(told[revision])} of {len(wanted)} events")
+            broken.setdefault(
+                "atomic", f"revision {revision} arrived with {len(told[revision])} of {len(wanted)} events"
+            )
         else:
-            broken.setdefault("resumable" if watched.resumed else "reliable", f"revision {revision} is missing")
+            broken.setdefault("resumable" if watched.resumed else "reliable", f"revision {revision} was not delivered")
 
 
 def replay(log: Log, base: dict[bytes, Pair], *, versions: bool = True) -> str:
@@ -107,7 +113,7 @@ def replay(log: Log, base: dict[bytes, Pair], *, versions: bool = True) -> str:
         for event in log[revision]:
             old = pairs.get(event.key)
             if event.before != old:
-                return f"{event}: the pair before was {old}, not {event.before}"
+                return f"{event} has prev_kv {event.before}, but the previous value was {old}"
             if event.deleted:
                 pairs.pop(event.key, None)
                 continue
@@ -115,6 +121,6 @@ def replay(log: Log, base: dict[bytes, Pair], *, versions: bool = True) -> str:
             new = Pair(event.pair.value, old.create if old else revision, revision, old.version + 1 if old else 1)
             new = new if versions else replace(new, version=event.pair.version)
             if new != event.pair:
-                return f"{event}: {event.pair} instead of {new}"
+                return f"{event} stored {event.pair} instead of {new}"
             pairs[event.key] = new
     return ""

@@ -146,7 +146,7 @@ class ClusterSession:
                     self._move(status.leader, wanted)
             return False
 
-        _eventually(leads, f"member {number} does not lead")
+        _eventually(leads, f"member {number} did not become the leader within {AGREE_SECONDS:.0f} s")
 
     def _move(self, leader: int, wanted: int) -> None:
         channel = self._channel(self._members[[*self.numbers.members].index(leader)].endpoint)

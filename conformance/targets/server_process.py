@@ -19,8 +19,8 @@ def has_own_flags(command: str) -> bool:
     named = set(PLACEHOLDER.findall(command))
     if named and (missing := {"port", "data"} - named):
         raise CannotJudge(
-            f"{{{min(missing)}}} is missing in `{command}`: a server with flags of its own has to listen on {{port}} "
-            "and keep all its data in the new folder {data}"
+            f"{{{min(missing)}}} is missing in `{command}`. A command with placeholders must listen on {{port}} "
+            "and store all its data in the new directory {data}"
         )
     return bool(named)
 

@@ -28,7 +28,7 @@ from .external.server import ExternalServer
 from .members import ClusterSession
 from .server_process import Launched
 
-ALONE = "this step is for several members"
+ALONE = "this step requires a multi-node cluster. Add the header 'members: 3' to the case"
 
 
 class Session(Protocol):
@@ -131,12 +131,12 @@ class RemoteSession:
     def before(self, step: Step, client: str) -> None:
         """Raise CannotJudge for a step that is forbidden on this server, regardless of which command sends it."""
         if reason := forbidden(self._borrowed.survey, step):
-            raise CannotJudge(f"{step.method} is left out: {reason}")
+            raise CannotJudge(f"{step.method} was not sent because {reason}")
         if advice := self._borrowed.sent(step):
             terminal().print(advice)
 
     def restart(self) -> None:
-        raise CannotJudge("a remote endpoint cannot be restarted")
+        raise CannotJudge("cannot restart an existing server. Run this case with --server")
 
     def change(self, step: Step) -> None:
         raise CannotJudge(ALONE)
@@ -171,13 +171,13 @@ class RemoteTarget:
         found = survey(self.address, self.credentials or PLAIN, self.login)
         if found.standing.alarms:
             raise CannotJudge(
-                f"{self.address} has an alarm ({', '.join(found.standing.alarms)}): see to its cause first, then "
-                "`etcdctl alarm disarm` clears it"
+                f"{self.address} has an active alarm ({', '.join(found.standing.alarms)}). Fix its cause, and then "
+                "clear the alarm with `etcdctl alarm disarm`"
             )
         if found.standing.contents and not allow_dirty:
             raise CannotJudge(
-                f"the store at {self.address} is not empty ({found.standing.contents}); a run deletes everything in "
-                "it, so this needs --allow-dirty"
+                f"the store at {self.address} is not empty ({found.standing.contents}). Use an empty server, "
+                "or pass --allow-dirty to delete all its keys and leases"
             )
         self.borrowed = ExternalServer(found)
         return found.probe
@@ -200,7 +200,7 @@ def _targets(urls: Sequence[str], credentials: Credentials) -> list[RemoteTarget
     try:
         endpoints = endpoints_of(urls, certificates=credentials != Credentials())
     except ValueError as error:
-        raise LookupError(f"not an endpoint URL: {error}") from None
+        raise LookupError(f"cannot use the endpoint URL: {error}") from None
     reach = [replace(credentials, server_name=each.server_name) if each.secure else PLAIN for each in endpoints]
     return [RemoteTarget(each.target, how, url) for each, how, url in zip(endpoints, reach, urls, strict=True)]
 

@@ -18,7 +18,10 @@ FRESH_TERM, FRESH_INDEX = 2, 4
 """The values of raft_term and raftIndex on a new single node."""
 MISSING = (grpc.StatusCode.UNIMPLEMENTED,)
 """The status code for a service that the server does not implement."""
-ONLY_KUBERNETES = "the server has no DeleteRange, so it is judged by what Kubernetes asks and reads (--kubernetes)"
+ONLY_KUBERNETES = (
+    "the server does not implement DeleteRange, so only the requests and fields that Kubernetes uses are tested (as "
+    "with --kubernetes)"
+)
 
 Answer = TypeVar("Answer", bound=Message)
 
@@ -119,20 +122,20 @@ def is_missing(error: grpc.RpcError) -> bool:
 
 def cannot_answer(error: grpc.RpcError) -> str:
     status = status_of(error)
-    text = error.details() or "no answer"
+    text = error.details() or "no response"
     if status.code in ("Unavailable", "DeadlineExceeded"):
         return f"the endpoint cannot be reached: {text}{_hint(text)}"
-    return f"the endpoint does not answer as an etcd member: {status.code} {text}"
+    return f"the endpoint does not respond like an etcd server: {status.code} {text}"
 
 
 def _hint(text: str) -> str:
     """Return a hint for fixing a TLS mismatch."""
     if "CERTIFICATE_VERIFY_FAILED" in text:
-        return "; its certificate is not one of --cacert, or not for this host"
+        return ". Check that --cacert has the CA of the server's certificate, and that the certificate names this host"
     if "WRONG_VERSION_NUMBER" in text or "Handshake read failed" in text:
-        return "; it speaks no TLS: use http://"
+        return ". The server does not use TLS, so use an http:// URL"
     if "andshake" in text or "SSL" in text:
-        return "; the TLS handshake failed: are --cacert, --cert and --key the right ones?"
+        return ". The TLS handshake failed. Check --cacert, --cert and --key"
     if "ocket closed" in text:
-        return "; if it speaks TLS, use https:// and --cacert"
+        return ". If the server uses TLS, use an https:// URL and --cacert"
     return ""

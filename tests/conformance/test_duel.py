@@ -84,4 +84,4 @@ def test_rare_difference_is_found_and_minimized(two: tuple[str, str], tmp_path: 
 
 def test_unknown_group_is_rejected(capsys: pytest.CaptureFixture[str]) -> None:
     assert main(["duel", "--reference", "http://a:1", "--endpoint", "http://b:1", "--only", "nothing"]) == 2
-    assert "no group is called nothing" in capsys.readouterr().err
+    assert "unknown request group nothing" in capsys.readouterr().err

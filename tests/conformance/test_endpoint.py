@@ -61,7 +61,7 @@ def test_cases_pass_on_existing_server_and_leave_it_unchanged(
     only = [word for case in load_all()[::one_in] for word in ("--only", case.name)]
     assert main(["run", "--endpoint", f"http://{server.endpoint}", *only]) == 0, capsys.readouterr().err
     said = capsys.readouterr().err
-    assert "(100.00 %)" in said and "could not be played" not in said
+    assert "(100.00%)" in said and "could not run" not in said
     assert standing(server) == before
 
 
@@ -83,9 +83,9 @@ def test_an_interrupted_run_leaves_the_server_as_it_was(
         running.send_signal(number)
         time.sleep(0.01)  # signals that come at once are one
     _, said = running.communicate(timeout=PATIENCE)
-    assert standing(server) == before and "are as they were" in said, said
+    assert standing(server) == before and "alarms are unchanged" in said, said
     if times == 1:  # a later one may meet the process when the server is given back, and end it as it ends any
-        assert running.returncode == 2 and said.endswith("interrupted, nothing was judged\n"), said
+        assert running.returncode == 2 and said.endswith("interrupted before the test finished\n"), said
 
 
 @pytest.mark.parametrize("emptying", [0, 1, 2], ids=["before the first case", "after it", "before the second"])
@@ -101,5 +101,7 @@ def test_ctrl_c_during_store_cleanup_leaves_no_keys(
     before, puts = standing(server), itertools.count()
     monkeypatch.setattr(cleanup, "ask", interrupted)
     assert main(["run", "--endpoint", f"http://{server.endpoint}", "--only", "kv"]) == 2
-    assert capsys.readouterr().err.endswith("holds nothing\npyetcd conformance: interrupted, nothing was judged\n")
+    assert capsys.readouterr().err.endswith(
+        "store is empty\npyetcd conformance: interrupted before the test finished\n"
+    )
     assert standing(server) == before

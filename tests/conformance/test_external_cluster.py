@@ -56,13 +56,13 @@ def test_run_removes_no_member_of_three_member_cluster(
     said = capsys.readouterr().err
     assert code == 0, said
     assert three.standing() == before
-    assert "members, users, roles and alarms are as they were, the store holds nothing" in said
-    assert "left out, because it would change who belongs to the cluster: " in said
+    assert "members, users, roles and alarms are unchanged, and the store is empty" in said
+    assert "skipped because the request would change the cluster's membership: " in said
     cases = {case["name"]: case for case in json.loads(found.read_text())["cases"]}
-    assert "lock others out" in cases["auth/order_of_checks"]["skipped"]
-    assert cases["traps/25_error_texts"]["left_out"]["it would change who belongs to the cluster"] == 2
+    assert "lock out other clients" in cases["auth/order_of_checks"]["skipped"]
+    assert cases["traps/25_error_texts"]["left_out"]["the request would change the cluster's membership"] == 2
     skipped = ElementTree.parse(xml).getroot().findall("testcase/skipped")
-    assert any("lock others out" in each.attrib["message"] for each in skipped)
+    assert any("lock out other clients" in each.attrib["message"] for each in skipped)
 
 
 @pytest.mark.all
@@ -75,7 +75,7 @@ def test_duel_leaves_existing_clusters_unchanged(
     with Living("o", tmp_path) as alone:
         sides = ["--reference", alone.url, "--endpoint", three.url]
         assert main(["duel", *sides, *groups, "--steps", "400", "--shrink", "0"]) == 0, capsys.readouterr().err
-        assert "left out, because it would change who belongs to the cluster: " in capsys.readouterr().err
+        assert "skipped because the request would change the cluster's membership" in capsys.readouterr().err
         assert main(["duel", *sides, "--cases", "cluster/*", "--cases", "kv/put*"]) == 0, capsys.readouterr().err
     assert three.standing() == before
 
@@ -113,8 +113,8 @@ def test_cluster_with_auth_is_tested_as_root_and_left_unchanged(
         run = ["run", "--endpoint", cluster.url, *only(*RELIES_ON_REFUSALS, "kv/put*", "watch/progress*")]
         assert main([*run, *cluster.tls]) == 0, capsys.readouterr().err
         said = capsys.readouterr().err
-        assert "TLS, authentication on, as root" in said
-        assert "it is about users and roles, and the cluster has its own" in said
+        assert "TLS, authenticated as root" in said
+        assert "the cluster has existing users or roles" in said
         assert cluster.standing(*root) == before
 
 
@@ -126,11 +126,11 @@ def test_run_requires_root_credentials_when_auth_is_enabled(
     before = alone.standing(*root)
     run = ["run", "--endpoint", alone.url, *only("traps/01*", "traps/02*")]
     assert main(run) == 2
-    assert "authentication is on" in capsys.readouterr().err
+    assert "authentication is enabled" in capsys.readouterr().err
     assert main([*run, "--user", "root:wrong"]) == 2
-    assert "root may not do everything" in capsys.readouterr().err
+    assert "cannot get root access" in (output := capsys.readouterr().err) and "as user root" in output
     assert main([*run, "--user", "bystander:b"]) == 2
-    assert "give --user NAME[:PASSWORD]" in capsys.readouterr().err
+    assert "Pass --user NAME[:PASSWORD]" in capsys.readouterr().err
     assert main([*run, "--user", "root"]) == 2
     assert "the password of root is needed" in capsys.readouterr().err
     monkeypatch.setenv("ETCDCTL_USER", "root:word")
@@ -149,7 +149,7 @@ def test_allow_dirty_keeps_users_and_roles(alone: Living, capsys: pytest.Capture
     alone.ctl("put", "old", "1")
     run = ["run", "--endpoint", alone.url, *only("traps/01*", "traps/02*", "auth/users", "auth/tokens")]
     assert main(run) == 2
-    assert "not empty (1 keys)" in capsys.readouterr().err
+    assert "not empty (1 key)" in capsys.readouterr().err
     assert alone.ctl("get", "old").split() == ["old", "1"]
     assert main([*run, "--allow-dirty"]) == 0, capsys.readouterr().err
     assert alone.standing() == before
@@ -162,7 +162,7 @@ def test_run_rejects_cluster_with_alarm_and_keeps_the_alarm(alone: Living, capsy
         ask(channel, "Maintenance/Alarm", alarm, rpc.AlarmResponse)
     before = alone.standing()
     assert main(["run", "--endpoint", alone.url, "--allow-dirty", *only("traps/01*")]) == 2
-    assert "has an alarm" in capsys.readouterr().err
+    assert "has an active alarm" in capsys.readouterr().err
     assert alone.standing() == before
 
 
@@ -182,10 +182,10 @@ def test_keys_written_by_other_clients_are_not_deleted(alone: Living, target: Re
     session.before(parse_step('KV.Put key: "a"'), "a")
     alone.ctl("put", "a", "ours")
     alone.ctl("put", "app/1", "theirs")
-    with pytest.raises(InUse, match=r"others write to .*: app/1 left alone"):
+    with pytest.raises(InUse, match=r"another client is writing to .*\. Its keys \(app/1\) were kept"):
         session.close()
     assert alone.ctl("get", "--from-key", "!", "--keys-only").split() == ["app/1"]
-    with pytest.raises(InUse, match="1 keys left alone"):
+    with pytest.raises(InUse, match=r"Its data \(1 key\) was kept"):
         target.session(CASE)
     assert alone.ctl("get", "app/1").split() == ["app/1", "theirs"]
 
@@ -209,7 +209,7 @@ def test_cleanup_reports_unexpected_cluster_change(alone: Living, target: Remote
     target.session(CASE).close()
     alone.ctl("role", "add", "surprise")
     assert target.borrowed is not None
-    with pytest.raises(CannotJudge, match=r"not as it was: roles: surprise is new \(`etcdctl role delete NAME`"):
+    with pytest.raises(CannotJudge, match=r"changed during the test: roles: surprise was added .*`etcdctl role delete"):
         target.borrowed.give_back()
 
 
@@ -226,7 +226,7 @@ def test_unsafe_steps_are_blocked_before_they_are_sent(target: RemoteTarget) -> 
             "Maintenance.Downgrade action: CANCEL",
             "Maintenance.Alarm action: ACTIVATE alarm: CORRUPT",
         ):
-            with pytest.raises(CannotJudge, match="is left out: it would"):
+            with pytest.raises(CannotJudge, match="was not sent because the request would"):
                 session.before(parse_step(line), "a")
 
 
@@ -238,8 +238,8 @@ def test_printed_recovery_command_disables_auth_after_run_is_killed(alone: Livin
         while not is_guarded(alone):
             assert running.poll() is None
         running.kill()
-        (advice,) = [line for line in running.stderr if "should the judge be killed meanwhile" in line][-1:]
-    _, *call = shlex.split(advice.partition("meanwhile: ")[2])
+        (advice,) = [line for line in running.stderr if "If this process is killed" in line][-1:]
+    _, *call = shlex.split(advice.partition("undo the step with: ")[2])
     alone.ask("a", *call)
     assert not is_guarded(alone)
 
@@ -276,7 +276,7 @@ def test_cases_that_root_certificate_makes_unsafe_are_skipped(
         *only("auth/permissions_rpc", "auth/order_of_checks", "kv/put_arguments"),
     ]
     assert main(run) == 0, capsys.readouterr().err
-    assert "which could lock others out: 2 cases" in capsys.readouterr().err
+    assert "which could lock out other clients: 2 cases" in capsys.readouterr().err
     assert with_tls.standing() == before
 
 

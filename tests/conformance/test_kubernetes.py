@@ -62,8 +62,8 @@ def limited() -> Iterator[Limited]:
 def test_fields_that_kubernetes_does_not_read_are_ignored(limited: Limited, capsys: pytest.CaptureFixture[str]) -> None:
     status = main(["run", "--endpoint", limited.url, "--only=txn", "--only=kubernetes/list_pages"])
     said = capsys.readouterr().err
-    assert status == 0 and "the store holds nothing" in said, said
-    assert "left out, because Kubernetes does not make these calls" in said
+    assert status == 0 and "the store is empty" in said, said
+    assert "skipped because Kubernetes does not send these requests" in said
 
 
 def test_report_shows_effect_of_difference_and_command_to_reproduce(limited: Limited, tmp_path: Path) -> None:
@@ -76,4 +76,4 @@ def test_report_shows_effect_of_difference_and_command_to_reproduce(limited: Lim
 @pytest.mark.all
 def test_server_with_custom_flags_runs_restart_case_and_skips_flag_case(capsys: pytest.CaptureFixture[str]) -> None:
     assert main(["run", "--server", with_own_flags(), "--only=kubernetes/restart", "--only=kv/quota"]) == 0
-    assert "it needs a server that takes etcd's flags: 1 cases" in capsys.readouterr().err
+    assert "the case requires a server that accepts etcd's flags: 1 case" in capsys.readouterr().err

@@ -63,4 +63,4 @@ def test_recorded_cases_match_etcd_on_random_members(names: str, capsys: pytest.
 def test_duel_fails_when_members_do_not_start(capsys: pytest.CaptureFixture[str]) -> None:
     official, case = f"{need('etcd')} --log-level=error", ("--cases", "kv/compact")
     assert main(["duel", "--reference", official, "--endpoint", "false", "--members", "3", *case]) == 2
-    assert "members that did not come up, or have no leader: kv/compact" in capsys.readouterr().err
+    assert "did not start or had no leader in these cases: kv/compact" in capsys.readouterr().err

@@ -72,14 +72,14 @@ def test_every_kind_of_step_is_parsed() -> None:
 @pytest.mark.parametrize(
     ("line", "sentence"),
     [
-        ("KV.Nope key: 1", "no RPC is called KV.Nope"),
-        ("what is this", "not a step"),
-        ("  continued", "continues nothing"),
-        ("= 0a", "an outcome before the first step"),
-        ("w expect many", "write it as: NAME expect"),
-        ("w end now", "nothing may follow end"),
-        ("fill a KV.Put", "write it as: fill"),
-        ("http NOWHERE", "write it as: http"),
+        ("KV.Nope key: 1", "unknown RPC KV.Nope"),
+        ("what is this", "invalid step: what is this"),
+        ("  continued", "unexpected indentation"),
+        ("= 0a", "a recorded response appears before the first step"),
+        ("w expect many", "Use this form: NAME expect"),
+        ("w end now", "end takes no arguments"),
+        ("fill a KV.Put", "Use this form: fill"),
+        ("http NOWHERE", "Use this form: http"),
     ],
 )
 def test_invalid_line_is_reported_with_file_and_line_number(line: str, sentence: str) -> None:

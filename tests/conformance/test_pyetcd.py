@@ -24,7 +24,7 @@ def test_pyetcd_passes_every_recorded_case(capsys: pytest.CaptureFixture[str]) -
     alone = not has_engine() and not are_tools_required()
     skipped = ["--skip", "members"] if alone else []
     assert main(["run", "--server", ours(), *skipped]) == 0, capsys.readouterr().err
-    assert "(100.00 %)" in capsys.readouterr().err
+    assert "(100.00%)" in capsys.readouterr().err
 
 
 @pytest.mark.parametrize("seed", [100, *(pytest.param(seed, marks=pytest.mark.all) for seed in (101, 102))])

@@ -29,7 +29,7 @@ def test_etcd_matches_its_recorded_responses(capsys: pytest.CaptureFixture[str])
     assert main(["run", "--server", f"{need('etcd')} --log-level=error --unsafe-no-fsync"]) == 0, (
         capsys.readouterr().err
     )
-    assert "(100.00 %)" in capsys.readouterr().err
+    assert "(100.00%)" in capsys.readouterr().err
 
 
 @pytest.mark.all  # official etcd against its recordings; test_endpoint.py does it with ours
@@ -137,12 +137,12 @@ def test_run_fails_when_endpoint_is_unreachable(capsys: pytest.CaptureFixture[st
 @pytest.mark.parametrize("url", ["nowhere", "ftp://127.0.0.1:2379", "http://nowhere"])
 def test_run_rejects_invalid_endpoint_url(url: str, capsys: pytest.CaptureFixture[str]) -> None:
     assert main(["run", "--endpoint", url]) == 2
-    assert "not an endpoint URL" in sentence(capsys)
+    assert "cannot use the endpoint URL" in sentence(capsys)
 
 
 def test_https_url_for_plaintext_port_suggests_http(official: EtcdProcess, capsys: pytest.CaptureFixture[str]) -> None:
     assert main(["run", "--endpoint", f"https://{official.endpoint}"]) == 2
-    assert sentence(capsys).endswith("; it speaks no TLS: use http://")
+    assert sentence(capsys).endswith(". The server does not use TLS, so use an http:// URL")
 
 
 def test_nonempty_store_is_rejected_and_left_unchanged(
@@ -155,7 +155,7 @@ def test_nonempty_store_is_rejected_and_left_unchanged(
         everything = rpc_pb2.RangeRequest(key=b"\0", range_end=b"\0").SerializeToString()
         before = read(everything, timeout=10)
         assert main(["run", "--endpoint", f"http://{official.endpoint}"]) == 2
-        assert "not empty (1 keys)" in sentence(capsys)
+        assert "not empty (1 key)" in sentence(capsys)
         assert (
             main(["duel", "--reference", f"http://{official.endpoint}", "--endpoint", f"http://{official.endpoint}"])
             == 2
@@ -175,7 +175,7 @@ def test_other_etcd_version_requires_any_release_flag(
 
     with doctored(official.endpoint, {"Maintenance.Status": older}) as url:
         assert main(["run", "--endpoint", url]) == 2
-        assert "release 3.4.30" in sentence(capsys)
+        assert "version 3.4.30" in sentence(capsys)
         assert main(["run", "--endpoint", url, "--only", "traps/01*", "--any-release"]) == 0
 
 
@@ -186,6 +186,6 @@ def test_record_fails_when_server_binary_is_missing(tmp_path: Path, capsys: pyte
 
 def test_empty_case_selection_is_rejected(capsys: pytest.CaptureFixture[str]) -> None:
     assert main(["run", "--endpoint", "http://127.0.0.1:9", "--only", "nothing/*"]) == 2
-    assert "no case is called nothing/*" in sentence(capsys)
+    assert "no case or group matches nothing/*" in sentence(capsys)
     assert main(["run", "--endpoint", "http://127.0.0.1:9", "--cases", "/no/such/folder"]) == 2
-    assert "not a folder of cases" in sentence(capsys)
+    assert "/no/such/folder is not a directory" in sentence(capsys)

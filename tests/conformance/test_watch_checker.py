@@ -85,4 +85,4 @@ def test_every_watch_guarantee_is_tested() -> None:
 def test_replay_detects_inconsistent_event_log() -> None:
     assert replay(LOG, {}) == ""
     assert "instead of" in replay({**LOG, 2: (ObservedEvent(2, b"a", False, replace(A1, version=2), None),)}, {})
-    assert "the pair before" in replay({**LOG, 5: (ObservedEvent(5, b"a", False, A4, A2),)}, {})
+    assert "the previous value was" in replay({**LOG, 5: (ObservedEvent(5, b"a", False, A4, A2),)}, {})

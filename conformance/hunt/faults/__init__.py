@@ -1,1 +1,1 @@
-"""The faults. Each fault is a function that returns when the fault is over, and ``table`` lists them all."""
+"""The faults. Each fault is a function that returns when the fault is over, and ``registry`` lists them all."""

@@ -40,7 +40,7 @@ def authentication_while_behind(victim: FaultTarget) -> None:
     with victim.crowd.silent():
         user = f"writer-{check_revisions(victim.cluster)}"
         _enable_while_away(victim, user)
-        victim.cluster.insist(lambda: _token(victim.node, user), f"member {victim.node.name} rejected logins")
+        victim.cluster.insist(lambda: _token(victim.node, user), f"member {victim.node.name} rejected authentication")
         _order(victim, "KV/Put", rpc.PutRequest(key=KEY), user=user)
         _order(victim, "Auth/AuthDisable", rpc.AuthDisableRequest(), user="root", done="not enabled")
         check_revisions(victim.cluster)

@@ -31,7 +31,10 @@ def pause_with_late_messages(victim: FaultTarget) -> None:
             links.enter_context(cut(both_ways(leader, rest)))
             written = victim.cluster.leader(besides=leader).put(b"after-the-pause")
         if (read := _read_as_messages_arrive(leader, follower)) < written:
-            raise Violated(LINEARIZABLE, f"{leader.name} read at revision {read} after {written} was acknowledged")
+            raise Violated(
+                LINEARIZABLE,
+                f"member {leader.name} served a read at revision {read} after revision {written} was acknowledged",
+            )
 
 
 def _hold_a_repeated_read(leader: Node, follower: Node, links: ExitStack) -> None:

@@ -24,7 +24,7 @@ def outrun(victim: FaultTarget) -> None:
 
 def cut_off_until_snapshot(victim: FaultTarget) -> None:
     """Partition a member that has one watcher at the current revision and one at a future revision."""
-    victim.crowd.watch(f"stays with {victim.node.name}", victim.node, victim.cluster.wait_for(victim.node) + 1)
+    victim.crowd.watch(f"pinned to member {victim.node.name}", victim.node, victim.cluster.wait_for(victim.node) + 1)
     victim.crowd.watch("from a future revision", victim.node, FAR_FUTURE)
     victim.wait(0.5, 1.0)
     with victim.crowd.silent():

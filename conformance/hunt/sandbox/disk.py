@@ -20,7 +20,7 @@ IMAGE_SIZE, MEMORY_SIZE = "4G", "1g"  # only the used part takes up space
 
 
 class Disk:
-    """An in-memory file system that is mounted in ``folder``. Raises SystemRefuses."""
+    """An in-memory file system that is mounted in ``folder``. Raises UnsupportedHost."""
 
     def __init__(self, folder: Path) -> None:
         self.path = folder / "disk"
@@ -32,7 +32,7 @@ class Disk:
 
     @contextmanager
     def full(self) -> Iterator[None]:
-        assert self.path.is_mount(), "only a disk of the hunt's own is filled"
+        assert self.path.is_mount(), "only a disk that the hunt has mounted may be filled"
         ballast = self.path / "ballast"
         try:
             _fill(ballast)
@@ -66,7 +66,7 @@ class PoweredDisk(Disk):
 
     def cut_power(self) -> None:
         """Shut the file system down, so that no further writes reach the disk."""
-        assert self.path.is_mount(), "only a disk of the hunt's own is shut down"
+        assert self.path.is_mount(), "only a disk that the hunt has mounted may be shut down"
         folder = os.open(self.path, os.O_RDONLY)
         try:
             fcntl.ioctl(folder, EXT4_SHUTDOWN, struct.pack("I", WITHOUT_THE_LOG))

@@ -22,7 +22,7 @@ LONGEST_MICROSECONDS = 600_000_000
 
 
 def check_stalls() -> None:
-    """Raise SystemRefuses unless the hunt can stall its own processes on this machine."""
+    """Raise UnsupportedHost unless the hunt can stall its own processes on this machine."""
     if not has_own("mounts"):
         raise UnsupportedHost("namespaces are not available")
     with subprocess.Popen(["sleep", "60"], process_group=0) as sleeper:
@@ -35,7 +35,7 @@ def check_stalls() -> None:
 
 @contextmanager
 def stalled_syncs(group: int) -> Iterator[None]:
-    """Block the syncs of all processes in a process group that the hunt started.  Raises SystemRefuses."""
+    """Block the syncs of all processes in a process group that the hunt started.  Raises UnsupportedHost."""
     assert has_own("mounts"), "only processes in the hunt's own PID namespace may be traced"
     processes = [int(path.name) for path in Path("/proc").glob("[0-9]*") if _group_of(int(path.name)) == group]
     inject = f"inject={SYNC_CALLS}:delay_enter={LONGEST_MICROSECONDS}"

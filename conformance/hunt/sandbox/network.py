@@ -19,7 +19,7 @@ NOBODY = "02:00:00:00:00:ff"
 
 
 def make_machines(count: int) -> list[Machine]:
-    """Create a bridge, and machines that can reach each other and the clients. Raises SystemRefuses."""
+    """Create a bridge, and machines that can reach each other and the clients. Raises UnsupportedHost."""
     if not has_own("network"):
         raise UnsupportedHost("separate networks require Linux, iproute2 and permission to create namespaces")
     _make_switch()

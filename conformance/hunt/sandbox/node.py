@@ -32,7 +32,7 @@ HELP_SECONDS = 60.0
 
 
 class Node(Launched):
-    """A member in its Place. Signals go to its entire process group, because the command may be a script."""
+    """A member in its sandbox. Signals go to its entire process group, because the command may be a script."""
 
     process_group = 0
 

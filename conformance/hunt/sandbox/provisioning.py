@@ -45,7 +45,7 @@ class MemberSandbox(NamedTuple):
 
 
 class Site:
-    """The places of the members, in a temporary directory.  ``lacks`` has the reason for each unmet need."""
+    """The members' sandboxes, in a temporary directory. ``lacks`` has the reason for each unmet requirement."""
 
     def __init__(self, members: int) -> None:
         self.lacks: dict[Requirement, str] = {}

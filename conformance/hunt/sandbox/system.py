@@ -12,7 +12,7 @@ class UnsupportedHost(CannotJudge):
 
 
 def run(*command: str) -> None:
-    """Run a command. Raises SystemRefuses if it fails or is not installed."""
+    """Run a command. Raises UnsupportedHost if it fails or is not installed."""
     try:
         done = subprocess.run(command, capture_output=True, text=True)
     except FileNotFoundError:

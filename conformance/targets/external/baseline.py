@@ -10,6 +10,7 @@ from google.protobuf.message import Message
 from google.protobuf.text_format import MessageToString
 from pyetcd.pb import rpc_pb2 as rpc
 
+from ...terminal import pluralize
 from ...wire.probe import MISSING, ask, members_of
 
 Things = Mapping[str, str]
@@ -34,20 +35,20 @@ class ServerBaseline:
 
     @property
     def contents(self) -> str:
-        """A summary of the store's contents, such as ``3 keys, 1 leases``, or an empty string for an empty store."""
-        counted = ((self.keys, "keys"), (len(self.leases), "leases"))
-        return ", ".join(f"{count} {what}" for count, what in counted if count)
+        """A summary of the store's contents, such as ``3 keys, 1 lease``, or an empty string for an empty store."""
+        counted = ((self.keys, "key"), (len(self.leases), "lease"))
+        return ", ".join(pluralize(count, what) for count, what in counted if count)
 
 
 ADVICE = {
-    "members": "`etcdctl member list` shows them; the judge has sent no call that changes members",
-    "authentication": "`etcdctl --user root:PASSWORD auth disable` switches it off, `etcdctl auth enable` on",
-    "users": "`etcdctl user delete NAME` removes one, `etcdctl user add` and `user grant-role` make it again",
-    "roles": "`etcdctl role delete NAME` removes one, `etcdctl role add` and `role grant-permission` make it again",
-    "alarms": "`etcdctl alarm disarm` clears them",
-    "downgrade": "`etcdctl downgrade cancel` ends it; the judge has sent no call that begins or ends one",
-    "leases": "`etcdctl lease revoke ID` ends one",
-    "keys": "`etcdctl get --prefix --keys-only ''` shows them; delete what is of no use to you",
+    "members": "the tests sent no membership changes; check the members with `etcdctl member list`",
+    "authentication": "restore the setting with `etcdctl --user root:PASSWORD auth disable` or `etcdctl auth enable`",
+    "users": "delete a user with `etcdctl user delete NAME`, or recreate it with `user add` and `user grant-role`",
+    "roles": "delete a role with `etcdctl role delete NAME`, or recreate it with `role add` and `role grant-permission`",
+    "alarms": "clear the alarms with `etcdctl alarm disarm`",
+    "downgrade": "the tests sent no downgrade requests; to cancel a downgrade, run `etcdctl downgrade cancel`",
+    "leases": "revoke a lease with `etcdctl lease revoke ID`",
+    "keys": "list the keys with `etcdctl get --prefix --keys-only ''`, and delete those that you do not need",
 }
 
 
@@ -107,7 +108,7 @@ def changes(before: ServerBaseline, after: ServerBaseline) -> Iterator[str]:
 
 
 def _differences(old: Things, new: Things) -> Iterator[str]:
-    yield from (f"{name} is new" for name in new if name not in old)
-    yield from (f"{name} is gone" for name in old if name not in new)
+    yield from (f"{name} was added" for name in new if name not in old)
+    yield from (f"{name} was removed" for name in old if name not in new)
     both = [(name, old[name], new[name]) for name in old if name in new]
-    yield from (f"{name} was {then!r} and is {now!r}" for name, then, now in both if then != now)
+    yield from (f"{name} changed from {then!r} to {now!r}" for name, then, now in both if then != now)

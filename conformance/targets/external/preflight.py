@@ -12,12 +12,13 @@ from cryptography.x509.oid import NameOID
 from pyetcd.command_line.passwords import NoLogin, UserLogin
 from pyetcd.pb import rpc_pb2 as rpc
 
+from ...terminal import pluralize
 from ...wire.auth import Login
 from ...wire.client import Credentials, connect, status_of
 from ...wire.probe import MISSING, CannotJudge, Probe, ask, cannot_answer, probe
 from .baseline import ServerBaseline, read_standing
 
-WANTS_ROOT = "give --user NAME[:PASSWORD], or the client certificate, of a user with the role root"
+WANTS_ROOT = "Pass --user NAME[:PASSWORD] or a client certificate for a user with the root role"
 
 
 @dataclass(frozen=True)
@@ -60,16 +61,17 @@ class Survey:
 
     def describe(self) -> str:
         """Describe the endpoint in one line."""
-        login = f"authentication on, as {self.user}" if self.user else "authentication off"
+        login = f"authenticated as {self.user}" if self.user else "authentication disabled"
         return f"{self._describe_members()}, {'no TLS' if self.credentials.plain else 'TLS'}, {login}"
 
     def _describe_members(self) -> str:
         if self.alone:
-            return "a member alone"
+            return "single-node cluster"
         members = self.probe.members
         learners, silent = sum(each.isLearner for each in members), sum(not each.name for each in members)
-        notes = [f"{learners} learning"] * (learners > 0) + [f"{silent} never started"] * (silent > 0)
-        return ", ".join([f"one of {len(members) or 'unknown'} members", *notes])
+        notes = [pluralize(learners, "learner")] * (learners > 0) + [f"{silent} not started"] * (silent > 0)
+        size = f"cluster of {len(members)} members" if members else "cluster of unknown size"
+        return ", ".join([size, *notes])
 
 
 def survey(address: str, credentials: Credentials, login: Callable[[], UserLogin] = UserLogin) -> Survey:
@@ -108,13 +110,13 @@ def _as_root(address: str, credentials: Credentials, login: Callable[[], UserLog
         name = given.user
         credentials = replace(credentials, login=Login(*given))
     elif not name:
-        raise CannotJudge(f"authentication is on at {address}: {WANTS_ROOT}")
+        raise CannotJudge(f"authentication is enabled at {address}. {WANTS_ROOT}")
     with connect(address, credentials) as channel:
         try:  # only root may list the users
             ask(channel, "Auth/UserList", rpc.AuthUserListRequest(), rpc.AuthUserListResponse)
         except grpc.RpcError as error:
             said = status_of(error).text
-            raise CannotJudge(f"{name} may not do everything at {address} ({said}): {WANTS_ROOT}") from None
+            raise CannotJudge(f"cannot get root access to {address} as user {name} ({said}). {WANTS_ROOT}") from None
     return credentials, name
 
 

@@ -66,7 +66,10 @@ class ExternalServer:
         now = read_store(channel)
         if now.contents:
             self._standing = replace(self._standing, keys=now.keys, leases=now.leases)
-            raise InUse(f"others write to {self.survey.address}: {now.contents} left alone")
+            raise InUse(
+                f"another client is writing to {self.survey.address}. Its data ({now.contents}) was kept. "
+                "Stop that client, or test another server"
+            )
 
     def sent(self, step: Step) -> str:
         """Record the step that a case is about to send. Return a warning for the user, or an empty string."""
@@ -77,7 +80,7 @@ class ExternalServer:
         if not command or command in self._told:
             return ""
         self._told.add(command)
-        return f"this stops other callers for a moment; should the judge be killed meanwhile: {command}"
+        return f"the next step briefly blocks other clients. If this process is killed, undo the step with: {command}"
 
     def _way_back(self, step: Step) -> str:
         """Return the command that undoes a step that would otherwise keep blocking other clients."""
@@ -106,7 +109,10 @@ class ExternalServer:
         self._in_use = False
         if theirs:
             self._standing = replace(self._standing, keys=len(theirs), leases=read_store(channel).leases)
-            raise InUse(f"others write to {self.survey.address}: {_named(theirs)} left alone")
+            raise InUse(
+                f"another client is writing to {self.survey.address}. Its keys ({_named(theirs)}) were kept. "
+                "Stop that client, or test another server"
+            )
 
     def give_back(self) -> str:
         """Check that the server is in its original state, even after an interrupted case, and return a summary.
@@ -118,9 +124,9 @@ class ExternalServer:
         if self._in_use:
             self.tidy()
         if wrong := list(changes(self._standing, self._patiently(read_standing))):
-            raise CannotJudge(f"{self.survey.address} is not as it was: {'; '.join(wrong)}")
-        holds = self._standing.contents or "nothing"
-        return f"{self.survey.address}: members, users, roles and alarms are as they were, the store holds {holds}"
+            raise CannotJudge(f"{self.survey.address} changed during the test: {'; '.join(wrong)}")
+        store = f"contains {self._standing.contents}" if self._standing.contents else "is empty"
+        return f"{self.survey.address}: members, users, roles and alarms are unchanged, and the store {store}"
 
     def _patiently(self, work: Callable[[grpc.Channel], Result]) -> Result:
         """Run ``work``, and retry it if the server is restarting. Raises CannotJudge."""
@@ -142,9 +148,9 @@ class ExternalServer:
     def _unknown(self, error: grpc.RpcError) -> str:
         problem = status_of(error)
         said = f"{problem.code} {problem.text or ''}".rstrip()
-        return f"{self.survey.address} may not be as it was: {said}"
+        return f"cannot clean up or check {self.survey.address}, so test data may remain on the server: {said}"
 
 
 def _named(keys: list[bytes]) -> str:
     shown = ", ".join(key.decode("utf-8", "backslashreplace") for key in keys[:SHOWN_KEYS])
-    return shown if len(keys) <= SHOWN_KEYS else f"{shown} and {len(keys) - SHOWN_KEYS} keys more"
+    return shown if len(keys) <= SHOWN_KEYS else f"{shown} and {len(keys) - SHOWN_KEYS} more"

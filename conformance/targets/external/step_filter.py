@@ -21,7 +21,7 @@ WITHOUT_EFFECT = frozenset(
 )
 """Requests that can be skipped without affecting the later steps of a case."""
 COUNTS_ENTRIES = "Maintenance.Status"
-ENTRIES = "it counts the log entries of steps that were left out"
+ENTRIES = "the recorded Raft index includes the entries of skipped steps"
 
 
 @dataclass
