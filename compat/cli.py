@@ -36,7 +36,7 @@ def main(argv: Sequence[str]) -> int:
         print(f"pyetcd compat: {sentence(error)}", file=sys.stderr)
         return CANNOT_JUDGE
     except KeyboardInterrupt:
-        print("pyetcd compat: interrupted, nothing was judged", file=sys.stderr)
+        print("pyetcd compat: interrupted before the comparison finished", file=sys.stderr)
         return CANNOT_JUDGE
 
 
@@ -141,7 +141,7 @@ def _official() -> str:
     for path in (str(BUILT_OFFICIAL), "etcd"):
         if found := shutil.which(path):
             return shlex.quote(found)
-    raise NotRun("there is no official etcd to compare with: `make peers` builds it, --official names it")
+    raise NotRun("upstream etcd was not found. Build it with `make peers`, or pass its command with --official")
 
 
 def _ours() -> str:

@@ -44,7 +44,7 @@ class FolderClient:
 
     def run(self, target: Target) -> Transcript:
         if self._environment is None:
-            raise NotRun("it was not prepared")
+            raise NotRun("the client's environment is not installed. Call prepare() before run()")
         places = {
             "environment": str(self._environment),
             "folder": str(self.folder),

@@ -25,7 +25,7 @@ def select(names: list[str], without: list[str] | None = None, *, fast: bool = F
     known = all_clients()
     for name in [*names, *(without or [])]:
         if not any(fnmatchcase(client.name, name) for client in known):
-            raise LookupError(f"there is no client {name}; there are {', '.join(client.name for client in known)}")
+            raise LookupError(f"unknown client {name}; choose from {', '.join(client.name for client in known)}")
     chosen = [client for client in known if not names or _fits(client, names)]
     return [client for client in chosen if (client.fast or not fast) and not _fits(client, without or [])]
 

@@ -33,7 +33,7 @@ def prepare(name: str, folder: Path, settings: Settings) -> Path:
     """Install the ``[environment]`` of client.toml, and return the environment's directory. Raises NotRun."""
     kind = str(settings.get("kind", "none"))
     if kind not in KINDS:
-        raise NotRun(f"{name}: no such kind of environment: {kind}")
+        raise NotRun(f"{name}: unknown environment kind {kind} in client.toml; choose from {', '.join(KINDS)}")
     files, build = KINDS[kind]
     environment = cache() / f"{name}-{_key(folder, files, settings)}"
     stamp = environment / ".complete"
@@ -81,7 +81,7 @@ def _run(arguments: Sequence[str], folder: Path, **further: str) -> None:
     except FileNotFoundError:
         raise NotRun(f"{tool} is not installed") from None
     except subprocess.TimeoutExpired:
-        raise NotRun(f"{tool} took longer than {BUILD_SECONDS} s") from None
+        raise NotRun(f"{tool} did not finish within {BUILD_SECONDS} s") from None
     if done.returncode:
         said = (done.stderr + done.stdout).splitlines()
         words = [line for line in said if "error" in line.lower()][:3] or said[-3:]
@@ -155,7 +155,10 @@ def _debian(folder: Path, environment: Path, settings: Settings) -> None:
     package = next(environment.glob("*.deb"))
     version = package.name.split("_")[1]
     if not version.startswith(str(settings["version"])):
-        raise NotRun(f"this Debian's {settings['package']} is {version}, not {settings['version']}x")
+        raise NotRun(
+            f"this system's package repository has {settings['package']} {version}, but the test requires "
+            f"{settings['version']}x"
+        )
     _run(["dpkg", "--extract", str(package), str(environment)], environment)
 
 

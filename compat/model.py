@@ -76,8 +76,7 @@ class Transcript:
 class Client(Protocol):
     """A client that can be run. ``features`` are its columns in the matrix, in the order of its program.
 
-    ``folder_client.FolderClient`` loads a client from ``<folder>/client.toml``, and ``client_list.py`` lists all
-    clients.
+    ``client_directory.py`` loads a client from its ``client.toml``, and ``client_list.py`` lists all clients.
     """
 
     name: str
@@ -147,8 +146,8 @@ def judge(client: Client, official: Transcript, ours: Transcript) -> tuple[Cell,
 def _cell(client: Client, feature: str, official: Transcript, ours: Transcript) -> Cell:
     expected, actual = official.of(feature), ours.of(feature)
     if broken := [text for text in expected if text.startswith(BROKEN)]:
-        return Cell(client.name, feature, note=f"the program broke down on official etcd: {broken[0]}", ran=False)
+        return Cell(client.name, feature, note=f"the test program failed on upstream etcd: {broken[0]}", ran=False)
     if not expected and not actual:
-        reason = official.failure or "the program said nothing of it on official etcd"
+        reason = official.failure or "the test program printed no observations for this feature"
         return Cell(client.name, feature, note=reason, ran=False)
     return Cell(client.name, feature, expected, actual, client.known.get(feature, ""))

@@ -54,8 +54,8 @@ def run_program(
         _end_group(process.pid)
     noise = _noise(reader.noise, errors)
     if status == CANNOT_RUN:
-        raise NotRun(noise[-1] if noise else "the program says it cannot run here")
-    failure = f"not done within {seconds:.0f} s" if late else _failure(status, noise)
+        raise NotRun(noise[-1] if noise else "the test program exited with status 77, so it cannot run on this machine")
+    failure = f"timed out after {seconds:.0f} s" if late else _failure(status, noise)
     return Transcript(tuple(reader.lines), failure, time.monotonic() - begun, reader.measures)
 
 

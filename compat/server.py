@@ -33,8 +33,8 @@ def version_of(command: str) -> str:
     try:
         said = subprocess.run([*words_of(command), "--version"], capture_output=True, text=True, timeout=60)
     except (OSError, subprocess.TimeoutExpired) as error:
-        raise NotRun(f"{command} cannot be run: {error}") from None
+        raise NotRun(f"cannot run {command}: {error}") from None
     first = said.stdout.partition("\n")[0]
     if not first.startswith("etcd Version: "):
-        raise NotRun(f"{command} --version does not say which etcd it is")
+        raise NotRun(f"{command} --version printed {first!r}; expected a line that starts with 'etcd Version:'")
     return first.removeprefix("etcd Version: ")

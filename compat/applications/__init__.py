@@ -1,1 +1,1 @@
-"""Applications that live on etcd, and the ways some of them use it; plugged in as clients/ are."""
+"""Applications that store their data in etcd. Each directory has the same layout as those in clients/."""

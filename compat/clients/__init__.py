@@ -1,1 +1,1 @@
-"""One folder per client: ``client.toml`` says how it is built and run, the rest is its program."""
+"""One directory per client. Each has a test program, and a ``client.toml`` that says how to build and run it."""

@@ -52,11 +52,15 @@ def _absolute(command: str) -> str:
 
 def _options() -> argparse.Namespace:
     parser = argparse.ArgumentParser(prog="python -m pyetcd.compat.kubernetes", description=__doc__)
-    parser.add_argument("--official", default=".peers/bin/etcd", help="command of official etcd")
-    parser.add_argument("--ours", default="pyetcd", help="command of the server to compare")
-    parser.add_argument("--only", choices=sorted(PARTS), action="append", help="one part; may be repeated")
-    parser.add_argument("--report", type=Path, help="write the page there too")
-    parser.add_argument("--results", type=Path, help="keeps the rows, so that parts run apart come together in a page")
+    parser.add_argument("--official", default=".peers/bin/etcd", help="Command that starts upstream etcd.")
+    parser.add_argument("--ours", default="pyetcd", help="Command that starts the server under test.")
+    parser.add_argument("--only", choices=sorted(PARTS), action="append", help="Run only this part. May be repeated.")
+    parser.add_argument("--report", type=Path, help="Also write the Markdown report to this file.")
+    parser.add_argument(
+        "--results",
+        type=Path,
+        help="Keep results in this file, so that the report also includes parts from earlier runs.",
+    )
     return parser.parse_args()
 
 

@@ -50,7 +50,7 @@ class Api:
     def _sure(self, method: str, path: str, body: Json | None, **query: str) -> Json:
         status, answer = self.call(method, path, body, **query)
         if not 200 <= status < 300:
-            raise Refused(f"{method} {path}: {status} {answer.get('message', '')}")
+            raise Refused(f"{method} {path} failed with status {status}: {answer.get('message', '')}")
         return answer
 
     def watch(self, path: str, seconds: int, **query: str) -> Iterator[Json]:

@@ -36,15 +36,15 @@ class ControlPlane:
         """Start the API server, and return the seconds until /readyz first succeeded. Raises Broken."""
         self.server.start()
         certificate = self._access.certificate
-        wait_until(certificate.exists, "the API server's certificate", START_SECONDS)
+        wait_until(certificate.exists, "the API server has written its certificate", START_SECONDS)
         self.api = Api(self._access.port, self._access.token, str(certificate))
-        return wait_until(self.ready, "the API server ready", START_SECONDS)
+        return wait_until(self.ready, "the API server is ready", START_SECONDS)
 
     def restart(self) -> float:
         """Restart only the API server, and return the seconds until it was ready again."""
         self.server.stop()
         self.server.start()
-        return wait_until(self.ready, "the API server ready again", START_SECONDS)
+        return wait_until(self.ready, "the API server is ready after its restart", START_SECONDS)
 
     def ready(self) -> bool:
         return self.api.call("GET", "/readyz")[0] == 200

@@ -32,8 +32,10 @@ def events(run: Run) -> None:
     """Wait for events to expire. Their keys have leases, and the API server learns of the deletions from its watch."""
     path = "/api/v1/namespaces/one/events"
     run.say("event-ttl", f"{put_events(run)} events")
-    seconds = wait_until(lambda: not run.api.get(path)["items"], "events gone", EVENT_SECONDS + PATIENCE_SECONDS)
-    run.say("event-ttl", f"none after their TTL, none much earlier: {seconds > EVENT_SECONDS / 2}")
+    seconds = wait_until(
+        lambda: not run.api.get(path)["items"], "all events have expired", EVENT_SECONDS + PATIENCE_SECONDS
+    )
+    run.say("event-ttl", f"all events expired, and not long before their TTL: {seconds > EVENT_SECONDS / 2}")
     run.measure("events gone after s", seconds)
 
 
@@ -42,7 +44,7 @@ def garbage(run: Run) -> None:
     run.plane.manager.start()
     for policy, left in (("Background", 0), ("Foreground", 0), ("Orphan", DEPENDENTS)):
         status, seconds = _collected(run, policy, left)
-        run.say("garbage-collection", f"{policy}: {status}, owner gone, {left} dependents left")
+        run.say("garbage-collection", f"{policy}: {status}, owner deleted, {left} dependents remain")
         run.measure(f"garbage collection {policy} s", seconds)
 
 
@@ -55,7 +57,7 @@ def _collected(run: Run, policy: str, left: int) -> tuple[int, float]:
     owner = run.api.create(path, config_map(name))
     at_once(lambda n: run.api.create(path, _owned(f"{prefix}{n}", owner)), range(DEPENDENTS))
     status = run.api.call("DELETE", f"{path}/{name}", {"propagationPolicy": policy})[0]
-    what = f"garbage collection, {policy}"
+    what = f"garbage collection with the {policy} policy has finished"
     return status, wait_until(lambda: _is_left(run.api, path, name, prefix, left), what, PATIENCE_SECONDS)
 
 
@@ -81,7 +83,7 @@ def namespace(run: Run) -> None:
     at_once(lambda n: run.api.create(config_maps("doomed"), config_map(f"d-{n}")), range(DOOMED))
     said = run.plane.kubectl("delete", "namespace", "doomed", "--wait=true", "--timeout=120s").strip()
     run.say("garbage-collection", f"{said}; then {run.api.call('GET', '/api/v1/namespaces/doomed')[0]}")
-    run.say("garbage-collection", f"{len(run.api.get(config_maps('doomed'))['items'])} objects in it")
+    run.say("garbage-collection", f"{len(run.api.get(config_maps('doomed'))['items'])} objects remain")
 
 
 def compaction(run: Run, old: str) -> None:
@@ -89,7 +91,7 @@ def compaction(run: Run, old: str) -> None:
     query = {"resourceVersion": old, "resourceVersionMatch": "Exact"}
     wait_until(
         lambda: run.api.call("GET", config_maps("one"), **query)[0] == 410,
-        "the API server's compaction",
+        "the API server has compacted the store",
         3 * COMPACTION_SECONDS + PATIENCE_SECONDS,
         1.0,
     )
@@ -98,7 +100,7 @@ def compaction(run: Run, old: str) -> None:
     # The API server's cache may still have all events since then, depending on how full it is.
     watched = run.api.watch(config_maps("one"), 10, resourceVersion=old)
     codes = {event["object"].get("code") if event["type"] == "ERROR" else None for event in watched}
-    run.say("compaction", f"a watch from it has expired or goes on: {codes in ({410}, {None}, set())}")
+    run.say("compaction", f"a watch from that version expires or continues: {codes in ({410}, {None}, set())}")
 
 
 def calls(run: Run) -> None:

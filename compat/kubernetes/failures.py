@@ -40,11 +40,11 @@ def server_restart(run: Run) -> None:
     before = run.api.get("/api/v1/configmaps")
     run.measure("API server ready again s", run.plane.restart())
     after = run.api.get("/api/v1/configmaps")
-    run.say("apiserver-restart", f"the same objects: {names(before) == names(after)}")
+    run.say("apiserver-restart", f"the objects are unchanged: {names(before) == names(after)}")
     versions = [item["metadata"]["resourceVersion"] for item in before["items"]]
     same = versions == [item["metadata"]["resourceVersion"] for item in after["items"]]
-    run.say("apiserver-restart", f"each with the same resourceVersion: {same}")
-    run.say("apiserver-restart", f"the list's is not lower: {revision(after) >= revision(before)}")
+    run.say("apiserver-restart", f"each object kept its resourceVersion: {same}")
+    run.say("apiserver-restart", f"the list's resourceVersion did not decrease: {revision(after) >= revision(before)}")
 
 
 class Load:
@@ -117,7 +117,7 @@ def store_killed(run: Run) -> None:
     killed = time.monotonic()
     run.store.kill_leader()
     run.measure("store healthy after kill -9 s", time.monotonic() - killed)
-    wait_until(lambda: any(moment > killed + 0.5 for moment in load.moments), "writes after kill -9", 120)
+    wait_until(lambda: any(moment > killed + 0.5 for moment in load.moments), "a write succeeds after kill -9", 120)
     run.measure("first write after kill -9 s", next(m for m in sorted(load.moments) if m > killed + 0.5) - killed)
     time.sleep(LOAD_SECONDS)
     load.stop()
@@ -128,14 +128,14 @@ def _judge(run: Run, load: Load, follower: Follower) -> None:
     stored = {item["metadata"]["name"]: revision(item) for item in run.api.get(config_maps("five"))["items"]}
     kept = all(stored.get(name) == number for name, number in load.acknowledged.items())
     run.measure("acknowledged under kill -9", len(load.acknowledged))
-    run.say("kill-9", f"every acknowledged object is there with its resourceVersion: {kept}")
-    run.say("kill-9", f"no resourceVersion twice: {len(set(stored.values())) == len(stored)}")
-    wait_until(lambda: set(load.acknowledged) <= set(follower.added), "the follower saw all", 60)
-    run.say("kill-9", f"the watch saw each once: {len(follower.added) == len(set(follower.added))}")
-    run.say("kill-9", f"the watch had to list anew: {follower.lost > 0}")
+    run.say("kill-9", f"every acknowledged object exists with its resourceVersion: {kept}")
+    run.say("kill-9", f"all resourceVersions are unique: {len(set(stored.values())) == len(stored)}")
+    wait_until(lambda: set(load.acknowledged) <= set(follower.added), "the watch has delivered every object", 60)
+    run.say("kill-9", f"the watch delivered each object once: {len(follower.added) == len(set(follower.added))}")
+    run.say("kill-9", f"the watch had to relist: {follower.lost > 0}")
     follower.stop()
     loaded = [f"{config_maps('five')}/{name}" for name in stored if name.startswith("load-")]
     deleted = at_once(lambda path: run.api.call("DELETE", path)[0], loaded)
-    run.say("kill-9", f"answers to the deletion of all of them: {sorted(set(deleted))}")
+    run.say("kill-9", f"status codes for deleting all objects: {sorted(set(deleted))}")
     known = {item["metadata"]["name"] for item in run.api.get("/api/v1/namespaces")["items"]}
-    run.say("kill-9", f"namespaces still there: {set(NAMESPACES) <= known}")
+    run.say("kill-9", f"the namespaces still exist: {set(NAMESPACES) <= known}")

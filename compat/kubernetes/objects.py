@@ -79,7 +79,7 @@ def many_config_maps(run: Run) -> None:
         revisions = at_once(create, range(count))
     listed = run.api.get("/api/v1/configmaps")
     run.say("configmaps", f"{len(listed['items'])} listed, {len(set(revisions))} resourceVersions")
-    run.say("configmaps", f"the list is as new as the last of them: {revision(listed) >= max(revisions)}")
+    run.say("configmaps", f"the list includes the latest resourceVersion: {revision(listed) >= max(revisions)}")
     stored = {item["metadata"]["name"]: item["metadata"]["resourceVersion"] for item in listed["items"]}
     same = sum(stored[f"map-{number:05}"] == str(made) for number, made in enumerate(revisions))
     run.say("configmaps", f"{same} listed with the resourceVersion they were created with")
@@ -90,7 +90,7 @@ def custom_objects(run: Run) -> None:
     run.say(
         "custom-objects", run.api.create("/apis/apiextensions.k8s.io/v1/customresourcedefinitions", WIDGET_CRD)["kind"]
     )
-    wait_until(lambda: run.api.call("GET", WIDGET_PATH)[0] == 200, "the CRD served", 60)
+    wait_until(lambda: run.api.call("GET", WIDGET_PATH)[0] == 200, "the custom resource is served", 60)
     run.say(
         "custom-objects", run.plane.kubectl("wait", "--for=condition=Established", "crd/widgets.compat.example").strip()
     )
@@ -120,20 +120,20 @@ def conflicts(run: Run) -> None:
             return run.api.call("PUT", target, {**read, "data": {**read["data"], "who": who}})[0]
 
         outcomes[tuple(sorted(at_once(replace, ("a", "b"), 2)))] += 1
-    run.say("conflicts", f"answers to two rivals: {sorted(outcomes)}")
+    run.say("conflicts", f"status codes for two concurrent updates: {sorted(outcomes)}")
     run.api.create(path, config_map("counter", count="0"))
     with run.timed("counted", run.sized(INCREMENTS)):
         rounds = at_once(lambda _: _count(run, f"{path}/counter"), range(run.sized(INCREMENTS)))
     run.say("conflicts", f"counted to {run.api.get(f'{path}/counter')['data']['count']}")
     run.measure("conflicts while counting", sum(rounds))
     status, answer = run.api.call("DELETE", f"{path}/counter", {"preconditions": {"resourceVersion": "1"}})
-    run.say("conflicts", f"delete what it was at resourceVersion 1: {status} {answer['reason']}")
+    run.say("conflicts", f"a delete that requires resourceVersion 1: {status} {answer['reason']}")
     before = revision(run.api.get(f"{path}/counter"))
     _count(run, f"{path}/counter")
     after = revision(run.api.get(f"{path}/counter"))
     run.say("conflicts", f"an update gives a higher resourceVersion: {after > before}")
     same = run.api.call("PATCH", f"{path}/counter", {"metadata": {}}, MERGE_PATCH)[1]
-    run.say("conflicts", f"an update that changes nothing keeps it: {revision(same) == after}")
+    run.say("conflicts", f"a no-op update keeps the resourceVersion: {revision(same) == after}")
 
 
 def _count(run: Run, path: str) -> int:
@@ -144,8 +144,8 @@ def _count(run: Run, path: str) -> int:
         if (status := run.api.call("PUT", path, read)[0]) == 200:
             return tries
         if status != 409:
-            raise RuntimeError(f"PUT {path}: {status}")
-    raise RuntimeError(f"{path}: always another writer first")
+            raise RuntimeError(f"PUT {path} failed with status {status}")
+    raise RuntimeError(f"PUT {path} conflicted with another writer in every attempt")
 
 
 def apply(run: Run) -> None:

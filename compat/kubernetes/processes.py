@@ -22,7 +22,7 @@ def wait_until(holds: Callable[[], bool], what: str, seconds: float, pause: floa
     begun = time.monotonic()
     while not holds():
         if time.monotonic() - begun > seconds:
-            raise Broken(f"{what}: not within {seconds:.0f} s")
+            raise Broken(f"timed out after {seconds:.0f} s waiting for this condition: {what}")
         time.sleep(pause)
     return time.monotonic() - begun
 

@@ -27,8 +27,10 @@ CANNOT_RUN = 77
 
 def main() -> int:
     parser = argparse.ArgumentParser()
-    parser.add_argument("--members", type=int, default=1, help="of the etcd that the API server has")
-    parser.add_argument("--scale", type=float, default=1.0, help="times as many objects: less to try it out")
+    parser.add_argument("--members", type=int, default=1, help="Number of etcd members (default: 1).")
+    parser.add_argument(
+        "--scale", type=float, default=1.0, help="Multiply the number of objects by this factor (default: 1)."
+    )
     options = parser.parse_args()
     try:
         programs = build.programs()

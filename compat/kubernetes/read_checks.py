@@ -80,8 +80,8 @@ def _pages_stand_still(run: Run, path: str) -> None:
         found += rest
         run.say("lists", f"{pages + 1} pages, one resourceVersion: {said == {first['metadata']['resourceVersion']}}")
         run.say("lists", f"remaining after the first page: {first['metadata'].get('remainingItemCount')}")
-    run.say("lists", f"what was created between two pages is not in them: {found == before}")
-    run.say("lists", f"and is in the next list: {'five/between-pages' in names(run.api.get(path))}")
+    run.say("lists", f"an object created between two pages is in no page: {found == before}")
+    run.say("lists", f"that object is in the next list: {'five/between-pages' in names(run.api.get(path))}")
 
 
 def _old_revision(run: Run) -> None:
@@ -90,10 +90,10 @@ def _old_revision(run: Run) -> None:
     before = run.api.get(path)
     run.api.call("DELETE", f"{path}/between-pages")
     exact = {"resourceVersion": before["metadata"]["resourceVersion"], "resourceVersionMatch": "Exact"}
-    run.say("lists", f"exactly the earlier revision: {names(run.api.get(path, **exact)) == names(before)}")
+    run.say("lists", f"a list at an earlier revision matches: {names(run.api.get(path, **exact)) == names(before)}")
     future = {"resourceVersion": str(revision(before) + 1_000_000), "resourceVersionMatch": "NotOlderThan"}
     status, answer = run.api.call("GET", path, **future)
-    run.say("lists", f"not yet there: {status} {answer.get('reason')}")
+    run.say("lists", f"a list at a future revision: {status} {answer.get('reason')}")
 
 
 def watch_list(run: Run) -> None:
@@ -108,7 +108,7 @@ def watch_list(run: Run) -> None:
             break
         found.append(f"{metadata['namespace']}/{metadata['name']}")
     run.measure("WatchList ms", (time.monotonic() - begun) * 1000)
-    run.say("watch-list", f"the same objects: {sorted(found) == sorted(whole)}, bookmark at their end: {closed}")
+    run.say("watch-list", f"the same objects: {sorted(found) == sorted(whole)}, closing bookmark: {closed}")
 
 
 class Watcher:
@@ -152,9 +152,9 @@ def watches(run: Run) -> None:
         watcher.join()
     first = watchers[0].events
     run.say("watches", f"{len(first)} events, {len({name for _, name, _ in first})} objects")
-    run.say("watches", f"all saw the same: {all(each.events == first for each in watchers)}")
+    run.say("watches", f"all watches saw the same events: {all(each.events == first for each in watchers)}")
     rising = [number for _, _, number in first]
-    run.say("watches", f"revisions only rise: {rising == sorted(set(rising))}")
+    run.say("watches", f"revisions strictly increase: {rising == sorted(set(rising))}")
     run.say("watches", f"watches with a bookmark: {sum(bool(each.bookmarks) for each in watchers)}")
     late = all(each.bookmarks and each.bookmarks[-1] >= rising[-1] for each in watchers)
     run.say("watches", f"the last bookmark is at or after the last event: {late}")

@@ -18,17 +18,19 @@ NEUTRAL = ("conflicts while counting", "acknowledged under kill -9", "kinds of e
 
 
 HOW = """
-## How
+## Method
 
-`make kubernetes` builds Kubernetes from the Go modules that `compat/kubernetes/go/go.mod` pins (once, about half an
-hour of one core, cached below `~/.cache/pyetcd/compat`) and runs all parts; `KUBERNETES="--only script"` runs one. The
-steps of the script are in `compat/kubernetes`; `--only members` takes the same steps with three members, all of which
-the API server knows, and kills the leader. Of the storage tests, which are k8s.io/apiserver's own for its etcd3 store,
-its watch cache and its storage factory, only the file that starts their server is replaced
-(`compat/kubernetes/go/testserver`).
+`make kubernetes` builds Kubernetes from the Go modules that `compat/kubernetes/go/go.mod` pins, and runs all parts. The
+first build takes about half an hour on one core, and is cached in `~/.cache/pyetcd/compat`. To run one part, add
+`KUBERNETES="--only script"`.
 
-Of the figures those in CPU seconds say most: the wall clock also measures whatever else the machine does, as after a
-kill, when 0.4 s of CPU (less than 0.1 s official) wait for a core.
+- `script` runs the steps in `compat/kubernetes` on a single node.
+- `members` runs the same steps on a three-node cluster, and kills the leader. The API server has all three endpoints.
+- `storage` runs the tests of k8s.io/apiserver for its etcd3 store, watch cache and storage factory. Only the file that
+  starts their server is replaced (`compat/kubernetes/go/testserver`).
+
+CPU times are the most reliable measurements, because elapsed times also depend on other load on the machine. For
+example, a restart after `kill -9` must wait for a free core to get 0.4 s of CPU time (less than 0.1 s for etcd).
 """
 
 
@@ -48,10 +50,12 @@ def page(rows: Sequence[Row], facts: Facts) -> str:
 
 def _head(facts: Facts) -> Iterator[str]:
     yield "# Kubernetes on pyetcd\n"
-    yield "The last output of `make kubernetes`: the same script on official etcd and on pyetcd, each with an API"
-    yield "server of its own, one after the other on one machine.\n"
-    yield f"- Kubernetes {facts.kubernetes} (kube-apiserver, kube-controller-manager, kubectl), `EtcdRangeStream` on"
-    yield f"- official etcd {facts.official}; pyetcd as {facts.ours}, Python {platform.python_version()}"
+    yield "`make kubernetes` wrote this report. It ran the same script on upstream etcd and then on pyetcd, on one"
+    yield "machine. Each store had its own API server.\n"
+    yield (
+        f"- Kubernetes {facts.kubernetes} (kube-apiserver, kube-controller-manager, kubectl), `EtcdRangeStream` enabled"
+    )
+    yield f"- etcd {facts.official}; pyetcd emulating etcd {facts.ours}, Python {platform.python_version()}"
     yield f"- {_processor()}, {os.cpu_count()} cores, {platform.system()} {platform.release()}; load average"
     yield f"  {facts.load:.1f} before the run; {time.strftime('%Y-%m-%d', time.gmtime())}"
 
@@ -66,7 +70,7 @@ def _processor() -> str:
 
 def _section(row: Row) -> Iterator[str]:
     yield f"\n## {row.title}\n"
-    yield "| what | lines seen | official and pyetcd |"
+    yield "| Feature | Lines compared | Result |"
     yield "| --- | ---: | --- |"
     for cell in row.cells:
         yield f"| {cell.feature} | {len(cell.ours)} | {_verdict_of(cell.verdict, cell.note)} |"
@@ -86,13 +90,13 @@ def _differences(row: Row) -> Iterator[str]:
     for cell in row.cells:
         if cell.verdict is Verdict.DIFFERENT:
             yield f"\n`{cell.feature}`:\n"
-            yield from (f"- only official: `{line}`" for line in cell.official if line not in cell.ours)
+            yield from (f"- only etcd: `{line}`" for line in cell.official if line not in cell.ours)
             yield from (f"- only pyetcd: `{line}`" for line in cell.ours if line not in cell.official)
 
 
 def _outcomes(row: Row) -> Iterator[str]:
-    yield "\nCases, sub-cases included:\n"
-    yield "| package | official | pyetcd |"
+    yield "\nTest results, including subtests:\n"
+    yield "| Package | etcd | pyetcd |"
     yield "| --- | --- | --- |"
     for cell in row.cells:
         yield f"| {cell.feature} | {_count(cell.official)} | {_count(cell.ours)} |"
@@ -107,7 +111,7 @@ def _count(lines: Sequence[str]) -> str:
 
 
 def _figures(row: Row) -> Iterator[str]:
-    yield "\n| figure | official | pyetcd | pyetcd is better by |"
+    yield "\n| Measurement | etcd | pyetcd | Ratio (above 1 favors pyetcd) |"
     yield "| --- | ---: | ---: | ---: |"
     for name, (official, ours) in row.measures.items():
         yield f"| {name} | {official:.4g} | {ours:.4g} | {_ratio(name, official, ours)} |"

@@ -67,7 +67,7 @@ class Member(Process):
 
     def wait(self) -> None:
         """Wait until the member is healthy. Raises Broken."""
-        wait_until(self._healthy, f"{self.command[0]} healthy", HEALTHY_SECONDS, 0.02)
+        wait_until(self._healthy, f"{self.command[0]} is healthy", HEALTHY_SECONDS, 0.02)
 
     def leads(self) -> bool:
         with urllib.request.urlopen(f"{self.url}/v3/maintenance/status", b"{}", timeout=30) as answer:
@@ -76,7 +76,9 @@ class Member(Process):
 
     def _healthy(self) -> bool:
         if not self.running:
-            raise Broken(f"{self.command[0]} ended: {self.log.read_text(errors='replace')[-400:]}")
+            raise Broken(
+                f"{self.command[0]} exited before it was healthy: {self.log.read_text(errors='replace')[-400:]}"
+            )
         try:
             with urllib.request.urlopen(f"{self.url}/health", timeout=2) as answer:
                 return bool(answer.status == 200)

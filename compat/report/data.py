@@ -30,9 +30,7 @@ class Report:
     def summary(self) -> str:
         same, different, not_run = (self.count(verdict) for verdict in Verdict)
         ran = sum(row.ran for row in self.rows)
-        return (
-            f"{ran} of {len(self.rows)} clients ran: {same} features the same, {different} different, {not_run} not run"
-        )
+        return f"{ran} of {len(self.rows)} clients ran: {same} features match, {different} differ, {not_run} not run"
 
     def exit_code(self) -> int:
         """Return 0 if there are no differences, 1 if there are differences, and 2 if nothing was compared."""

@@ -11,7 +11,7 @@ from .difference import side_by_side
 
 STYLE = Path(__file__).with_name("style.css")
 CLASS = {Verdict.SAME: "same", Verdict.DIFFERENT: "different", Verdict.NOT_RUN: "not-run"}
-NO_LINE = "<td class=absent>nothing</td>"
+NO_LINE = "<td class=absent>(no line)</td>"
 
 
 def write_html(report: Report) -> str:
@@ -20,16 +20,17 @@ def write_html(report: Report) -> str:
     return "\n".join(
         [
             "<!doctype html><html lang=en><meta charset=utf-8><meta name=viewport content='width=device-width'>",
-            f"<title>Clients of etcd</title><style>{STYLE.read_text(encoding='utf-8')}</style>",
-            "<h1>What other people's programs see</h1>",
+            f"<title>Third-party client compatibility</title><style>{STYLE.read_text(encoding='utf-8')}</style>",
+            "<h1>Third-party client compatibility</h1>",
             f"<p class='verdict {CLASS[worst]}'>{worst.value}</p>",
-            f"<p>Official etcd {escape(report.official)} beside pyetcd {escape(report.ours)}. "
-            f"{escape(report.summary())}. The figure in a cell counts the lines compared.</p>",
+            f"<p>This report compares etcd {escape(report.official)} with pyetcd (version {escape(report.ours)}). "
+            f"{escape(report.summary())}. Each cell shows the number of lines that were compared, or the number of "
+            "differing lines after ≠.</p>",
             _matrix(report),
             _differences(report),
             _not_run(report),
             _measures(report),
-            "<h2>Everything that was seen</h2>",
+            "<h2>All observations</h2>",
             *(_everything(row) for row in report.rows if row.ran),
             "</html>\n",
         ]
@@ -77,7 +78,7 @@ def _lines(cell: Cell) -> str:
         f"<tr{'' if left == right else ' class=different'}>{_line(left)}{_line(right)}</tr>"
         for left, right in side_by_side(cell)
     )
-    return f"<table class=lines><tr><th>official</th><th>ours</th></tr>{rows}</table>"
+    return f"<table class=lines><tr><th>etcd</th><th>pyetcd</th></tr>{rows}</table>"
 
 
 def _line(text: str | None) -> str:
@@ -89,7 +90,7 @@ def _not_run(report: Report) -> str:
     if not found:
         return ""
     rows = "".join(f"<tr><td>{escape(client)}</td><td>{escape(note)}</td></tr>" for client, note in found)
-    return f"<h2>Not run</h2><table class=plain><tr><th>client</th><th>why</th></tr>{rows}</table>"
+    return f"<h2>Not run</h2><table class=plain><tr><th>Client</th><th>Reason</th></tr>{rows}</table>"
 
 
 def _measures(report: Report) -> str:
@@ -100,8 +101,8 @@ def _measures(report: Report) -> str:
     )
     if not rows:
         return ""
-    head = "<tr><th>client</th><th>figure</th><th>official</th><th>ours</th></tr>"
-    return f"<h2>Figures</h2><table class=plain>{head}{rows}</table>"
+    head = "<tr><th>Client</th><th>Measurement</th><th>etcd</th><th>pyetcd</th></tr>"
+    return f"<h2>Measurements</h2><table class=plain>{head}{rows}</table>"
 
 
 def _everything(row: Row) -> str:

@@ -28,13 +28,13 @@ def show(report: Report, console: Console) -> None:
         console.print(f"{client}: not run: {reason}")
     for row in report.rows:
         for name, (official, ours) in row.measures.items():
-            console.print(f"{row.client}: {name}: official {official:g}, ours {ours:g}")
-    console.print(f"official {report.official}, ours {report.ours}: {report.summary()}")
+            console.print(f"{row.client}: {name}: etcd {official:g}, pyetcd {ours:g}")
+    console.print(f"etcd {report.official} compared with pyetcd (version {report.ours}): {report.summary()}")
 
 
 def _matrix(report: Report) -> Table:
     """Return a table with one row per client. A column per feature would not fit in a terminal."""
-    table = Table("client", "the same on both", "different", "not run")
+    table = Table("Client", "Matching features", "Differing features", "Not run")
     for row in report.rows:
         table.add_row(row.title, *(_features(row, verdict) for verdict in Verdict))
     return table
@@ -48,8 +48,8 @@ def _features(row: Row, verdict: Verdict) -> Text:
 def _difference(cell: Cell, console: Console) -> None:
     console.print(f"{cell.client}, {cell.feature}: different{': ' + cell.note if cell.note else ''}")
     for official, ours in differing(cell)[:SHOWN_MAX]:
-        console.print(f"  official: {'(nothing)' if official is None else official}")
-        console.print(f"      ours: {'(nothing)' if ours is None else ours}")
+        console.print(f"    etcd: {'(no line)' if official is None else official}")
+        console.print(f"  pyetcd: {'(no line)' if ours is None else ours}")
 
 
 def _reasons(report: Report) -> dict[tuple[str, str], None]:

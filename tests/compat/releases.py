@@ -1,4 +1,4 @@
-"""Keep the differences between a release of etcd and 3.7.1 that the judge finds, as text that can be compared."""
+"""Record how a server's responses differ from those of etcd 3.7.1, as text that a test can compare."""
 
 from __future__ import annotations
 
@@ -16,15 +16,15 @@ CASES = (
     "auth/roles", "health/http", "kv/range_keys_only_lease", "kv/range_stream", "maintenance/hash_kv",
     "traps/27_one_port", "traps/29_snapshot", "traps/30_auth_revision", "traps/30_ids_and_terms",
 )  # fmt: skip
-"""Cases that show what ``release.py`` imitates, and are quick."""
+"""Fast cases that cover the behavior that ``--compat-release`` emulates."""
 
 
 UNREACHED = "failed to connect to all addresses"
-"""The words of gRPC's client on a machine so busy that no handshake is done in time: nothing was judged then."""
+"""The error of a gRPC client whose handshake timed out on an overloaded machine. Such a case is run again."""
 
 
 def differences(server: str, tries: int = 5) -> str:
-    """Return one line per field that is not as 3.7.1's; none for 3.7.1 itself."""
+    """Return a description of each step whose response differs from that of etcd 3.7.1."""
     found: dict[str, str] = {}
     wanted = list(CASES)
     for _ in range(tries):
@@ -47,7 +47,7 @@ def _differences(server: str, names: list[str]) -> dict[str, str]:
 
 def _of_case(case: dict[str, object]) -> list[str]:
     if case["broken"]:
-        return [f"{case['name']}: could not be played: {case['broken']}\n"]
+        return [f"{case['name']}: could not run: {case['broken']}\n"]
     found: list[dict[str, object]] = case["differences"]  # type: ignore[assignment]
     return [
         f"{case['name']}:{one['line']} {one['method']}\n  3.7.1: {one['recorded']}\n  here:  {one['actual']}\n"

@@ -13,7 +13,9 @@ from tests.servers import our_command
 from tests.upstream_tools import are_tools_required, need
 
 CLIENTS = [
-    pytest.param(client, id=client.name, marks=[pytest.mark.all] if "etcdctl" in client.name else [])  # as tests/e2e
+    pytest.param(
+        client, id=client.name, marks=[pytest.mark.all] if "etcdctl" in client.name else []
+    )  # tests/e2e covers etcdctl
     for client in select([], fast=True)
 ]
 

@@ -69,7 +69,7 @@ def test_report_shows_differences_and_ratios() -> None:
     )
     row = Row("kubernetes", "kube-apiserver", cells, {"object created/s": (100.0, 150.0), "list ms": (10.0, 20.0)})
     page = report.page([row], report.Facts("v1.37.2", "3.7.1", "3.7.1", 0.5))
-    assert "only official: `b`" in page and "only pyetcd: `c`" in page
+    assert "only etcd: `b`" in page and "only pyetcd: `c`" in page
     assert "| apply | 1 | same |" in page and "| watches | 0 | not run: why |" in page
     assert "| object created/s | 100 | 150 | 1.50 |" in page and "| list ms | 10 | 20 | 0.50 |" in page
 

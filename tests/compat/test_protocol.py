@@ -17,7 +17,7 @@ from pyetcd.compat.runner import Commands, run_client
 
 @dataclass
 class Program:
-    """A client whose program is given as text."""
+    """A client whose test program is a string of Python code."""
 
     text: str
     seconds: float = 20
@@ -61,7 +61,7 @@ def test_client_program_can_request_a_server_restart(tmp_path: Path) -> None:
 def test_failing_hanging_and_skipped_programs_are_reported(tmp_path: Path) -> None:
     assert seen(tmp_path, "print('kv: 1'); raise SystemExit('broken')").failure == "exit status 1 | broken"
     assert seen(tmp_path, "import time; print('kv: 1', flush=True); time.sleep(60)", seconds=1).failure.startswith(
-        "not done"
+        "timed out after 1 s"
     )
     with pytest.raises(NotRun, match="no compiler"):
         seen(tmp_path, "import sys; print('no compiler', file=sys.stderr); sys.exit(77)")

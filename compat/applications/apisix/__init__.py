@@ -1,1 +1,1 @@
-"""The way Apache APISIX reads its routes, as a script."""
+"""A script that sends the requests with which Apache APISIX reads its routes."""

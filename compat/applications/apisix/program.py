@@ -1,7 +1,7 @@
-"""Make the calls of Apache APISIX: read all routes, then watch them from that revision over the JSON gateway.
+"""Send the requests of Apache APISIX over the JSON gateway: read all routes, and watch them from that revision.
 
-Its Admin API writes with compare-and-swap; every data plane follows one long-lived watch of the whole prefix and reads
-everything anew when the revision it knows has been compacted.
+The APISIX Admin API writes with compare-and-swap. Each data plane keeps one watch on the entire prefix. A data plane
+reads all routes again if its last revision has been compacted.
 """
 
 from __future__ import annotations
@@ -34,7 +34,7 @@ def say(feature: str, *values: object) -> None:
 
 
 def create(key: str, value: dict[str, Any]) -> Any:
-    """Create a key as the Admin API does: only when it is not there yet."""
+    """Create a key only if it does not exist, as the Admin API does."""
     absent = {"key": b64(key), "target": "CREATE", "result": "EQUAL", "create_revision": "0"}
     put = {"requestPut": {"key": b64(key), "value": b64(json.dumps(value))}}
     get = {"requestRange": {"key": b64(key)}}
@@ -42,7 +42,7 @@ def create(key: str, value: dict[str, Any]) -> Any:
 
 
 class Watch:
-    """A watch over HTTP: one chunked answer that never ends by itself."""
+    """A watch over HTTP, which is a single chunked response that the server never ends."""
 
     def __init__(self, revision: int) -> None:
         self.connection = http.client.HTTPConnection(ENDPOINT, timeout=20)
@@ -76,7 +76,7 @@ def watch(revision: int) -> None:
 
 
 def heartbeat() -> None:
-    """Report as data planes do, under a lease that is kept alive."""
+    """Write a status key with a lease and renew the lease, as a data plane does."""
     lease = call("lease/grant", {"TTL": 100})["ID"]
     call("kv/put", {"key": b64("/apisix/data_plane/server_info/1"), "value": b64("{}"), "lease": lease})
     alive = call("lease/keepalive", {"ID": lease})

@@ -1,1 +1,1 @@
-"""CoreDNS with its etcd plugin: names that come and go."""
+"""Tests CoreDNS with its etcd plugin while DNS records are added and removed."""

@@ -1,4 +1,4 @@
-// CoreDNS with nothing but the plugins this needs.
+// A build of CoreDNS with only the plugins that the test uses.
 package main
 
 import (

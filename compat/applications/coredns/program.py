@@ -1,4 +1,4 @@
-"""Put records where CoreDNS' etcd plugin looks for them, and ask CoreDNS for the names.
+"""Write DNS records to the keys that the CoreDNS etcd plugin reads, and resolve their names through CoreDNS.
 
 usage: program.py COREDNS
 """
@@ -34,12 +34,12 @@ def b64(text: str) -> str:
 
 
 def put(name: str, record: dict[str, Any], lease: str = "0") -> None:
-    """Put a record; skydns keeps names backwards: a.example is /skydns/example/a."""
+    """Write a DNS record. SkyDNS keys have the labels in reverse order, so a.example is /skydns/example/a."""
     call("kv/put", {"key": b64(f"/skydns/{name}"), "value": b64(json.dumps(record)), "lease": lease})
 
 
 class Resolver:
-    """A DNS client of one packet per question."""
+    """A minimal DNS client that sends one UDP packet per query."""
 
     def __init__(self, port: int) -> None:
         self.socket = socket.socket(socket.AF_INET, socket.SOCK_DGRAM)
@@ -80,7 +80,7 @@ def record(packet: bytes, at: int, kind: int, size: int) -> str:
 
 
 def name_at(packet: bytes, at: int) -> tuple[str, int]:
-    """Return a name and the position behind it; compressed names point elsewhere."""
+    """Decode a DNS name, following compression pointers. Return the name and the offset after it."""
     labels, end = [], 0
     while packet[at]:
         if packet[at] >= 0xC0:
@@ -93,7 +93,7 @@ def name_at(packet: bytes, at: int) -> tuple[str, int]:
 
 
 def until(resolver: Resolver, name: str, kind: str, wanted: bool) -> list[str]:
-    """Ask until the name is there, or gone."""
+    """Repeat a query until the name resolves, or until it no longer resolves if ``wanted`` is false."""
     end = time.monotonic() + WAIT_SECONDS
     while True:
         try:

@@ -1,1 +1,1 @@
-"""Patroni's store of cluster state on etcd 3."""
+"""Tests the Patroni module that stores cluster state in etcd 3."""

@@ -1,4 +1,4 @@
-"""Run Patroni's own store layer: two nodes of one PostgreSQL cluster that agree on a leader."""
+"""Run Patroni's storage layer for two nodes of a PostgreSQL cluster that elect a leader."""
 
 from __future__ import annotations
 
@@ -14,10 +14,10 @@ WAIT_SECONDS = 30.0
 
 
 def node(name: str) -> Any:
-    """Return a node's view of the store, as the daemon makes it from its configuration.
+    """Return a node's client for the store, configured as the Patroni daemon configures it.
 
-    The store is given as a proxy, so that the port is not looked up in the member list, where both servers advertise
-    the same one.
+    ``use_proxies`` keeps Patroni from reading the port from the member list, in which both servers advertise the same
+    port.
     """
     store = {"host": f"{HOST}:{PORT}", "use_proxies": True}
     timing = {"ttl": TTL_SECONDS, "loop_wait": 1, "retry_timeout": 5}
@@ -25,7 +25,7 @@ def node(name: str) -> Any:
 
 
 def until(condition: Any) -> bool:
-    """Wait for a fact that another node or the clock brings about."""
+    """Poll ``condition`` for up to WAIT_SECONDS, and return whether it became true."""
     end = time.monotonic() + WAIT_SECONDS
     while time.monotonic() < end:
         if condition():
@@ -35,7 +35,10 @@ def until(condition: Any) -> bool:
 
 
 def sees(dcs: Any, find: Any) -> object:
-    """Return the first true result of ``find`` in the node's view: each node follows a watch of its own."""
+    """Poll a node's view of the cluster until ``find`` returns a true value, and return that value.
+
+    Each node has its own watch, so a change reaches the nodes at different times.
+    """
     found: list[Any] = []
 
     def there() -> bool:
@@ -83,7 +86,7 @@ def failover(a: Any, b: Any) -> None:
 
 
 def ttl(a: Any, b: Any) -> None:
-    """Let the leader fall silent: its lease ends and another may take over."""
+    """Let the leader's lease expire, so that another node can become the leader."""
     say("ttl", until(lambda: leader_of(a) is None), bool(a.attempt_to_acquire_leader()))
     say("ttl", until(lambda: leader_of(b) == "a"))
 
@@ -92,7 +95,7 @@ def reconnect(a: Any, b: Any) -> None:
     restart()
 
     def leads() -> bool:
-        """Return whether ``a`` leads; its lease may have ended meanwhile, and then it takes the lead anew."""
+        """Renew the leadership of ``a``, or acquire it again if its lease has expired. Return whether that worked."""
         try:
             cluster = a.get_cluster()
             return bool(a.update_leader(cluster, 2000) if cluster.leader else a.attempt_to_acquire_leader())

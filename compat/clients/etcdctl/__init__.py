@@ -1,1 +1,1 @@
-"""The program that the etcdctl of every release is put through; the releases themselves are the folders beside it."""
+"""The test program for all etcdctl versions. The sibling directories ``etcdctl_*`` configure each version."""

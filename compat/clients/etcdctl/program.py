@@ -1,4 +1,4 @@
-"""Put one etcdctl through every story, and two of them through the features that need two.
+"""Run etcdctl through the commands of story.py, and then test the features that need concurrent etcdctl processes.
 
 usage: program.py ETCDCTL
 """
@@ -14,7 +14,7 @@ import sys
 import time
 from pathlib import Path
 
-from story import STORIES, Step  # it stands beside this program
+from story import STORIES, Step  # in the same directory as this program
 
 ENDPOINT, FOLDER = os.environ["COMPAT_ENDPOINT"], os.environ["COMPAT_FOLDER"]
 BIG = "k" * 3_000
@@ -35,11 +35,11 @@ MASKS = [
     (re.compile(r"(?<=(mutex|chair)/)[0-9a-f]{8,16}"), "LEASE"),
     (re.compile(r"[─━-]{3,}|  +"), " "),
 ]
-"""Patterns for times, sizes of the database file, and the widths of tables that follow from them."""
+"""Patterns that mask times, database sizes, and the table widths that depend on those values."""
 
 
 class Names:
-    """Ids that differ between any two runs, numbered in the order they are seen."""
+    """Replaces the lease and member IDs that vary between runs with numbers, in order of first appearance."""
 
     def __init__(self) -> None:
         self.leases: list[str] = []
@@ -80,7 +80,7 @@ class Etcdctl:
         print(f"{feature}: {self.names.hide(text)}")
 
     def step(self, feature: str, step: Step) -> None:
-        """Run and print: the command, standard output, standard error, the exit status when it is not 0."""
+        """Run a command, and print its arguments, its output, its errors and any nonzero exit status."""
         words, given = step if isinstance(step, tuple) else (step, "")
         done = subprocess.run(
             self.command(words), input=given.encode(), capture_output=True, env=self.environment, timeout=60
@@ -88,7 +88,7 @@ class Etcdctl:
         output, errors = done.stdout.decode("utf-8", "backslashreplace"), done.stderr.decode("utf-8", "replace")
         self.names.learn(words, output)
         self.say(feature, f"$ {words}")
-        if feature == "cluster":  # a new member's id depends on the clock, and with it the order
+        if feature == "cluster":  # the order of members depends on a new member's ID, which depends on the time
             output = "\n".join(sorted(",".join(sorted(re.split('[,"]', line))) for line in output.splitlines()))
         for line in [*output.splitlines(), *(error for error in errors.splitlines() if error.strip())]:
             self.say(feature, repr(line) if not line.isprintable() else line)
@@ -113,7 +113,7 @@ class Etcdctl:
 
 
 def expect(tool: Etcdctl, feature: str, process: subprocess.Popen[str], lines: int) -> None:
-    """Print the next lines, read byte by byte, so that no buffer hides them from the wait."""
+    """Print the next lines of a process. Read single bytes, because ``poll`` cannot see buffered data."""
     assert process.stdout is not None
     output = select.poll()
     output.register(process.stdout, select.POLLIN)
@@ -121,27 +121,27 @@ def expect(tool: Etcdctl, feature: str, process: subprocess.Popen[str], lines: i
         line = b""
         while not line.endswith(b"\n"):
             if not output.poll(WAIT_SECONDS * 1000):
-                tool.say(feature, f"nothing came after {line!r}")
+                tool.say(feature, f"timed out after reading {line!r}")
                 return
             if not (byte := os.read(process.stdout.fileno(), 1)):
-                tool.say(feature, f"ended after {line!r}")
+                tool.say(feature, f"exited after printing {line!r}")
                 return
             line += byte
         tool.say(feature, line.decode("utf-8", "backslashreplace").rstrip("\n"))
 
 
 def until(condition: object, what: str) -> None:
-    """Wait for a condition that becomes true by itself."""
+    """Poll ``condition`` until it is true. Exit with an error after WAIT_SECONDS."""
     assert callable(condition)
     end = time.monotonic() + WAIT_SECONDS
     while not condition():
         if time.monotonic() > end:
-            raise SystemExit(f"waited in vain for {what}")
+            raise SystemExit(f"timed out after {WAIT_SECONDS:.0f} s waiting for {what}")
         time.sleep(0.05)
 
 
 def watch(tool: Etcdctl) -> None:
-    """Watch the history first, so nothing depends on when a watch begins; then live, through the interactive shell."""
+    """Watch past revisions, which does not depend on timing. Then watch live changes in interactive mode."""
     start = int(re.findall(r'"Revision" : (\d+)', tool.quiet("get x -w fields"))[0]) + 1
     for words in ("put w/1 one", "put w/2 two", "put w/1 three", "del w/2", "put v other"):
         tool.quiet(words)
@@ -168,7 +168,7 @@ def watch(tool: Etcdctl) -> None:
 
 
 def lock(tool: Etcdctl) -> None:
-    """Lock twice: the second taker waits until the first lets go; the command's exit status comes through."""
+    """Check that a second client waits for the lock, and that etcdctl returns the exit status of its command."""
     Path(FOLDER, "hold.sh").write_text("echo held; until [ -e go ]; do sleep 0.1; done; exit 3\n")
     first = tool.start("lock mutex sh hold.sh")
     expect(tool, "lock", first, 1)
@@ -195,32 +195,32 @@ def election(tool: Etcdctl) -> None:
     for process in (follower, listener):
         process.terminate()
         process.wait()
-    until(lambda: not tool.quiet("get chair --prefix --keys-only"), "the election's keys to go")
+    until(lambda: not tool.quiet("get chair --prefix --keys-only"), "the deletion of the election's keys")
 
 
 def mirror(tool: Etcdctl) -> None:
-    """Mirror onto the same member, under another prefix."""
+    """Mirror keys to another prefix on the same member."""
     tool.quiet("put mirror/1 one")
     process = tool.start(f"make-mirror {ENDPOINT} --prefix=mirror/ --dest-prefix=copy/")
     until(lambda: "one" in tool.quiet("get copy/1"), "the first copy")
     tool.quiet("put mirror/2 two")
     tool.quiet("del mirror/1")
-    until(lambda: not tool.quiet("get copy/1"), "the copy to go")
+    until(lambda: not tool.quiet("get copy/1"), "the deletion of the mirrored key")
     process.kill()
     tool.step("mirror", "get copy/ --prefix")
 
 
 def reconnect(tool: Etcdctl) -> None:
-    """Restart the server: a watch, a lease kept alive and the data outlive it."""
+    """Restart the server, and check that a watch, a lease keep-alive and the data survive."""
     tool.step("reconnect", "put kept 1")
     watcher = tool.start("watch kept")
     grant = tool.quiet("lease grant 60")
     keeper = tool.start(f"lease keep-alive {re.findall('lease ([0-9a-f]+)', grant)[0]}")
-    time.sleep(1.5)  # both have reached the server
+    time.sleep(1.5)  # lets both processes connect
     print("!restart", flush=True)
     sys.stdin.readline()
     tool.step("reconnect", "get kept -w json")
-    time.sleep(1.5)  # both come back by themselves
+    time.sleep(1.5)  # lets both processes reconnect
     tool.quiet("put kept 2")
     expect(tool, "reconnect", watcher, 3)
     tool.say("reconnect", f"keep-alive runs: {keeper.poll() is None}")
@@ -229,7 +229,7 @@ def reconnect(tool: Etcdctl) -> None:
 
 
 def snapshot(tool: Etcdctl) -> None:
-    """Save a snapshot, and read it with official etcdutl."""
+    """Save a snapshot, and read it with upstream etcdutl."""
     tool.quiet(f"snapshot save {FOLDER}/whole")
     etcdutl = Path(os.environ["COMPAT_TOOLS"]) / "etcdutl"
     if etcdutl.exists():
@@ -237,13 +237,13 @@ def snapshot(tool: Etcdctl) -> None:
             [etcdutl, "snapshot", "status", f"{FOLDER}/whole", "-w", "fields"], capture_output=True, text=True
         )
         for line in read.stdout.splitlines():
-            if not line.startswith(('"Hash"', '"Size"')):  # pages are laid out as history had it
+            if not line.startswith(('"Hash"', '"Size"')):  # both depend on the page layout of the file
                 tool.say("snapshot", line)
 
 
 def main() -> None:
     if not Path(sys.argv[1]).exists():
-        print(f"there is no {sys.argv[1]}: `make peers` builds it", file=sys.stderr)
+        print(f"{sys.argv[1]} does not exist. Build it with `make peers`", file=sys.stderr)
         raise SystemExit(CANNOT_RUN)
     tool = Etcdctl(sys.argv[1])
     for feature in ("kv", "txn", "lease", "maintenance"):

@@ -1,6 +1,7 @@
-"""The commands given to etcdctl, feature by feature, in words that every release since 3.4 understands.
+"""The etcdctl commands for each feature. They work with every etcdctl version from 3.4.
 
-A step is the words after ``etcdctl``, and the text for standard input.  ``$L1`` is the first lease id seen.
+A step is the arguments of ``etcdctl``, optionally with the text for standard input. ``$L1`` is replaced with the ID of
+the first lease.
 """
 
 from __future__ import annotations

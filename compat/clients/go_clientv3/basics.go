@@ -290,7 +290,7 @@ func reconnect(ctx context.Context, c *clientv3.Client) {
 	}
 	_, err = c.Put(ctx, "kept", "2")
 	must(err)
-	for last := ""; last != "2"; { // in one answer or in two, as the watch came back before or after the put
+	for last := ""; last != "2"; { // the events arrive in one or two responses, depending on when the watch reconnects
 		answer := <-channel
 		must(answer.Err())
 		for _, e := range answer.Events {
@@ -336,7 +336,7 @@ func auth(ctx context.Context, c *clientv3.Client) {
 	say("users", users.Users)
 }
 
-// account makes the users root and reader, turns auth on and logs root in.
+// account creates the users root and reader, enables authentication, and authenticates as root.
 func account(ctx context.Context, c *clientv3.Client) (*clientv3.Client, error) {
 	for _, step := range []func() error{
 		func() error { _, err := c.UserAdd(ctx, "root", "secret"); return err },

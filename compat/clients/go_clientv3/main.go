@@ -1,4 +1,4 @@
-// The official Go client over its whole API. One line per thing seen: "feature: text".
+// Tests the entire API of etcd's Go client. Prints one "feature: text" line per observation.
 package main
 
 import (
@@ -25,12 +25,12 @@ var (
 	feature  string
 )
 
-// say prints one line of the current feature; random lease ids are hidden.
+// say prints one observation for the current feature, with random lease IDs masked.
 func say(values ...any) {
 	fmt.Printf("%s: %s", feature, lease.ReplaceAllString(fmt.Sprintln(values...), "LEASE"))
 }
 
-// must ends the feature at an error nobody expects.
+// must aborts the current feature after an unexpected error.
 func must(err error) {
 	if err != nil {
 		panic(err)

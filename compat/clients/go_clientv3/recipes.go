@@ -95,7 +95,7 @@ func stm(ctx context.Context, c *clientv3.Client) {
 		}
 		get, err := c.Get(ctx, "stm/a")
 		must(err)
-		if level != concurrency.ReadCommitted { // that one may lose updates
+		if level != concurrency.ReadCommitted { // ReadCommitted can lose updates
 			say(level, string(get.Kvs[0].Value))
 		}
 	}

@@ -1,4 +1,4 @@
-// etcd3 for Node over its whole API. One line per thing seen: "feature: text".
+// Tests the entire API of etcd3 for Node.js. Prints one "feature: text" line per observation.
 'use strict';
 const { Etcd3 } = require('etcd3');
 const readline = require('readline');
@@ -227,7 +227,7 @@ async function main() {
   for (const [name, part] of Object.entries(parts)) {
     feature = name;
     let timer;
-    const late = new Promise((_, reject) => { timer = setTimeout(() => reject(new Error('not done in time')), 40000); });
+    const late = new Promise((_, reject) => { timer = setTimeout(() => reject(new Error('timed out after 40 s')), 40000); });
     try {
       await Promise.race([part(c), late]);
     } catch (error) {

@@ -1,1 +1,1 @@
-"""Modules that the programs of the Python clients share; each has this folder on its path."""
+"""Shared modules for the test programs of Python clients. Each program has this directory on its import path."""

@@ -1,4 +1,4 @@
-"""Speak the line protocol from Python programs."""
+"""Helpers with which Python test programs write the output protocol of compat/README.md."""
 
 from __future__ import annotations
 
@@ -11,11 +11,11 @@ from typing import Any
 HOST, _, PORT = os.environ["COMPAT_ENDPOINT"].partition(":")
 NUMBER = re.compile(r"\b[1-9][0-9]{15,19}\b")
 NOT_RANDOM = {"14841639068965178418", "10276657743932975437"}
-"""Ids of cluster and member are the same on both servers; other long numbers are leases and the like."""
+"""The cluster ID and the member ID, which are equal on both servers. Other long numbers, such as lease IDs, vary."""
 
 
 def say(feature: str, *values: object) -> None:
-    """Print one line; long random numbers are hidden."""
+    """Print one observation, with long random numbers masked."""
     text = " ".join(value if isinstance(value, str) else repr(value) for value in values).replace("\n", "\\n")
     print(f"{feature}: {NUMBER.sub(lambda found: found[0] if found[0] in NOT_RANDOM else 'ID', text)}", flush=True)
 
@@ -36,7 +36,7 @@ async def refused_async(feature: str, what: str, call: Awaitable[object]) -> Non
 
 
 def describe(error: BaseException) -> str:
-    """Return the type of an error, and the gRPC status behind it where there is one."""
+    """Describe an error and its causes, including any gRPC status."""
     seen: list[str] = []
     current: Any = error
     while current is not None and len(seen) < 4:
@@ -51,6 +51,6 @@ def describe(error: BaseException) -> str:
 
 
 def restart() -> None:
-    """Have the server restarted on the same data; return when it has been."""
+    """Ask the runner to restart the server with the same data, and wait until the restart has finished."""
     print("!restart", flush=True)
     sys.stdin.readline()

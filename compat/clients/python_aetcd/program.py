@@ -1,4 +1,4 @@
-"""Use the whole API of aetcd."""
+"""Test the entire API of aetcd."""
 
 from __future__ import annotations
 
@@ -153,7 +153,7 @@ async def reconnect(c: Any) -> None:
 
 
 async def auth(c: Any) -> None:
-    """Log in with the library; users and roles are made with its stubs, as it has no calls for them."""
+    """Test authentication. The library cannot manage users and roles, so they are created through its gRPC stubs."""
     auth_stub = rpc.AuthStub(c.channel)
     await auth_stub.UserAdd(rpc.AuthUserAddRequest(name="root", password="secret"))
     await auth_stub.RoleAdd(rpc.AuthRoleAddRequest(name="root"))

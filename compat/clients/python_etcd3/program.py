@@ -1,4 +1,4 @@
-"""Use the whole API of python-etcd3."""
+"""Test the entire API of python-etcd3."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ def connect(**further: str) -> Any:
 
 
 def shown(pair: Any) -> object:
-    """Return value and metadata of a read."""
+    """Return the value and the metadata from the result of a read."""
     value, meta = pair
     if meta is None:
         return value
@@ -183,7 +183,7 @@ def reconnect(client: Any) -> None:
     try:
         next(events)
     except etcd3.exceptions.ConnectionFailedError as error:
-        # how a connection is torn down differs from run to run; that it was, is told by the code
+        # The message about the closed connection varies between runs, so only the status code is printed.
         say("reconnect", "watch ends:", str(error.__context__.code()) if error.__context__ else "")
     for _ in range(50):
         try:
@@ -196,7 +196,7 @@ def reconnect(client: Any) -> None:
 
 
 def auth() -> None:
-    """Log in with the library; users and roles are made with its messages, as it has no calls for them."""
+    """Test authentication. The library cannot manage users and roles, so they are created with raw requests."""
     client = connect()
     stub = etcdrpc.AuthStub(client.channel)
     stub.UserAdd(etcdrpc.AuthUserAddRequest(name="root", password="secret"))

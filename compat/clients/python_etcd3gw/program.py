@@ -1,4 +1,4 @@
-"""Use the whole API of etcd3gw, which speaks JSON to the gateway."""
+"""Test the entire API of etcd3gw, which uses the JSON gateway."""
 
 from __future__ import annotations
 
@@ -94,7 +94,7 @@ def cluster(c: Any) -> None:
 
 
 def auth(c: Any) -> None:
-    """Make users over the gateway's paths: the library has no calls for them."""
+    """Test authentication. The library cannot manage users, so they are created with raw gateway requests."""
     say("auth", c.post(c.get_url("/auth/user/add"), json={"name": "root", "password": "secret"}))
     say("auth", c.post(c.get_url("/auth/role/add"), json={"name": "root"}))
     say("auth", c.post(c.get_url("/auth/user/grant"), json={"user": "root", "role": "root"}))

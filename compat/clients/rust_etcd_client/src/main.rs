@@ -1,4 +1,4 @@
-//! etcd-client over its whole API. One line per thing seen: "feature: text".
+//! Tests the entire API of etcd-client. Prints one "feature: text" line per observation.
 
 use etcd_client::*;
 use std::fmt::Debug;

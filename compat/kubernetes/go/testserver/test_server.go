@@ -1,8 +1,8 @@
-// Package testserver takes the place of k8s.io/apiserver/pkg/storage/etcd3/testserver when Kubernetes' storage
-// tests are run against a server that is not embedded: it starts $PYETCD_COMPAT_SERVER, a command that takes
-// etcd's flags, once for every client a test asks for.
+// Package testserver replaces k8s.io/apiserver/pkg/storage/etcd3/testserver, so that the Kubernetes storage tests
+// can run against a server that is not embedded. For each client that a test requests, the package starts
+// $PYETCD_COMPAT_SERVER, which must be a command that accepts etcd's flags.
 //
-// The two functions have the names and types upstream's tests call. embed.Config is only a box of settings here.
+// The two exported functions have the signatures that the upstream tests call. embed.Config only carries settings.
 package testserver
 
 import (
@@ -31,10 +31,10 @@ const (
 	startSeconds    = 60
 )
 
-// starting is held from the choice of free ports until the server listens on them.
+// starting is locked from the time when free ports are chosen until the server listens on them.
 var starting sync.Mutex
 
-// NewTestConfig gives the settings of a server with data and ports of its own. Tests change some of them.
+// NewTestConfig returns a configuration with a new data directory and free ports. Tests may modify it.
 func NewTestConfig(t testing.TB) *embed.Config {
 	t.Helper()
 	cfg := embed.NewConfig()
@@ -47,8 +47,8 @@ func NewTestConfig(t testing.TB) *embed.Config {
 	return cfg
 }
 
-// RunEtcd starts a server (settings nil: NewTestConfig) and returns a client that counts calls as upstream's does.
-// The server is killed when the test ends; what it logged is shown when the test failed.
+// RunEtcd starts a server and returns a client that records its requests, as the upstream client does.
+// A nil cfg means NewTestConfig. The server is killed when the test ends, and its log is printed if the test failed.
 func RunEtcd(t testing.TB, cfg *embed.Config) *kubernetes.Client {
 	t.Helper()
 	starting.Lock()
@@ -73,14 +73,14 @@ func freeAddresses(t testing.TB) (client, peer url.URL) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		defer listener.Close() // only after both are chosen, so that they differ
+		defer listener.Close() // stays open until both ports are chosen, so that they differ
 		_, port, _ := net.SplitHostPort(listener.Addr().String())
 		hosts[i] = net.JoinHostPort("localhost", port)
 	}
 	return url.URL{Scheme: "http", Host: hosts[0]}, url.URL{Scheme: "http", Host: hosts[1]}
 }
 
-// flags says in etcd's flags what tests set in the settings.
+// flags converts the settings that the tests use to etcd's command-line flags.
 func flags(cfg *embed.Config) []string {
 	found := []string{
 		"--name=" + cfg.Name,
@@ -104,12 +104,12 @@ func flags(cfg *embed.Config) []string {
 	return found
 }
 
-// start returns a channel that is closed when the process has ended.
+// start starts the server, and returns a channel that is closed when the process exits.
 func start(t testing.TB, cfg *embed.Config) <-chan struct{} {
 	t.Helper()
 	words := strings.Fields(os.Getenv(commandVariable))
 	if len(words) == 0 {
-		t.Fatalf("%s must be the command of a server that takes etcd's flags", commandVariable)
+		t.Fatalf("%s must be set to a server command that accepts etcd's flags", commandVariable)
 	}
 	log, err := os.Create(filepath.Join(cfg.Dir, "log"))
 	if err != nil {
@@ -126,7 +126,7 @@ func start(t testing.TB, cfg *embed.Config) <-chan struct{} {
 		_ = command.Process.Kill()
 		<-exited
 		if text, _ := os.ReadFile(log.Name()); t.Failed() && len(text) > 0 {
-			t.Logf("the server said:\n%s", text)
+			t.Logf("server log:\n%s", text)
 		}
 		_ = log.Close()
 	})
@@ -151,7 +151,7 @@ func connect(t testing.TB, cfg *embed.Config) *kubernetes.Client {
 	return client
 }
 
-// awaitAnswer returns when a linearizable read succeeds, which an embedded server's ReadyNotify stands for.
+// awaitAnswer waits until a linearizable read succeeds. This replaces ReadyNotify of an embedded server.
 func awaitAnswer(t testing.TB, client *kubernetes.Client, exited <-chan struct{}) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(context.Background(), startSeconds*time.Second)
@@ -165,7 +165,7 @@ func awaitAnswer(t testing.TB, client *kubernetes.Client, exited <-chan struct{}
 		}
 		select {
 		case <-exited:
-			t.Fatal("the server ended before it was ready")
+			t.Fatal("the server exited before it was ready")
 		case <-ctx.Done():
 			t.Fatalf("the server was not ready within %d s: %v", startSeconds, err)
 		case <-time.After(20 * time.Millisecond):

@@ -29,7 +29,7 @@ import java.util.concurrent.LinkedBlockingQueue;
 import java.util.concurrent.TimeUnit;
 import java.util.stream.Collectors;
 
-/** jetcd over its whole API. One line per thing seen: "feature: text". */
+/** Tests the entire API of jetcd. Prints one "feature: text" line per observation. */
 public final class Program {
     private static final String ENDPOINT = "http://" + System.getenv("COMPAT_ENDPOINT");
     private static final BufferedReader STDIN = new BufferedReader(new InputStreamReader(System.in));
