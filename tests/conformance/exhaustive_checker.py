@@ -1,7 +1,7 @@
-"""Is a history linearizable?  The search of Wing and Gong, with Lowe's memory of states already tried.
+"""A reference linearizability checker: the Wing and Gong search, with Lowe's cache of visited states.
 
-Every answer of etcd carries the store's revision, so the order of most operations is given and the search hardly
-branches; what remains open are reads at the same revision and calls without a known outcome.
+Every etcd response includes the store's revision, which fixes the order of most operations. The search branches only
+for reads at the same revision and for requests with an unknown outcome.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ Items = tuple[tuple[bytes, Pair], ...]
 
 @dataclass(frozen=True, slots=True)
 class State:
-    """The store in the model: its revision and its live pairs in order of key."""
+    """The model's state: the store's revision and its key-value pairs, sorted by key."""
 
     revision: int
     pairs: Items = ()
@@ -39,7 +39,7 @@ class State:
 
 
 def step(state: State, operation: Operation) -> tuple[State, tuple[object, ...]]:
-    """Return the next state of the model, and the answer that a client must then have got."""
+    """Apply an operation to the model, and return the new state and the expected response."""
     kind, key = operation.kind, operation.key
     if kind == "put":
         new = state.put(key, operation.value)
@@ -60,17 +60,17 @@ def step(state: State, operation: Operation) -> tuple[State, tuple[object, ...]]
 
 @dataclass(slots=True)
 class _Node:
-    """An entry of the doubly linked history: a call, or the return of one."""
+    """An entry in the doubly linked history: the call or the return of an operation."""
 
     operation: int
     returns: bool
     before: _Node | None = None
     after: _Node | None = None
-    match: _Node | None = None  # of a call: its return
+    match: _Node | None = None  # for a call, the matching return
 
 
 def _linked(history: list[Operation]) -> _Node:
-    """Calls and returns by time; at equal times calls go first, which is the generous reading."""
+    """Link all calls and returns in time order. At equal times, calls come first, which allows the most orders."""
     moments: list[tuple[float, int, int]] = []
     for number, operation in enumerate(history):
         moments.append((operation.start, 0, number))
@@ -90,7 +90,7 @@ def _linked(history: list[Operation]) -> _Node:
 
 
 def _lift(call: _Node) -> None:
-    """Take a call and its return out of the list."""
+    """Remove a call and its return from the list."""
     assert call.match is not None
     for node in (call, call.match):
         assert node.before is not None
@@ -110,7 +110,10 @@ def _unlift(call: _Node) -> None:
 
 @dataclass(frozen=True, slots=True)
 class Verdict:
-    """``stuck``: the operations that could not be placed after the longest good order; ``after``: the state then."""
+    """The result of a check.
+
+    ``stuck`` has the operations that cannot follow the longest valid order. ``after`` is the state after that order.
+    """
 
     good: bool
     placed: int
@@ -123,9 +126,10 @@ def check(
     start: State,
     model: Callable[[State, Operation], tuple[State, tuple[object, ...]]] = step,
 ) -> Verdict:
-    """Find one order of all operations that the model allows, or the place where none exists.
+    """Find an order of all operations that the model allows, or report where the search got stuck.
 
-    An operation without a known outcome has ``end`` NEVER: it may stand anywhere after its start, or nowhere.
+    An operation with an unknown outcome has ``end`` NEVER. It may take effect at any time after its start, or not at
+    all.
     """
     head = _linked(history)
     known = sum(1 for operation in history if operation.end < NEVER)
@@ -165,7 +169,7 @@ def check(
 
 
 def _open(head: _Node, history: list[Operation]) -> tuple[Operation, ...]:
-    """Calls before the first return that is left: one of them would have to come next."""
+    """Return the calls before the first remaining return. One of these calls must be next in any valid order."""
     found: list[Operation] = []
     node: Any = head.after
     while node is not None and not node.returns:

@@ -1,4 +1,4 @@
-"""A cluster that others own and use, as a judge may find it: of one member or three, with TLS, with users."""
+"""An existing cluster for the conformance suite to test, with any number of members and optional TLS and users."""
 
 from __future__ import annotations
 
@@ -13,7 +13,10 @@ LISTS = ("member list", "user list", "role list", "alarm list", "lease list", "g
 
 
 class Living(Cluster):
-    """Members by the letters of their kinds: ``p`` for ours, ``o`` for official.  ``tls``: what its clients need."""
+    """A cluster with one member for each letter of ``kinds``: ``p`` is pyetcd and ``o`` is upstream etcd.
+
+    The ``tls`` attribute has the flags that a client needs to connect.
+    """
 
     def __init__(self, kinds: str, folder: Path, *flags: str, tls: bool = False) -> None:
         super().__init__(kinds, folder, ["--unsafe-no-fsync", *flags])
@@ -22,7 +25,7 @@ class Living(Cluster):
             self._secure(Authority(folder / "ca"))
 
     def _secure(self, authority: Authority) -> None:
-        """Demand a certificate of every client; the one that is used here is root's."""
+        """Require mutual TLS, and issue a client certificate for the user root."""
         server, root = authority.server(), authority.issue("root", "root")
         self.tls = (f"--cacert={authority.file}", f"--cert={root.cert}", f"--key={root.key}")
         flags = (f"--cert-file={server.cert}", f"--key-file={server.key}", f"--trusted-ca-file={authority.file}")
@@ -32,7 +35,7 @@ class Living(Cluster):
             member.flags += (*flags, *listen, "--client-cert-auth")
 
     def __enter__(self) -> Living:
-        """Wait until all members know the release of what they store: a new cluster decides that a moment later."""
+        """Start the members, and wait until all report a storage version. A new cluster sets that version late."""
         super().__enter__()
         eventually(lambda: all(self.status(name).get("storageVersion", "").startswith("3.7") for name in self.members))
         return self
@@ -43,15 +46,15 @@ class Living(Cluster):
 
     @property
     def url(self) -> str:
-        """That of the first member."""
+        """The client URL of the first member."""
         return f"http{'s' if self.tls else ''}://{self.members['a'].endpoint}"
 
     def ctl(self, *words: str) -> str:
-        """Make a call of etcdctl that succeeds."""
+        """Run an etcdctl command that must succeed, and return its output."""
         return self.ask("a", *self.tls, *words)
 
     def guard(self) -> tuple[str, ...]:
-        """Authentication goes on, with a user of somebody else's; returns root's flags."""
+        """Enable authentication with root and an unrelated user, and return the flags that authenticate as root."""
         for words in ("user add root:word", "user grant-role root root", "role add app", "user add bystander:b"):
             self.ctl(*words.split())
         self.ctl("role", "grant-permission", "app", "readwrite", "app/", "app0")
@@ -60,5 +63,5 @@ class Living(Cluster):
         return ("--user=root:word",)
 
     def standing(self, *login: str) -> list[str]:
-        """Return everything that its owner would miss."""
+        """Return the state that a test run must not change: members, users, roles, alarms, leases and keys."""
         return [self.ctl(*login, *words.split()) for words in LISTS]

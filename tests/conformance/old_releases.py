@@ -1,6 +1,7 @@
-"""Hunt on old official releases with all faults, and say which of their known bugs were found.
+"""Run fault-injection tests on old etcd versions, and report which of their known bugs were found.
 
-A bug counts as found when a round with its fault alone breaks its guarantee.  A hunt ends when all are found.
+A bug counts as found when a round with only its fault violates its guarantee. Each run ends when all its bugs are
+found.
 
 usage: python -m tests.conformance.old_releases [--seconds 900] [--seed 1] [--only RELEASE ...]
 """
@@ -27,7 +28,7 @@ GAP = ("reliable", "resumable")
 
 
 class Bug(NamedTuple):
-    """An issue of etcd and its symptom; what is empty does not matter."""
+    """An etcd issue number and the symptom of the bug. An empty field matches anything."""
 
     number: int
     fault: str
@@ -89,7 +90,7 @@ def _say(played: Round, bugs: list[Bug], seconds: float) -> None:
 
 
 def hunt_release(site: Site, release: str, seconds: float, seed: int) -> list[Bug]:
-    """Share the time between the hunts of a release, and return the bugs that were not found."""
+    """Test one version, dividing the time among its cluster sizes. Return the bugs that were not found."""
     began, missed = time.monotonic(), []
     for turn, (members, bugs) in enumerate(BUGS[release].items(), 1):
         plan = Plan((shlex.quote(str(FOLDER / f"etcd-{release}")),), members, seed=seed)
@@ -100,7 +101,7 @@ def hunt_release(site: Site, release: str, seconds: float, seed: int) -> list[Bu
 
 def _options() -> argparse.Namespace:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("--seconds", type=float, default=900, help="for each release")
+    parser.add_argument("--seconds", type=float, default=900, help="Time limit for each version, in seconds.")
     parser.add_argument("--seed", type=int, default=1)
     parser.add_argument("--only", nargs="+", choices=BUGS, default=list(BUGS))
     return parser.parse_args()
@@ -113,8 +114,8 @@ def main() -> int:
         missed = [bug for each in options.only for bug in hunt_release(site, each, options.seconds, options.seed)]
     known = sum(len(bugs) for each in options.only for bugs in BUGS[each].values())
     print(
-        f"{known - len(missed)} of {known} found",
-        *(f"not {bug.number}" for bug in missed),
+        f"{known - len(missed)} of {known} bugs found",
+        *(f"missed {bug.number}" for bug in missed),
         *site.lacks.values(),
         sep="; ",
     )

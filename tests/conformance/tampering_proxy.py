@@ -1,4 +1,4 @@
-"""A man in the middle: passes every call on to a real member, and changes the answers a test asks it to change."""
+"""A gRPC proxy that forwards every request to a real member and modifies selected responses."""
 
 from __future__ import annotations
 
@@ -15,7 +15,11 @@ PATHS = {rpc.path: rpc for rpc in RPCS.values()}
 
 
 class Doctor(grpc.GenericRpcHandler):  # type: ignore[misc]
-    """``changes``: short method name → what happens to each message of the answer."""
+    """Forwards requests to ``address``.
+
+    ``changes`` maps a method name such as ``KV.Range`` to a function that modifies each response. ``texts`` maps error
+    messages to their replacements.
+    """
 
     def __init__(self, address: str, changes: dict[str, Change], texts: dict[str, str]) -> None:
         self._channel = grpc.insecure_channel(address)
@@ -69,7 +73,7 @@ class Doctor(grpc.GenericRpcHandler):  # type: ignore[misc]
 def doctored(
     address: str, changes: dict[str, Change] | None = None, texts: dict[str, str] | None = None
 ) -> Iterator[str]:
-    """Put a proxy that changes answers before ``address``, and return its URL."""
+    """Run a tampering proxy in front of ``address``, and yield its URL."""
     server = grpc.server(ThreadPoolExecutor(16), options=[("grpc.max_receive_message_length", -1)])
     server.add_generic_rpc_handlers((Doctor(address, changes or {}, texts or {}),))
     port = server.add_insecure_port("127.0.0.1:0")

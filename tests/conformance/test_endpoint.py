@@ -18,7 +18,7 @@ from pyetcd.conformance.wire.probe import ask
 
 from pyetcd.launch.etcd_process import LOCALHOST, EtcdProcess
 from pyetcd.pb import rpc_pb2 as rpc
-from tests.conformance.test_pyetcd import ours
+from tests.conformance.server_commands import pyetcd_command
 from tests.servers import our_command
 
 PATIENCE = 120.0
@@ -26,7 +26,7 @@ PATIENCE = 120.0
 
 @pytest.fixture
 def server() -> Iterator[EtcdProcess]:
-    with EtcdProcess(ours(), advertised=LOCALHOST) as server:
+    with EtcdProcess(pyetcd_command(), advertised=LOCALHOST) as server:
         yield server
 
 
@@ -81,14 +81,16 @@ def test_an_interrupted_run_leaves_the_server_as_it_was(
         assert running.poll() is None and time.monotonic() < give_up
     for _ in range(times):
         running.send_signal(number)
-        time.sleep(0.01)  # signals that come at once are one
+        time.sleep(0.01)  # signals that arrive together would be merged
     _, said = running.communicate(timeout=PATIENCE)
     assert standing(server) == before and "alarms are unchanged" in said, said
-    if times == 1:  # a later one may meet the process when the server is given back, and end it as it ends any
+    if times == 1:  # a later signal can arrive after the cleanup and terminate the process
         assert running.returncode == 2 and said.endswith("interrupted before the test finished\n"), said
 
 
-@pytest.mark.parametrize("emptying", [0, 1, 2], ids=["before the first case", "after it", "before the second"])
+@pytest.mark.parametrize(
+    "emptying", [0, 1, 2], ids=["before the first case", "after the first case", "before the second case"]
+)
 def test_ctrl_c_during_store_cleanup_leaves_no_keys(
     emptying: int, server: EtcdProcess, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:

@@ -9,31 +9,11 @@ from hypothesis import strategies as st
 from pyetcd.conformance.stress.history import NEVER, Operation, Pair
 
 from tests.conformance.exhaustive_checker import State, check, step
-
-KEYS = [b"a", b"b"]
-calls = st.tuples(st.sampled_from(["put", "get", "delete", "cas", "list"]), st.sampled_from(KEYS), st.integers(0, 4))
-
-
-def executed(script: list[tuple[str, bytes, int]], spans: list[tuple[float, float]]) -> list[Operation]:
-    """Return a true history: each call takes effect at its number, and lasts from before it to after it."""
-    state = State(1)
-    history = []
-    for number, ((kind, key, expected), (before, after)) in enumerate(zip(script, spans, strict=True)):
-        planned = Operation(number, number - before, number + after, kind, key, b"%d" % number, expected)
-        state, seen = step(state, planned)
-        history.append(Operation(number, planned.start, planned.end, kind, key, planned.value, expected, seen))
-    return history
-
-
-def histories(most: int) -> st.SearchStrategy[list[Operation]]:
-    spans = st.tuples(st.floats(0, 3), st.floats(0, 3))
-    return st.lists(st.tuples(calls, spans), max_size=most).map(
-        lambda rows: executed([row[0] for row in rows], [row[1] for row in rows])
-    )
+from tests.conformance.histories import histories
 
 
 def by_every_order(history: list[Operation]) -> bool:
-    """Obviously right and slow: all orders that respect real time."""
+    """Check linearizability by brute force, trying every order that respects real time."""
     for order in permutations(history):
         if any(late.end < early.start for at, early in enumerate(order) for late in order[at + 1 :]):
             continue
@@ -55,7 +35,7 @@ def test_what_happened_is_linearizable(history: list[Operation]) -> None:
 
 @given(histories(5), st.data())
 def test_it_agrees_with_trying_every_order(history: list[Operation], data: st.DataObject) -> None:
-    """With answers exchanged at random, most such histories are impossible."""
+    """The responses are shuffled at random, which makes most histories invalid."""
     answers = data.draw(st.permutations([operation.seen for operation in history]))
     mixed = [
         Operation(o.client, o.start, o.end, o.kind, o.key, o.value, o.expected, seen)

@@ -33,7 +33,7 @@ __all__ = ["programs"]
 CASE = Case(Path("any"), "any", "", {}, [], [])
 
 RELIES_ON_REFUSALS = ("traps/25_error_texts", "traps/24_headers", "auth/order_of_checks", "maintenance/move_leader")
-"""Cases that ask for the removal of a member, new voters, another leader, and expect what a member alone answers."""
+"""Cases that remove members, add voters or transfer leadership, and expect a single node to reject those requests."""
 
 
 def only(*names: str) -> list[str]:
@@ -89,7 +89,7 @@ def test_stress_on_all_members_leaves_cluster_unchanged(three: Living, capsys: p
 
 @pytest.fixture
 def alone(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[Living]:
-    """Official etcd, unless the test says otherwise."""
+    """A single-node cluster. It runs upstream etcd unless the test is parametrized with another kind."""
     with Living(getattr(request, "param", "o"), tmp_path / "alone") as cluster:
         yield cluster
 
@@ -166,7 +166,7 @@ def test_run_rejects_cluster_with_alarm_and_keeps_the_alarm(alone: Living, capsy
     assert alone.standing() == before
 
 
-# -- what happens meanwhile -----------------------------------------------------------------------------------------
+# -- changes to the cluster during a run ----------------------------------------------------------------------------
 
 
 @pytest.fixture
@@ -254,7 +254,7 @@ def test_every_rpc_has_a_safety_classification() -> None:
     assert [name for name in RPCS if (TABLE.get(name) or TABLE[name.split(".")[0]]) is undecided] == []
 
 
-# -- how it is reached ----------------------------------------------------------------------------------------------
+# -- TLS and Unix socket endpoints ----------------------------------------------------------------------------------
 
 
 @pytest.fixture(scope="module")

@@ -15,7 +15,7 @@ from pyetcd.conformance.hunt.sandbox.disk import PoweredDisk
 from pyetcd.conformance.hunt.sandbox.namespaces import MARK, has_own
 from pyetcd.conformance.hunt.sandbox.system import UnsupportedHost
 
-from tests.conformance.test_kubernetes import with_own_flags
+from tests.conformance.server_commands import placeholder_command
 from tests.servers import our_command
 from tests.upstream_tools import need
 
@@ -24,9 +24,9 @@ HUNT = [sys.executable, "-m", "pyetcd.cli.main", "conformance", "hunt"]
 
 @pytest.fixture
 def power_cuts(tmp_path: Path) -> None:
-    """Skip where this machine gives no disk whose power can be cut."""
+    """Skip the test if this machine cannot mount a disk that simulates power loss."""
     if os.geteuid():
-        pytest.skip("mounting a disk needs root")
+        pytest.skip("mounting a disk requires root")
     try:
         PoweredDisk(tmp_path / "tried").close()
     except UnsupportedHost as problem:
@@ -45,7 +45,7 @@ def test_hunt_detects_writes_lost_without_fsync(power_cuts: None) -> None:
     done = hunt("--only=power_cut", "--again=0", "--json=-", server=forgetful)
     assert done.returncode == 1, done.stderr
     finds = json.loads(done.stdout)
-    # The server may miss its log and refuse to start; else it depends on who writes first after the restart.
+    # The server may lose its WAL and fail to start. Otherwise, the violation depends on the first write after restart.
     assert {find["guarantee"] for find in finds} & {"starts", "durable", "linearizable", "reliable"}, done.stderr
     assert all(find["faults"] == ["power_cut"] and find["command"].endswith("--only power_cut") for find in finds)
 
@@ -68,7 +68,7 @@ def test_hunt_detects_inconsistency_bug_of_etcd_3_6(tmp_path: Path) -> None:
 
 @pytest.mark.all
 def test_hunt_kills_wrapper_script_together_with_its_child() -> None:
-    script = shlex.join(["sh", "-c", f"{with_own_flags()}; true"])
+    script = shlex.join(["sh", "-c", f"{placeholder_command()}; true"])
     done = hunt("--only=kill", "--only=mute", "--kubernetes", server=script)
     assert done.returncode == 0, done.stderr
     assert "skipped because the cluster has only one member (see --members): mute" in done.stderr
@@ -99,7 +99,7 @@ def test_hunt_reports_and_cleans_up_on_sigterm(tmp_path: Path) -> None:
 def test_invalid_hunt_options_are_named_in_error(
     words: list[str], said: str, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.delattr(os, "execvpe")  # a hunt that began would take the place of this process
+    monkeypatch.delattr(os, "execvpe")  # a hunt that started by mistake would replace the test process
     assert main(["hunt", "--server", *words]) == 2
     assert said in capsys.readouterr().err
 

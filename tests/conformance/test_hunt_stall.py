@@ -24,7 +24,7 @@ with open(sys.argv[1], "wb") as file:
         os.fsync(file.fileno())
         print("synced", file=sys.stderr, flush=True)
 """
-"""Stands in for a server: it syncs a file for each line of input."""
+"""A fake server that syncs a file for each line of input."""
 
 
 def test_stall_is_refused_outside_the_hunts_namespaces() -> None:

@@ -36,7 +36,7 @@ SMALL = Plan(("etcd",), 1, ("kill",), "never", clients=2, keys=2)
 
 
 class Scripted(RoundExecutor):
-    """A stage without servers, which is interrupted after 30 rounds."""
+    """A round executor without servers. ``breaks`` decides each outcome, and round 31 raises KeyboardInterrupt."""
 
     def __init__(self, breaks: Callable[[Plan], bool]) -> None:
         self._breaks, self._rounds, self._cluster = breaks, 0, None

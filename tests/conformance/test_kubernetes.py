@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import shlex
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
@@ -16,18 +15,13 @@ from pyetcd.conformance.cli import main
 from pyetcd.conformance.wire.client import connect
 
 from pyetcd.testing import Etcd
-from tests.servers import our_command
+from tests.conformance.server_commands import placeholder_command
 
 CALLS = ("KV.Range", "KV.Put", "KV.Txn", "Maintenance.Status", "Cluster.MemberList")
 
 
-def with_own_flags() -> str:
-    urls = "--listen-client-urls=http://127.0.0.1:{port} --advertise-client-urls=http://127.0.0.1:{port}"
-    return f"{shlex.join(our_command())} --data-dir={{data}} {urls} --listen-peer-urls=http://127.0.0.1:{{peer}}"
-
-
 class Limited(grpc.GenericRpcHandler):  # type: ignore[misc]
-    """Passes a few calls on to an etcd, and leaves the ``dropped`` numbers out of the answers."""
+    """A proxy that forwards only the RPCs in CALLS, and clears the ``dropped`` numeric fields in the responses."""
 
     url = ""
 
@@ -75,5 +69,5 @@ def test_report_shows_effect_of_difference_and_command_to_reproduce(limited: Lim
 
 @pytest.mark.all
 def test_server_with_custom_flags_runs_restart_case_and_skips_flag_case(capsys: pytest.CaptureFixture[str]) -> None:
-    assert main(["run", "--server", with_own_flags(), "--only=kubernetes/restart", "--only=kv/quota"]) == 0
+    assert main(["run", "--server", placeholder_command(), "--only=kubernetes/restart", "--only=kv/quota"]) == 0
     assert "the case requires a server that accepts etcd's flags: 1 case" in capsys.readouterr().err

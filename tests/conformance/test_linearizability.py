@@ -11,11 +11,11 @@ from pyetcd.conformance.stress.linearizability import violation
 from pyetcd.conformance.stress.watch_checker import Log
 
 from tests.conformance.exhaustive_checker import State, check, step
-from tests.conformance.test_exhaustive_checker import histories
+from tests.conformance.histories import histories
 
 
 def log_of(history: list[Operation]) -> Log:
-    """Return the store's log when these took effect one after the other."""
+    """Return the store's log after these operations have taken effect in order."""
     state, log = State(1), {}
     for operation in history:
         before, (state, _) = state, step(state, operation)
@@ -34,7 +34,7 @@ def test_what_happened_is_allowed_however_many_answers_were_lost(history: list[O
 
 @given(histories(6), st.data())
 def test_what_it_allows_is_linearizable(history: list[Operation], data: st.DataObject) -> None:
-    """With answers exchanged among calls of a kind, most such histories are impossible."""
+    """The responses are shuffled among requests of the same kind, which makes most histories invalid."""
     mixed = history
     for kind in ("put", "get", "delete", "cas", "list"):
         alike = [at for at, operation in enumerate(history) if operation.kind == kind]

@@ -12,7 +12,7 @@ from pyetcd.conformance.cli import main
 from pyetcd.conformance.duel.side_by_side import parse_lines
 from pyetcd.conformance.targets.members import answers_alone
 
-from tests.conformance.test_pyetcd import ours
+from tests.conformance.server_commands import pyetcd_command
 from tests.upstream_tools import need, need_engine
 
 
@@ -23,7 +23,7 @@ def engine() -> None:
 
 def against_official(*arguments: str) -> int:
     official = f"{need('etcd')} --log-level=error --unsafe-no-fsync"
-    return main(["duel", "--reference", official, "--endpoint", ours(), "--members", "3", *arguments])
+    return main(["duel", "--reference", official, "--endpoint", pyetcd_command(), "--members", "3", *arguments])
 
 
 @pytest.mark.parametrize(
@@ -41,7 +41,7 @@ def test_requests_served_from_local_state_are_recognized(line: str, alone: bool)
     assert answers_alone(*parse_lines([line])) is alone
 
 
-@pytest.mark.all  # test_pyetcd.py has them on one member
+@pytest.mark.all  # test_pyetcd.py runs random requests on a single node.
 def test_random_requests_match_etcd_on_three_members(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     code = against_official("--seed", "1", "--steps", "500", "--shrink", "10", "--save", str(tmp_path))
     assert code == 0, "\n".join([capsys.readouterr().err, *(each.read_text() for each in tmp_path.iterdir())])

@@ -5,25 +5,20 @@
 
 from __future__ import annotations
 
-import shlex
 from pathlib import Path
 
 import pytest
 from pyetcd.conformance.cli import main
 
-from tests.servers import CHEAP_HASHES, our_command
+from tests.conformance.server_commands import pyetcd_command
 from tests.upstream_tools import are_tools_required, has_engine, need
-
-
-def ours() -> str:
-    return shlex.join([*our_command(), "--log-level=error", "--unsafe-no-fsync", CHEAP_HASHES])
 
 
 def test_pyetcd_passes_every_recorded_case(capsys: pytest.CaptureFixture[str]) -> None:
     """Multi-node cases run only if the Raft extension is built, as it is in CI."""
     alone = not has_engine() and not are_tools_required()
     skipped = ["--skip", "members"] if alone else []
-    assert main(["run", "--server", ours(), *skipped]) == 0, capsys.readouterr().err
+    assert main(["run", "--server", pyetcd_command(), *skipped]) == 0, capsys.readouterr().err
     assert "(100.00%)" in capsys.readouterr().err
 
 
@@ -31,5 +26,5 @@ def test_pyetcd_passes_every_recorded_case(capsys: pytest.CaptureFixture[str]) -
 def test_random_requests_match_etcd(seed: int, tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     official = f"{need('etcd')} --log-level=error --unsafe-no-fsync"
     arguments = ["--seed", str(seed), "--seeds", "1", "--steps", "1500", "--save", str(tmp_path)]
-    code = main(["duel", "--reference", official, "--endpoint", ours(), *arguments])
+    code = main(["duel", "--reference", official, "--endpoint", pyetcd_command(), *arguments])
     assert code == 0, "\n".join([capsys.readouterr().err, *(each.read_text() for each in tmp_path.iterdir())])

@@ -32,7 +32,7 @@ def test_etcd_matches_its_recorded_responses(capsys: pytest.CaptureFixture[str])
     assert "(100.00%)" in capsys.readouterr().err
 
 
-@pytest.mark.all  # official etcd against its recordings; test_endpoint.py does it with ours
+@pytest.mark.all  # This tests upstream etcd. test_endpoint.py tests pyetcd in the same way.
 def test_existing_server_passes_with_shifted_numbers(
     official: EtcdProcess, tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
@@ -114,13 +114,13 @@ def test_html_and_junit_reports_show_the_difference(official: EtcdProcess, tmp_p
         assert main(["run", "--endpoint", url, "--only", "traps/0*", "--html", str(page), "--junit", str(xml)]) == 1
     text = page.read_text()
     assert "<mark>" in text and "traps/02_count_and_more" in text and "src=" not in text
-    assert "<h3>count <small>" in text, "differences in the same fields are together"
+    assert "<h3>count <small>" in text, "differences must be grouped by field"
     suite = ElementTree.parse(xml).getroot()
     assert int(suite.attrib["failures"]) >= 1
     assert suite.find("testcase/failure") is not None
 
 
-# -- what cannot be judged: exit code 2, one sentence, nothing written ----------------------------------------------
+# -- servers that cannot be tested: exit status 2, a one-line error, and no writes ----------------------------------
 
 
 def sentence(capsys: pytest.CaptureFixture[str]) -> str:

@@ -9,7 +9,7 @@ from pyetcd.conformance.duel.shrink import Blocks, shrink, split
 
 @given(st.integers(1, 200), st.data())
 def test_the_needed_moves_remain(count: int, data: st.DataObject) -> None:
-    """A difference at the last move that needs a few earlier ones shrinks to exactly those, in order."""
+    """If the difference at the last move depends on a few earlier moves, exactly those moves remain, in order."""
     needed = data.draw(st.sets(st.integers(0, count - 1), max_size=4)) | {count - 1}
     script = [[f"step {number}"] for number in range(count)]
     wanted = [f"step {number}" for number in sorted(needed)]

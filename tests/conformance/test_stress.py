@@ -25,7 +25,7 @@ def test_stress_finds_no_violation_in_etcd(official: EtcdProcess, capsys: pytest
     assert main(["stress", "--endpoint", f"http://{official.endpoint}", "--seconds", "3", "--clients", "6"]) == 0
     said = capsys.readouterr().err
     assert "linearizable: yes" in said and "prev_kv: yes" in said
-    for thread in threading.enumerate():  # a thread left behind by every stream once brought a machine to its knees
+    for thread in threading.enumerate():  # leaking one thread per stream would overload the machine
         if thread.name == "progress":
             thread.join(10)
             assert not thread.is_alive()

@@ -17,7 +17,7 @@ MARK = 8
 
 
 class Stream:
-    """A watch whose answers are known beforehand."""
+    """A fake watch stream that returns a fixed sequence of responses."""
 
     def __init__(self, answers: Iterable[bytes]) -> None:
         self._answers = iter(answers)
@@ -30,7 +30,7 @@ class Stream:
 
 
 class Played(Members):
-    """A store that answers each new watch with the next of some streams."""
+    """A fake store that serves each new watch from the next of ``streams``."""
 
     def __init__(self, *streams: Iterable[bytes]) -> None:
         self.channel, self._streams = self, iter(streams)
@@ -44,7 +44,7 @@ class Played(Members):
 
 
 def answer(revision: int, *keys: bytes, created: bool = False) -> bytes:
-    """A message of a watch: progress without keys, else a put of each at the revision."""
+    """Return a watch response with a put of each key at ``revision``. Without keys, it is a progress response."""
     events = [{"kv": {"key": key, "mod_revision": revision, "create_revision": revision, "version": 1}} for key in keys]
     return rpc_pb2.WatchResponse(header={"revision": revision}, created=created, events=events).SerializeToString()
 

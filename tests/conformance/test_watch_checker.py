@@ -28,7 +28,7 @@ def watcher(reports: list[WatchReport], **changes: object) -> Watched:
 
 
 def truth() -> list[WatchReport]:
-    """Live reports, one a revision, and a promise after the third."""
+    """Return a correct stream with one response per revision, and a progress response after the third."""
     reports = [WatchReport(revision, LOG[revision]) for revision in (2, 3, 4, 5)]
     return [*reports[:3], WatchReport(4), reports[3]]
 

@@ -43,8 +43,8 @@ class ServerBaseline:
 ADVICE = {
     "members": "the tests sent no membership changes; check the members with `etcdctl member list`",
     "authentication": "restore the setting with `etcdctl --user root:PASSWORD auth disable` or `etcdctl auth enable`",
-    "users": "delete a user with `etcdctl user delete NAME`, or recreate it with `user add` and `user grant-role`",
-    "roles": "delete a role with `etcdctl role delete NAME`, or recreate it with `role add` and `role grant-permission`",
+    "users": "delete a user with `etcdctl user delete NAME`, or restore it with `user add` and `user grant-role`",
+    "roles": "delete a role with `etcdctl role delete NAME`, or restore it with `role add` and `role grant-permission`",
     "alarms": "clear the alarms with `etcdctl alarm disarm`",
     "downgrade": "the tests sent no downgrade requests; to cancel a downgrade, run `etcdctl downgrade cancel`",
     "leases": "revoke a lease with `etcdctl lease revoke ID`",

@@ -1,0 +1,18 @@
+"""Commands that start pyetcd, for the ``--server`` and ``--endpoint`` options of the conformance suite."""
+
+from __future__ import annotations
+
+import shlex
+
+from tests.servers import CHEAP_HASHES, our_command
+
+
+def pyetcd_command() -> str:
+    """Return a command that accepts etcd's flags, with fsync disabled and fast password hashing."""
+    return shlex.join([*our_command(), "--log-level=error", "--unsafe-no-fsync", CHEAP_HASHES])
+
+
+def placeholder_command() -> str:
+    """Return a command with placeholders, as for a server that does not accept etcd's flags."""
+    urls = "--listen-client-urls=http://127.0.0.1:{port} --advertise-client-urls=http://127.0.0.1:{port}"
+    return f"{shlex.join(our_command())} --data-dir={{data}} {urls} --listen-peer-urls=http://127.0.0.1:{{peer}}"
