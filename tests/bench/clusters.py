@@ -1,7 +1,8 @@
-"""Three official members and three of ours, under the same loads, one side at a time.
+"""Benchmark a three-node etcd cluster and a three-node pyetcd cluster with the same workloads, one at a time.
 
-All members of a side run on CPU 0, the load on CPU 1, on one disk.  A run starts a new cluster and does everything
-there is; the sides take turns, and the median of --runs counts.  CPU per call is that of all three members together.
+All members run on CPU 0 and the load generator runs on CPU 1, with one disk. Each run starts a new cluster and runs all
+workloads. The two servers alternate, and the result is the median of --runs runs. The CPU time per request is the total
+for all three members.
 
 usage: python -m tests.bench.clusters [--runs N] [--quick] [--keys N] [--write FILE]
 """
@@ -9,7 +10,6 @@ usage: python -m tests.bench.clusters [--runs N] [--quick] [--keys N] [--write F
 from __future__ import annotations
 
 import argparse
-import datetime
 import json
 import subprocess
 import tempfile
@@ -32,7 +32,11 @@ Sample = dict[str, float | None]
 
 
 class Row(NamedTuple):
-    """``arguments`` of etcd's benchmark; ``at``: which members the clients know.  Goals are ratios ours/official."""
+    """One workload.
+
+    ``arguments`` are for etcd's benchmark tool, and ``at`` returns the endpoints for the clients. ``cpu``, ``rate`` and
+    ``p50`` are goals for the ratio of pyetcd to etcd.
+    """
 
     work: str
     arguments: str
@@ -58,11 +62,11 @@ def follower(cluster: Cluster) -> str:
 
 RANGE = f"{HUNDRED} range foo --total={{total}} --consistency="
 ROWS = {
-    "put-100": Row("put, 256 B, 100 clients on 10 connections to all members", f"{HUNDRED} {PUT}", everywhere, 30000,
+    "put-100": Row("Put, 256 B, 100 clients on 10 connections to all members", f"{HUNDRED} {PUT}", everywhere, 30000,
                    0.8, 1.2),
-    "range-l": Row("range of one key at a follower, linearizable", f"{RANGE}l", follower, 40000, 0.6),
-    "range-s": Row("the same, serializable", f"{RANGE}s", follower, 40000, 0.4),
-    "put-1": Row("put at the leader, 1 client", f"--clients=1 --conns=1 {PUT}", leader, 2000, p50=1.1),
+    "range-l": Row("Linearizable read of one key from a follower", f"{RANGE}l", follower, 40000, 0.6),
+    "range-s": Row("Serializable read of one key from a follower", f"{RANGE}s", follower, 40000, 0.4),
+    "put-1": Row("Put to the leader, 1 client", f"--clients=1 --conns=1 {PUT}", leader, 2000, p50=1.1),
 }  # fmt: skip
 
 
@@ -82,7 +86,7 @@ def measure(cluster: Cluster, row: Row, total: int) -> Sample:
     }
 
 
-# -- what a change of leader costs the writers -------------------------------------------------------------------------
+# -- write outages during a leader change ------------------------------------------------------------------------------
 
 
 def kill(cluster: Cluster, name: str) -> None:
@@ -97,17 +101,17 @@ def move(cluster: Cluster, name: str) -> None:
     cluster.move_leader(next(other for other in cluster.members if other != name))
 
 
-EVENTS = {"kill -9 of the leader": kill, "SIGTERM of the leader": terminate, "`move-leader`": move}
+EVENTS = {"The leader gets SIGKILL": kill, "The leader gets SIGTERM": terminate, "`etcdctl move-leader`": move}
 
 
 def measure_gap(cluster: Cluster, event: Callable[[Cluster, str], None], seconds: float) -> Sample:
-    """The event comes while ten clients write, each connected to whichever member it likes."""
+    """Trigger ``event`` while ten clients write, and measure the longest time without a successful put."""
     leading = cluster.leader()
     command = ["taskset", "-c", str(LOAD_CPU), str(FOLDER / "load"), "gap", f"--endpoint={everywhere(cluster)}"]
     before = int(cluster.status(leading)["header"]["revision"])
     with subprocess.Popen([*command, "--clients=10", f"--seconds={seconds}"], stdout=subprocess.PIPE) as writing:
         eventually(lambda: int(cluster.status(leading)["header"]["revision"]) > before + 100)
-        time.sleep(1)  # all of them write
+        time.sleep(1)  # lets all clients start writing
         event(cluster, leading)
         said = json.loads(writing.communicate()[0])
     if cluster.members[leading].process is None:
@@ -116,13 +120,13 @@ def measure_gap(cluster: Cluster, event: Callable[[Cluster, str], None], seconds
     return {"gap": said["gap_ms"], "refused": said["refused"]}
 
 
-# -- a learner that has everything to fetch ----------------------------------------------------------------------------
+# -- catch-up of a new learner -----------------------------------------------------------------------------------------
 
-LEARNER = "a learner joins"
+LEARNER = "A learner joins"
 
 
 def measure_learner(cluster: Cluster, kind: str, keys: int) -> Sample:
-    """Seconds until a new learner has the last of ``keys``, and p99 of small calls to the leader meanwhile."""
+    """Measure how long a new learner needs to receive ``keys`` keys, and the leader's p99 latency in that time."""
     endpoint = leader(cluster)
     load(endpoint, f"fill --clients=10 --conns=4 --total={keys} --prefix=million/")
     command = ["taskset", "-c", str(LOAD_CPU), str(FOLDER / "load"), "pace", f"--endpoint={endpoint}", "--seconds=20"]
@@ -138,12 +142,12 @@ def measure_learner(cluster: Cluster, kind: str, keys: int) -> Sample:
 # -- the report --------------------------------------------------------------------------------------------------------
 
 METHOD = """\
-Figures are official / ours. All members on CPU 0, the load on CPU 1, one side at a time, median of {runs}; CPU and
-memory are those of the three members together.
+Each cell shows etcd / pyetcd, and each ratio is pyetcd divided by etcd. The values are medians of {runs} runs. All
+members run on CPU 0, and the load generator runs on CPU 1. CPU time and memory are totals for the three members.
 """
 
 Results = dict[str, dict[str, list[Sample]]]
-"""By row or event, and by side."""
+"""The samples by workload or event, and then by server."""
 
 
 def note(results: Results, name: str, side: str, sample: Mapping[str, float | None]) -> None:
@@ -185,15 +189,18 @@ def report(results: Results, runs: int, keys: int) -> str:
     joined = results[LEARNER]
     learner = [
         (title, table.pair(joined, field), table.judged(table.ratio(joined, field), goal))
-        for title, field, goal in (("seconds until it is in step", "seconds", 1.5), ("p99 of calls, ms", "p99", 1.0))
+        for title, field, goal in (
+            ("Time to catch up (s)", "seconds", 1.5),
+            ("p99 latency of requests to the leader (ms)", "p99", 1.0),
+        )
     ]
     return "\n".join(
         (
-            f"{datetime.date.today()} · {machine()}\n",
+            f"Machine: {machine()}.\n",
             METHOD.format(runs=runs),
             table.work_table(rows),
-            table.grid(("ten clients write meanwhile", "longest gap ms", "ratio", "puts refused"), gaps),
-            table.grid((f"{LEARNER}: {keys:,} keys of 256 B", "", "ratio"), learner),
+            table.grid(("Event while ten clients write", "Longest write outage (ms)", "Ratio", "Failed puts"), gaps),
+            table.grid((f"{LEARNER} a cluster with {keys:,} keys of 256 B", "Result", "Ratio"), learner),
         )
     )
 
@@ -201,8 +208,8 @@ def report(results: Results, runs: int, keys: int) -> str:
 def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--runs", type=int, default=5)
-    parser.add_argument("--keys", type=int, default=1_000_000, help="of the cluster that a learner joins")
-    parser.add_argument("--quick", action="store_true", help="one run with a tenth of the operations, not kept")
+    parser.add_argument("--keys", type=int, default=1_000_000, help="Number of keys in the learner test.")
+    parser.add_argument("--quick", action="store_true", help="Do one short run, and do not update the docs.")
     parser.add_argument("--write", type=Path, default=ROOT / "docs" / "concepts/benchmarks.md")
     chosen = parser.parse_args()
     runs, scale = (1, 10) if chosen.quick else (chosen.runs, 1)

@@ -1,7 +1,10 @@
-"""The work: one entry per row of the table, grouped by the server it needs.
+"""The workloads of the benchmark, one for each table row, grouped by the server configuration that they need.
 
-Traps of etcd's own tool, each met once: ``put`` without --key-space-size writes one and the same key;
-``watch`` without --put-rate hangs after one put; the latencies of ``watch`` measure only its own loop.
+etcd's benchmark tool has these pitfalls:
+
+- ``put`` without --key-space-size writes the same key every time.
+- ``watch`` without --put-rate hangs after one put.
+- The latencies of ``watch`` measure only the tool's own loop.
 """
 
 from __future__ import annotations
@@ -20,7 +23,7 @@ HUNDRED = "--clients=100 --conns=10"
 
 @dataclass(frozen=True)
 class Row:
-    """One row: ``run(server, total)`` does about ``total`` operations. Goals are ratios ours/official."""
+    """One workload. ``run(server, total)`` performs about ``total`` operations. Goals are ratios of pyetcd to etcd."""
 
     name: str
     work: str
@@ -31,23 +34,26 @@ class Row:
     p50_goal: float | None = None
     unit: str = "call"
     adapt: bool = False
-    """the two sides may be so far apart that one number of operations cannot suit both"""
+    """Whether to raise the operation count until a run takes a second, because one server may be far faster."""
 
 
 @dataclass(frozen=True)
 class Setting:
-    """Rows that share one server: its extra flags and what is in it beforehand."""
+    """Workloads that share one server, with the server's additional flags and initial data."""
 
     name: str
     rows: tuple[Row, ...]
     flags: tuple[str, ...] = ()
     prepare: Callable[[Server], None] = lambda server: None
     configure: Callable[[Server], None] = lambda server: None
-    """before the start: flags that depend on the server"""
+    """Called before the server starts, to set flags that depend on the server instance."""
 
 
 def of_tool(arguments: str, latency: bool = True) -> Callable[[Server, int], Load]:
-    """A run of etcd's benchmark; {total} in ``arguments`` becomes the number of operations."""
+    """Return a workload that runs etcd's benchmark tool.
+
+    {total} in ``arguments`` is replaced by the operation count.
+    """
     return lambda server, total: benchmark(server.endpoint, arguments.format(total=total), total, latency=latency)
 
 
@@ -81,7 +87,7 @@ def watch_fan_out(server: Server, total: int) -> Load:
 
 
 def while_others_work(run: Callable[[Server, int], Load]) -> Callable[[Server, int], Load]:
-    """Each CPU has one more process that never sleeps: then it counts how soon a server that was woken is done."""
+    """Wrap a workload so that a busy loop runs on each CPU. The result then depends on the server's time per wakeup."""
 
     spin = [sys.executable, "-c", "while True: pass"]
 
@@ -108,23 +114,24 @@ WATCH_MANY = (
 SETTINGS: tuple[Setting, ...] = (
     Setting(
         "put-100",
-        (Row("put-100", "put, 256 B, distinct keys, 100 clients on 10 connections", of_tool(f"{HUNDRED} {PUT}"),
+        (Row("put-100", "Put, 256 B, distinct keys, 100 clients on 10 connections", of_tool(f"{HUNDRED} {PUT}"),
              40000, 0.6, 1.2),),
     ),
     Setting(
         "put-100c",
-        (Row("put-100c", "the same on 100 connections", of_tool(f"--clients=100 --conns=100 {PUT}"), 40000, 0.6, 1.2),),
+        (Row("put-100c", "Put, 256 B, distinct keys, 100 clients on 100 connections",
+             of_tool(f"--clients=100 --conns=100 {PUT}"), 40000, 0.6, 1.2),),
     ),
     Setting(
         "put-1",
-        (Row("put-1", "put, 1 client", of_tool(f"--clients=1 --conns=1 {PUT}"), 3000, 1.0, None, 1.1),),
+        (Row("put-1", "Put, 1 client", of_tool(f"--clients=1 --conns=1 {PUT}"), 3000, 1.0, None, 1.1),),
     ),
     Setting(
         "range",
         (
-            Row("range-l", "range of one key, linearizable, 100 clients on 10 connections",
+            Row("range-l", "Linearizable read of one key, 100 clients on 10 connections",
                 of_tool(f"{HUNDRED} range foo --consistency=l --total={{total}}"), 60000, 0.6, 1.2),
-            Row("range-s", "range of one key, serializable, 100 clients on 10 connections",
+            Row("range-s", "Serializable read of one key, 100 clients on 10 connections",
                 of_tool(f"{HUNDRED} range foo --consistency=s --total={{total}}"), 60000, 0.6, 1.2),
         ),
         prepare=put_foo,
@@ -132,15 +139,15 @@ SETTINGS: tuple[Setting, ...] = (
     Setting(
         "tls",
         (
-            Row("tls-put-100", "put over TLS, 256 B, distinct keys, 100 clients on 10 connections",
+            Row("tls-put-100", "Put over TLS, 256 B, distinct keys, 100 clients on 10 connections",
                 over_tls(f"{HUNDRED} {PUT}"), 40000, 0.6, 1.2),
-            Row("tls-put-100c", "the same on 100 connections",
+            Row("tls-put-100c", "Put over TLS, 256 B, distinct keys, 100 clients on 100 connections",
                 over_tls(f"--clients=100 --conns=100 {PUT}"), 40000, 0.6, 1.2),
-            Row("tls-range-l", "range of one key over TLS, linearizable, 100 clients on 10 connections",
+            Row("tls-range-l", "Linearizable read of one key over TLS, 100 clients on 10 connections",
                 over_tls(f"{HUNDRED} range foo --consistency=l --total={{total}}"), 60000, 0.6, 1.2),
-            Row("tls-range-100c", "the same on 100 connections",
+            Row("tls-range-100c", "Linearizable read of one key over TLS, 100 clients on 100 connections",
                 over_tls("--clients=100 --conns=100 range foo --consistency=l --total={total}"), 60000, 0.6, 1.2),
-            Row("plain-range-100c", "the same on 100 connections, without TLS",
+            Row("plain-range-100c", "Linearizable read of one key without TLS, 100 clients on 100 connections",
                 of_tool("--clients=100 --conns=100 range foo --consistency=l --total={total}"), 60000, 0.6, 1.2),
         ),
         prepare=put_foo,
@@ -149,16 +156,16 @@ SETTINGS: tuple[Setting, ...] = (
     Setting(
         "lists",
         (
-            Row("list-1000", "range of 1,000 keys", of_tool(
+            Row("list-1000", "Range of 1,000 keys", of_tool(
                 "--clients=10 --conns=2 range list1/ list10 --consistency=s --total={total}"), 2000, 0.4, 2.0),
-            Row("list-10000", "range of 10,000 keys", of_tool(
+            Row("list-10000", "Range of 10,000 keys", of_tool(
                 "--clients=10 --conns=2 range list2/ list20 --consistency=s --total={total}"), 200, 0.4, 2.0),
         ),
         prepare=lists,
     ),
     Setting(
         "txn",
-        (Row("txn-k8s", "txn as Kubernetes sends it (compare mod, put, else range), 100 clients on 10 connections",
+        (Row("txn-k8s", "Kubernetes transaction (compare the revision, then put or get), 100 clients on 10 connections",
              kubernetes_txn, 40000, 0.6, 1.2),),
     ),
     Setting(
@@ -174,22 +181,22 @@ SETTINGS: tuple[Setting, ...] = (
     Setting(
         "busy",
         tuple(
-            Row(f"busy-{writers}", f"put, {writers} at a time, while two processes burn both CPUs",
+            Row(f"busy-{writers}", f"Put, {writers} at a time, with a busy loop on each CPU",
                 while_others_work(of_tool(f"--clients={writers} --conns={writers} {PUT}")), 500 * writers, None, 1.1)
             for writers in (1, 2, 4, 8)
         ),
     ),
     Setting(
         "lease",
-        (Row("lease-keep-alive", "lease keep-alive (a stream each), 100 clients on 10 connections",
+        (Row("lease-keep-alive", "Lease keep-alive (one stream per request), 100 clients on 10 connections",
              of_tool(f"{HUNDRED} lease-keepalive --total={{total}}"), 40000, 0.7, 1.2),),
     ),
     Setting(
         "h2load",
         (
-            Row("h2load-range", "h2load: range of one key, serializable, 10 × 10 in flight",
+            Row("h2load-range", "Serializable read of one key with h2load, 10 streams on each of 10 connections",
                 h2load_of(messages.RANGE, messages.one_key()), 100000),
-            Row("h2load-put", "h2load: put, one key, 10 × 10 in flight",
+            Row("h2load-put", "Put of one key with h2load, 10 streams on each of 10 connections",
                 h2load_of(messages.PUT, messages.put()), 60000),
         ),
         prepare=put_foo,
@@ -197,10 +204,10 @@ SETTINGS: tuple[Setting, ...] = (
 )  # fmt: skip
 
 MILLION_ROWS = (
-    Row("limit-500", "`limit=500` inside 1,000,000 keys",
+    Row("limit-500", "Range with `limit=500` over 1,000,000 keys",
         of_tool("--clients=1 --conns=1 range million/ million0 --consistency=s --limit=500 --total={total}"),
         20, 0.1, adapt=True),
-    Row("count-million", "count_only of 1,000,000 keys",
+    Row("count-million", "Range with `count_only` over 1,000,000 keys",
         of_tool("--clients=1 --conns=1 range million/ million0 --consistency=s --count-only --total={total}"),
         20, 0.01, adapt=True),
 )  # fmt: skip

@@ -1,4 +1,4 @@
-"""What a server cost: CPU and memory of a process tree from /proc, and what else the machine was doing."""
+"""Measure the CPU time and memory of a process tree through /proc, and the other load on the machine."""
 
 from __future__ import annotations
 
@@ -14,18 +14,21 @@ PAGE = os.sysconf("SC_PAGE_SIZE")
 
 
 def _fields(pid: int) -> list[str]:
-    """/proc/PID/stat after the command name: index 1 is the parent, 11–14 the CPU ticks, 21 the resident pages."""
+    """Return the fields of /proc/PID/stat after the command name.
+
+    Index 1 is the parent's PID, 11 to 14 are CPU ticks, and 21 is the number of resident pages.
+    """
     return Path(f"/proc/{pid}/stat").read_text().rsplit(")", 1)[1].split()
 
 
 def tree(pid: int) -> list[int]:
-    """``pid`` and every living descendant."""
+    """Return ``pid`` and the PIDs of all its running descendants."""
     parents: dict[int, int] = {}
     for entry in os.listdir("/proc"):
         if entry.isdigit():
             try:
                 parents[int(entry)] = int(_fields(int(entry))[1])
-            except OSError:  # ended meanwhile
+            except OSError:  # the process has exited
                 continue
     found = [pid]
     for parent in found:
@@ -34,7 +37,7 @@ def tree(pid: int) -> list[int]:
 
 
 def cpu_seconds(pid: int) -> float:
-    """Return user and system time of the tree, with that of children which have ended and were waited for."""
+    """Return the user and system time of a process tree, including children that have exited and been reaped."""
     seconds = 0.0
     for member in tree(pid):
         with suppress(OSError):
@@ -43,7 +46,10 @@ def cpu_seconds(pid: int) -> float:
 
 
 def _cpu_clock(pid: int) -> int:
-    """Return what clock_getcpuclockid does.  It counts nanoseconds; the ticks of /proc are 8 % of the shortest run."""
+    """Return the ID of a process's CPU clock, as clock_getcpuclockid does.
+
+    This clock counts nanoseconds. The ticks in /proc are too coarse, because one tick is 8% of the shortest run.
+    """
     return ~pid << 3 | 2
 
 
@@ -58,14 +64,14 @@ def rss_bytes(pid: int) -> int:
 
 
 def machine_cpu_seconds() -> float:
-    """Busy time of all CPUs together since boot."""
+    """Return the total busy time of all CPUs since boot."""
     fields = Path("/proc/stat").read_text().splitlines()[0].split()[1:]
     user, nice, system, _idle, _iowait, irq, softirq, *_ = map(int, fields)
     return (user + nice + system + irq + softirq) / TICKS
 
 
 def settle(pid: int, limit: float = 15.0) -> None:
-    """Wait until the tree has finished what it put off (a flush, a compaction): under 5 % of a CPU for 0.4 s."""
+    """Wait until deferred work such as a flush has finished, which means less than 5% CPU usage for 0.4 s."""
     give_up = time.monotonic() + limit
     while time.monotonic() < give_up:
         before = cpu_seconds(pid)
@@ -75,7 +81,7 @@ def settle(pid: int, limit: float = 15.0) -> None:
 
 
 def wait_for_calm(limit: float, share: float = 0.2) -> None:
-    """Wait until less than ``share`` of a CPU is busy for a second, ``limit`` seconds at most."""
+    """Wait at most ``limit`` seconds until the machine uses less than ``share`` of one CPU for a second."""
     give_up = time.monotonic() + limit
     while time.monotonic() < give_up:
         before = machine_cpu_seconds()
@@ -86,19 +92,22 @@ def wait_for_calm(limit: float, share: float = 0.2) -> None:
 
 @dataclass
 class Span:
-    """What a span of time cost: filled by ``Meter``."""
+    """The CPU usage during an interval, as measured by ``Meter``."""
 
     server_cpu: float = 0.0
     load_cpu: float = 0.0
     others: float = 0.0
-    """CPUs' worth of work by anybody else, 0 to the number of CPUs"""
+    """The average number of CPUs that all other processes used."""
 
 
 class Meter:
-    """Server, load and everybody else over one run; work the server put off is charged to the run that caused it."""
+    """Measures the CPU time of the server, the load generator and other processes during one run.
+
+    Work that the server defers until after the run counts toward that run.
+    """
 
     def __init__(self, *pids: int) -> None:
-        """``pids``: the server, or all members of a cluster."""
+        """Start measuring. ``pids`` are the PIDs of the server or of all cluster members."""
         self.pids = pids
         self.server = self._server_seconds()
         self.load = _children()
@@ -123,7 +132,7 @@ def _children() -> float:
 
 
 def machine() -> str:
-    """One line about where the figures come from."""
+    """Describe the machine's hardware and software in one line."""
     cpu = next(
         (
             line.split(":", 1)[1].strip()

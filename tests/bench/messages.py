@@ -1,4 +1,4 @@
-"""The few request messages h2load sends, from the server's own schema."""
+"""The encoded requests that h2load sends."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ def one_key(key: bytes = b"foo", serializable: bool = True) -> bytes:
 
 
 def every_key() -> bytes:
-    """A range over the whole store."""
+    """Return a request that reads all keys."""
     return rpc_pb2.RangeRequest(key=b"\0", range_end=b"\0", serializable=True).SerializeToString()
 
 

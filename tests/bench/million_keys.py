@@ -1,8 +1,8 @@
-"""A million keys of 256 B: memory, restart, cheap questions about them, and who stands still meanwhile.
+"""Benchmarks with a million keys of 256 B: memory usage, restart time, and latency during heavy operations.
 
-The stalls: small calls are sent at a fixed rate (open loop) while one piece of heavy work runs; their p99 is the
-figure.  The heavy work's client is h2load, which throws answers away, at a lower priority: a client that
-decodes a million keys on the CPU of the paced one would be measured instead of the server.
+To measure stalls, small requests are sent at a fixed rate (open loop) during one heavy operation, and their p99 latency
+is reported. The heavy operation's client is h2load, which discards the responses and runs at a lower priority. A client
+that decoded a million keys would delay the small requests, because both clients share a CPU.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ PACE = "pace --clients=1 --conns=4 --rate=200 --seconds={seconds}"
 
 @dataclass
 class Size:
-    """Memory in bytes and seconds, of one side."""
+    """The results for one server: memory usage in bytes, and durations in seconds."""
 
     fill_seconds: float
     rss_filled: int
@@ -64,7 +64,7 @@ def big_range(server: Server, seconds: float) -> Load:
 
 
 def compaction(server: Server, seconds: float) -> Load:
-    """Compact away a history of as many revisions as there are keys (every key was written twice)."""
+    """Measure latency during a compaction that removes one old revision of every key."""
     fields = [str(FOLDER / "etcdctl"), f"--endpoints={server.endpoint}"]
     said = subprocess.run([*fields, "get", "x", "-w", "fields"], capture_output=True, text=True, check=True).stdout
     revision = said.split('"Revision" : ')[1].split("\n")[0]
@@ -73,7 +73,10 @@ def compaction(server: Server, seconds: float) -> Load:
 
 
 def delete(server: Server, seconds: float) -> Load:
-    """All of the keys in one request, the last one of all; writes wait for it by nature, so these are reads."""
+    """Measure latency while one request deletes all keys.
+
+    This must be the last benchmark. It sends only reads, because writes always wait for the deletion.
+    """
     etcdctl = f"{FOLDER / 'etcdctl'} --endpoints={server.endpoint} --command-timeout=60s"
     with beside(["sh", "-c", f"sleep 1; {etcdctl} del '' --prefix; exec sleep 60"]):
         try:
@@ -81,11 +84,11 @@ def delete(server: Server, seconds: float) -> Load:
         except LoadFailed as error:
             if "request timed out" not in str(error):
                 raise
-            return Load(0, 0.0)  # official etcd may answer nobody for seven seconds and more
+            return Load(0, 0.0)  # etcd can be unresponsive for more than seven seconds
 
 
 def flush(server: Server, seconds: float) -> Load:
-    """So many bytes written that state must go to disk several times: 16 KiB values, distinct keys."""
+    """Measure latency while 16 KiB values are written so quickly that the server flushes to disk several times."""
     command = [str(FOLDER / "benchmark"), f"--endpoints={server.endpoint}", "--clients=20", "--conns=2", "put"]
     sizes = ["--total=1000000", "--rate=1000", "--key-space-size=1000", "--val-size=16384", "--key-size=16"]
     with beside([*command, *sizes, "--sequential-keys"]):
@@ -93,16 +96,16 @@ def flush(server: Server, seconds: float) -> Load:
 
 
 STALLS: tuple[tuple[str, str, Callable[[Server, float], Load]], ...] = (
-    ("quiet", "nothing else", nothing),
-    ("range", "a range of a million keys, one after the other", big_range),
-    ("compaction", "a compaction of a million old revisions", compaction),
-    ("flush", "1,000 puts of 16 KiB a second: state goes to disk", flush),
-    ("delete", "a delete of a million keys", delete),
+    ("quiet", "None", nothing),
+    ("range", "Repeated ranges over a million keys", big_range),
+    ("compaction", "Compaction of a million old revisions", compaction),
+    ("flush", "1,000 puts of 16 KiB per second, with flushes to disk", flush),
+    ("delete", "Deletion of a million keys", delete),
 )
 
 
 def measure_stalls(server: Server, keys: int, seconds: float, calm: float) -> dict[str, Load]:
-    fill("million/", keys)(server)  # again: now every key has an old revision
+    fill("million/", keys)(server)  # overwrites every key, so that each has an old revision
     measure.settle(server.pid)
     found = {}
     for name, _, during in STALLS:

@@ -1,7 +1,8 @@
-"""Hold this version against an earlier one: CPU per call for each row of ``make bench``, both at the same time.
+"""Compare the CPU time per request of this version and an earlier version, for each workload of ``make bench``.
 
-Runs in turn differ by 15 % on a shared host.  Here both servers share CPU 0 and both loads CPU 1, so that whatever
-slows one slows the other.  The figures are higher than those of a server alone; only their ratio counts.
+Consecutive runs differ by 15% on a shared host. Both servers therefore run at the same time on CPU 0, with both load
+generators on CPU 1, so that noise affects them equally. The absolute values are higher than for a single server, and
+only their ratio is meaningful.
 
 usage: python -m tests.bench.regression COMMAND [--ours COMMAND] [--only NAME ...] [--runs N]
 """
@@ -26,7 +27,7 @@ WORST = 1.03
 
 
 class AtOnce(Suite):
-    """``ratios``: ours to before, of each run of each row."""
+    """Runs both servers concurrently. ``ratios`` has the new CPU time divided by the old, for each workload and run."""
 
     def __init__(self, commands: dict[str, tuple[str, ...]], runs: int, scratch: Path) -> None:
         super().__init__(commands, runs, False, 0, scratch)
@@ -37,7 +38,7 @@ class AtOnce(Suite):
         print(row.name, *(f"{ratio:.3f}" for ratio in self.ratios[row.name]), flush=True)
 
     def save(self) -> None:
-        """Keep nothing: these figures are not those of the pages."""
+        """Save nothing, because these results are not comparable with those in the documentation."""
 
     def lines(self) -> Iterator[list[str]]:
         for name, ratios in self.ratios.items():
@@ -56,7 +57,9 @@ def ratio_of_a_run(row: Row, servers: dict[str, Server], ours_first: bool) -> fl
 def options() -> argparse.Namespace:
     names = [setting.name for setting in SETTINGS] + ["million"]
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("before", type=shlex.split, help="the earlier server, such as ../earlier/.venv/bin/pyetcd")
+    parser.add_argument(
+        "before", type=shlex.split, help="Command of the earlier version, such as ../earlier/.venv/bin/pyetcd."
+    )
     parser.add_argument("--ours", type=shlex.split, default=our_command())
     parser.add_argument("--only", nargs="+", choices=names, default=names, metavar="NAME", help=", ".join(names))
     parser.add_argument("--runs", type=int, default=5)
@@ -64,7 +67,7 @@ def options() -> argparse.Namespace:
 
 
 def main() -> int:
-    """Return 1 when a row did not run, or costs more than WORST times what it did."""
+    """Return 1 if a workload failed, or if its median CPU ratio is above the limit."""
     chosen = options()
     FOLDER_OF_RESULTS.mkdir(parents=True, exist_ok=True)
     with tempfile.TemporaryDirectory(dir=FOLDER_OF_RESULTS) as scratch:
@@ -73,7 +76,7 @@ def main() -> int:
             suite.run_setting(setting)
         if "million" in chosen.only:
             suite.run_million(stalls=False)
-    print(table.grid(("row", "CPU, ours / before", "of single runs"), list(suite.lines())))
+    print(table.grid(("Workload", "Median CPU ratio (new / old)", "Range"), list(suite.lines())))
     return int(bool(suite.failures) or any(median(ratios) > WORST for ratios in suite.ratios.values()))
 
 

@@ -1,18 +1,18 @@
-"""Official etcd and ours on one disk, under the same loads, in turn.
+"""Benchmark upstream etcd and pyetcd with the same workloads on the same disk.
 
-The server is pinned to CPU 0, the load to CPU 1.  Each setting gets a fresh data directory per side; its rows run
-alternately on both, --runs times, and the median counts.  CPU per call is the judge: throughput depends on what else
-the machine does.
+The server is pinned to CPU 0 and the load generator to CPU 1. Each group of workloads gets a new data directory for
+each server. A workload runs --runs times, alternating between the servers, and the result is the median. CPU time per
+request is the main measure, because throughput depends on other load on the machine.
+
+All results are saved in build/bench/results.json, and the tables are generated from that file. You can therefore run
+the suite in parts.
 
 usage: python -m tests.bench.side_by_side [--only NAME ...] [--runs N] [--quick] [--write FILE]
-
-Every run is kept in build/bench/results.json and the tables are drawn from all of it, so the suite can be run in parts.
 """
 
 from __future__ import annotations
 
 import argparse
-import datetime
 import json
 import shlex
 import subprocess
@@ -35,11 +35,11 @@ from tools import compiled
 SERVER_CPU = 0
 FOLDER_OF_RESULTS = ROOT / "build" / "bench"
 QUICK = 10
-"""--quick does one run with a tenth of the operations and of the keys: to see that it works, not to quote"""
+"""The divisor for the numbers of operations and keys with --quick, which is a smoke test and not a measurement."""
 
 
 def sample(server: Server, row: Row, total: int) -> dict[str, float | None]:
-    """One run of one row on one server."""
+    """Run one workload once on one server, and return the measurements."""
     while True:
         meter = Meter(server.pid)
         found = row.run(server, total)
@@ -60,7 +60,7 @@ def sample(server: Server, row: Row, total: int) -> dict[str, float | None]:
 
 
 class Suite:
-    """Runs the settings and keeps the results."""
+    """Runs groups of workloads and saves the results."""
 
     def __init__(
         self, commands: dict[str, tuple[str, ...]], runs: int, quick: bool, calm: float, scratch: Path
@@ -71,7 +71,7 @@ class Suite:
         self.scale = QUICK if quick else 1
         self.scratch = scratch
         self.failures = 0
-        # a quick run is not mixed with real ones
+        # The results of --quick are kept separate from real measurements.
         self.file = FOLDER_OF_RESULTS / ("quick.json" if quick else "results.json")
         self.results: dict[str, Any] = {"rows": {}, "sizes": {}, "stalls": {}}
         if self.file.exists():
@@ -102,7 +102,7 @@ class Suite:
         samples: dict[str, list[dict[str, float | None]]] = {side: [] for side in servers}
         broken: set[str] = set()
         for turn in range(self.runs):
-            # the other side begins every second time, so that neither always follows the same neighbour
+            # Alternate the order, so that neither server always runs directly after the other.
             for side in sorted(servers, reverse=bool(turn % 2)):
                 if side in broken:
                     continue
@@ -123,7 +123,10 @@ class Suite:
         self.save()
 
     def run_million(self, stalls: bool) -> None:
-        """Size, restart, cheap questions; then, on the same servers, the stalls. One side at a time is loaded."""
+        """Run the million-key benchmarks, including the latency tests if ``stalls`` is set.
+
+        One server is loaded at a time.
+        """
         servers = {side: self.server(side, "million", million_keys.FLAGS) for side in self.commands}
         keys = million_keys.KEYS // self.scale
         try:
@@ -148,7 +151,7 @@ class Suite:
 
     def failed(self, name: str, side: str, problem: Exception) -> None:
         self.failures += 1
-        print(f"  {name} {side} did not run: {problem}", file=sys.stderr, flush=True)
+        print(f"  {name} failed on {side}: {problem}", file=sys.stderr, flush=True)
 
     def save(self) -> None:
         self.file.write_text(json.dumps(self.results, indent=1))
@@ -163,27 +166,29 @@ def shown(fields: dict[str, float | None]) -> str:
 
 
 def version(side: str, command: tuple[str, ...]) -> str:
-    """What the server says it is; for ours the distribution and the commit too, as it says etcd's version."""
+    """Describe a server's version. pyetcd's --version emulates etcd, so use its package version and commit."""
     try:
         said = subprocess.run([*command, "--version"], capture_output=True, text=True, timeout=30).stdout
     except OSError:
-        return f"{side}: not there"
-    first = said.splitlines()[0] if said else "says no version"
+        return f"{shlex.join(command)}: not found"
+    first = said.splitlines()[0] if said else "unknown version"
     if side == "official":
-        return f"official: {first}"
+        return first.replace(" Version:", "")
     git = ["git", "rev-parse", "--short", "HEAD"]
     commit = subprocess.run(git, cwd=ROOT, capture_output=True, text=True).stdout.strip()
-    return f"ours: pyetcd-server {metadata.version('pyetcd-server')} {commit}".rstrip()
+    return f"pyetcd-server {metadata.version('pyetcd-server')} {commit}".rstrip()
 
 
 METHOD = """\
-Figures are official / interpreted / compiled (`make compiled`), ratios interpreted / official. Server on CPU 0, load on
-CPU 1, same disk, the sides in turn, median of {runs}; other programs took at most {others} CPUs. CPU is user and system
-time of the server, with what it puts off and does afterwards.
+Each cell shows etcd / pyetcd (pure Python) / pyetcd (mypyc). A cell with two values omits the mypyc build. Each ratio
+is the pure-Python build divided by etcd. The values are medians of {runs} runs that alternate between the servers.
+
+The server runs on CPU 0 and the load generator on CPU 1, with the same disk. Other processes used at most {others}
+CPUs. CPU time is the server's user and system time, including work that the server defers until after the run.
 """
 STALLS = """\
-Small calls (a get or a put in turn, 200 a second, latency from the moment each was due) while other work runs; the
-goal is a p99 under 25 ms:
+The next table shows the latency of small requests during heavy operations. Gets and puts alternate at 200 requests per
+second, and latency is measured from the scheduled send time. The goal is a p99 latency below 25 ms.
 """
 
 
@@ -192,7 +197,7 @@ def report(results: dict[str, Any], commands: dict[str, tuple[str, ...]], runs: 
     rows = {name: results["rows"][name] for name in order if name in results["rows"]}
     versions = "; ".join(version(side, commands[side]) for side in table.SIDES if side in commands)
     parts = [
-        f"{datetime.date.today()} · {versions} · {machine()}\n",
+        f"Versions: {versions}. Machine: {machine()}.\n",
         METHOD.format(runs=runs, others=table.foreign_work(rows)),
         table.work_table(rows),
     ]
@@ -208,25 +213,32 @@ def main() -> int:
     names = [setting.name for setting in SETTINGS] + ["million", "stalls"]
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument(
-        "--only", nargs="+", choices=names, default=names, metavar="NAME", help=f"of: {', '.join(names)}"
+        "--only",
+        nargs="+",
+        choices=names,
+        default=names,
+        metavar="NAME",
+        help=f"Run only these groups: {', '.join(names)}.",
     )
     sides = [*table.SIDES, table.COMPILED]
     parser.add_argument("--sides", nargs="+", choices=sides, default=sides if compiled.is_current() else sides[:2])
-    parser.add_argument("--official", default=shlex.join(OFFICIAL), help="command of the official server")
-    parser.add_argument("--ours", default=shlex.join(our_command()), help="command of our server")
-    parser.add_argument("--compiled", default=str(compiled.SERVER), help="command of ours, compiled")
+    parser.add_argument("--official", default=shlex.join(OFFICIAL), help="Command that starts upstream etcd.")
+    parser.add_argument("--ours", default=shlex.join(our_command()), help="Command that starts pyetcd.")
+    parser.add_argument("--compiled", default=str(compiled.SERVER), help="Command that starts the mypyc build.")
     parser.add_argument("--runs", type=int, default=5)
     parser.add_argument(
-        "--calm", type=float, default=0, help="seconds to wait at most, before each run, for a quiet machine"
+        "--calm", type=float, default=0, help="Before each run, wait up to this many seconds for an idle machine."
     )
-    parser.add_argument("--quick", action="store_true", help="one short run of each; results are not kept in the docs")
-    parser.add_argument("--folder", type=Path, help="where the data directories go (a temporary folder in build/)")
+    parser.add_argument("--quick", action="store_true", help="Do one short run, and do not update the docs.")
+    parser.add_argument("--folder", type=Path, help="Parent of the data directories (default: build/bench).")
     parser.add_argument(
-        "--write", type=Path, help="page that gets the tables (the whole suite: docs/concepts/benchmarks.md)"
+        "--write",
+        type=Path,
+        help="Write the tables to this page (default for a full run: docs/concepts/benchmarks.md).",
     )
     chosen = parser.parse_args()
     if not (FOLDER / "benchmark").exists():
-        parser.error("the official tools are not built: run `make peers`")
+        parser.error("etcd's benchmark tool is not built. Run `make peers`")
     if {"h2load", "stalls"} & set(chosen.only):
         try:
             h2load_program()

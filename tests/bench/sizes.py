@@ -1,4 +1,4 @@
-"""How much memory and disk so many keys take, as docs/guides/sizing.md has it.
+"""Measure memory and disk usage for several data set sizes, for the table in docs/guides/sizing.md.
 
 usage: python -m tests.bench.sizes [--official]
 """
@@ -19,7 +19,7 @@ CLIENTS = 20
 
 
 class Amount(NamedTuple):
-    """So many keys with values of so many bytes, each written so often."""
+    """A data set: the number of keys, the size of each value, and the number of writes per key."""
 
     keys: int
     value_bytes: int
@@ -31,10 +31,10 @@ AMOUNTS = (Amount(100_000, 256), Amount(500_000, 256), Amount(100_000, 256, 10),
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("--official", action="store_true", help="official etcd instead of ours")
+    parser.add_argument("--official", action="store_true", help="Measure upstream etcd instead of pyetcd.")
     command = OFFICIAL if parser.parse_args().official else our_command()
     print(
-        "| keys | bytes of a value | writes of each | memory | data directory |\n| ---: | ---: | ---: | ---: | ---: |"
+        "| Keys | Value size (bytes) | Writes per key | Memory | Data directory |\n| ---: | ---: | ---: | ---: | ---: |"
     )
     for amount in AMOUNTS:
         with tempfile.TemporaryDirectory() as folder:
@@ -46,7 +46,7 @@ def main() -> None:
 
 
 def taken(server: Server, amount: Amount) -> tuple[float, float]:
-    """Memory and disk in MiB of a server that has got so much, once it rests."""
+    """Load a data set, wait until the server is idle, and return its memory and disk usage in MiB."""
     server.start()
     try:
         for _ in range(amount.writes):

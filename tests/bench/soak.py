@@ -1,8 +1,8 @@
-"""One server under changing load for a long time: what leaks, what grows, what a kill -9 loses.
+"""A soak test, which runs varied workloads on one server to detect resource leaks and data loss.
 
-Each cycle runs every kind of load, compacts, notes memory, open files and disk, then kills the server, starts it
-again on the same directory and compares the revision.  Ends with status 1 when a restart lost revisions or when
-memory or open files still grow in the second half.
+Each cycle runs every workload, compacts the history, and records the memory, open files and disk usage. After every few
+cycles, the server is killed and restarted, and its revision is compared. The exit status is 1 if a restart lost
+revisions, or if memory or open files still grow in the second half of the run.
 
 usage: python -m tests.bench.soak [--seconds N] [--server COMMAND]
 """
@@ -25,7 +25,7 @@ from tests.servers import Server, our_command
 from tests.upstream_tools import FOLDER, ROOT
 
 GROWTH_MAX = 1.25
-"""second half over first half, of the medians: caches may still fill a little, a leak does not stop there"""
+"""The maximum ratio between the medians of the second and the first half. It allows caches to fill, but not a leak."""
 LOADS = (
     ("--clients=50 --conns=10 put --total=5000 --key-space-size=2000 --val-size=512 --key-size=16", 5000),
     ("--clients=50 --conns=10 range /soak/ /soak0 --limit=100 --total=2000", 2000),
@@ -38,7 +38,7 @@ LOADS = (
 
 @dataclass
 class Note:
-    """The state of the server after a cycle."""
+    """The server's resource usage after a cycle."""
 
     rss: int
     files: int
@@ -69,7 +69,10 @@ def cycle(server: Server) -> Note:
 
 
 def lost_by_a_kill(server: Server) -> int:
-    """Revisions missing after kill -9 and a restart: everything was acknowledged, so this is 0."""
+    """Kill and restart the server, and return the number of lost revisions.
+
+    All were acknowledged, so this must be 0.
+    """
     before = revision(server)
     server.kill()
     server.start()
@@ -86,7 +89,7 @@ def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--seconds", type=float, default=300)
     parser.add_argument("--server", default=shlex.join(our_command()))
-    parser.add_argument("--kill", type=int, default=5, help="kill -9 and restart after every so many cycles")
+    parser.add_argument("--kill", type=int, default=5, help="Kill and restart the server after this many cycles.")
     chosen = parser.parse_args()
     end = time.monotonic() + chosen.seconds
     notes: list[Note] = []
@@ -104,8 +107,12 @@ def main() -> int:
                     faults.append(f"cycle {len(notes)}: kill -9 lost {lost} revisions")
         finally:
             server.stop()
-    faults += [f"{field} still grows" for field in ("rss", "files") if grew(notes, field)]
-    print("\n".join(faults) if faults else f"{len(notes)} cycles without a fault")
+    faults += [
+        f"possible leak: {field} kept growing in the second half of the run"
+        for field in ("rss", "files")
+        if grew(notes, field)
+    ]
+    print("\n".join(faults) if faults else f"{len(notes)} cycles completed without data loss or leaks")
     return 1 if faults else 0
 
 

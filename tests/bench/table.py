@@ -1,4 +1,4 @@
-"""The results as Markdown, with goals and marks."""
+"""Format benchmark results as Markdown tables, and mark whether each goal is met."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from statistics import median
 from typing import Any
 
 SIDES = ("official", "ours")
-COMPILED = "compiled"  # ours, after `make compiled`
+COMPILED = "compiled"  # the mypyc build of pyetcd
 Sample = Mapping[str, Any]
 
 
@@ -23,7 +23,7 @@ def ratio(samples: Mapping[str, Sequence[Sample]], field: str, whose: str = SIDE
 
 
 def figure(value: float | None) -> str:
-    """Three significant digits at most."""
+    """Format a number with about three significant digits. Large numbers keep all their integer digits."""
     if value is None:
         return "–"
     if value >= 100:
@@ -34,14 +34,14 @@ def figure(value: float | None) -> str:
 
 
 def pair(samples: Mapping[str, Sequence[Sample]], field: str, scale: float = 1) -> str:
-    """The figures of official and ours, and of ours compiled where it has run."""
+    """Format the medians for etcd and pyetcd, followed by the median for the mypyc build if it was measured."""
     sides = (*SIDES, COMPILED) if COMPILED in samples else SIDES
     values = [middle(samples.get(side, ()), field) for side in sides]
     return " / ".join(figure(None if value is None else value * scale) for value in values)
 
 
 def judged(value: float | None, goal: float | None, *, at_least: bool = False) -> str:
-    """The ratio, its goal and whether it is met: `0.41 ≤ 0.6 ✓`."""
+    """Format a ratio with its goal and whether the goal is met, such as `0.41 ≤ 0.6 ✓`."""
     if goal is None:
         return figure(value)
     sign = "≥" if at_least else "≤"
@@ -57,7 +57,16 @@ def grid(head: Sequence[str], rows: Sequence[Sequence[str]]) -> str:
 
 
 def work_table(rows: Mapping[str, Mapping[str, Any]]) -> str:
-    head = ("work", "CPU µs", "ratio", "per second", "ratio", "p50 ms", "p99 ms", "RSS MiB")
+    head = (
+        "Workload",
+        "CPU per request (µs)",
+        "Ratio",
+        "Requests per second",
+        "Ratio",
+        "p50 (ms)",
+        "p99 (ms)",
+        "RSS (MiB)",
+    )
     lines = []
     for row in rows.values():
         samples, goals = row["samples"], row["goals"]
@@ -80,13 +89,16 @@ def work_table(rows: Mapping[str, Mapping[str, Any]]) -> str:
 
 
 def foreign_work(rows: Mapping[str, Mapping[str, Any]]) -> str:
-    """The most that other programs took during the runs of one row, in CPUs."""
+    """Return the highest number of CPUs that other processes used during any workload."""
     found = (middle(samples, "others") for row in rows.values() for samples in row["samples"].values())
     return figure(max((value for value in found if value is not None), default=None))
 
 
 def without_goals(text: str) -> str:
-    """The same tables for a page: `**0.41** ≤ 0.6 ✓` becomes `0.41`, and goes where it stands behind other figures."""
+    """Remove the goals from tables for the documentation.
+
+    `**0.41** ≤ 0.6 ✓` becomes `0.41`. A ratio that follows other values in its cell is removed entirely.
+    """
     judged = r"\*\*([^*]+)\*\* [≤≥] [\d.]+ [✓✗]"
     return re.sub(judged, r"\1", re.sub(f", {judged}", "", text))
 
@@ -94,13 +106,13 @@ def without_goals(text: str) -> str:
 def size_table(sizes: Mapping[str, Sample]) -> str:
     samples = {side: [size] for side, size in sizes.items()}
     entries = (
-        ("RSS after the load, MiB", "rss_filled", 1 / 2**20, None),
-        ("RSS after a restart, MiB", "rss_restarted", 1 / 2**20, 1.0),
-        ("restart to the ready line, s", "restart_seconds", 1.0, 0.7),
-        ("loading them, 100 a transaction, s", "fill_seconds", 1.0, None),
+        ("RSS after loading the keys (MiB)", "rss_filled", 1 / 2**20, None),
+        ("RSS after a restart (MiB)", "rss_restarted", 1 / 2**20, 1.0),
+        ("Time to restart and become ready (s)", "restart_seconds", 1.0, 0.7),
+        ("Time to load the keys, 100 per transaction (s)", "fill_seconds", 1.0, None),
     )
     return grid(
-        ("1,000,000 keys of 256 B", "", "ratio"),
+        ("With 1,000,000 keys of 256 B", "Result", "Ratio"),
         [(title, pair(samples, key, scale), judged(ratio(samples, key), goal)) for title, key, scale, goal in entries],
     )
 
@@ -112,4 +124,4 @@ def stall_table(titles: Mapping[str, str], stalls: Mapping[str, Mapping[str, Sam
         ours = middle(samples.get("ours", ()), "p99")
         p99 = f"{pair(samples, 'p99')}, {judged(ours, goal_ms)}"
         lines.append((title, pair(samples, "p50"), p99, pair(samples, "worst")))
-    return grid(("while this runs", "p50 ms", "p99 ms", "worst ms"), lines)
+    return grid(("Concurrent operation", "p50 (ms)", "p99 (ms)", "Maximum (ms)"), lines)

@@ -37,20 +37,20 @@ from pyetcd.storage.segment_writer import SEGMENT_SIZE
 from pyetcd.storage.wal_codec import LogRecord, RecordDecoder, RecordEncoder, RecordType
 from tests.state.mvcc.encoding import encode_kv
 
-Way = Callable[[], object]
+Implementation = Callable[[], object]
 KEY = b"/registry/pods/default/00000001"
 KEYS = [b"/registry/pods/%08d" % n for n in range(2000)]
 VALUE = b"v" * 256
 
 
-def filled() -> Store:
+def filled_store() -> Store:
     store = Store(MemoryBackend())
     for key in KEYS:
         store.put(key, VALUE)
     return store
 
 
-def a_varint() -> tuple[Way, Way]:
+def encode_varint() -> tuple[Implementation, Implementation]:
     numbers = (300, 900_000)
 
     def byte_by_byte(number: int) -> bytes:
@@ -64,7 +64,7 @@ def a_varint() -> tuple[Way, Way]:
     return lambda: [varint.varint(n) for n in numbers], lambda: [byte_by_byte(n) for n in numbers]
 
 
-def the_next_version_of_a_key() -> tuple[Way, Way]:
+def encode_next_key_version() -> tuple[Implementation, Implementation]:
     framed = record.frame(encode_kv(KEY, 5, 900_000, 12, VALUE))
 
     def plain() -> bytes:
@@ -74,39 +74,39 @@ def the_next_version_of_a_key() -> tuple[Way, Way]:
     return lambda: record.encode_next_version(framed, len(KEY), 900_001, VALUE, 0), plain
 
 
-def the_first_version_of_a_key() -> tuple[Way, Way]:
+def encode_first_key_version() -> tuple[Implementation, Implementation]:
     return (
         lambda: record.encode_first_version(KEY, 900_000, VALUE, 0),
         lambda: encode_kv(KEY, 900_000, 900_000, 1, VALUE),
     )
 
 
-def two_thousand_tombstones() -> tuple[Way, Way]:
+def encode_2000_tombstones() -> tuple[Implementation, Implementation]:
     return lambda: record.encode_tombstones(KEYS), lambda: [record.encode_tombstone(key) for key in KEYS]
 
 
-def by_steps(store: Store, q: Query) -> bytes:
-    """An explicit order takes the long way."""
+def range_by_general_path(store: Store, q: Query) -> bytes:
+    """Run a query through the general range path instead of the fast path."""
     q.plain = False
     result = next(result for result in range_steps(store, q, store.revision) if result is not None)
     return result.kvs.join()
 
 
-def a_range_of_one_key() -> tuple[Way, Way]:
-    store = filled()
+def range_one_key() -> tuple[Implementation, Implementation]:
+    store = filled_store()
     q = Query(KEYS[777])
-    return lambda: range_at(store, q, store.revision).kvs.join(), lambda: by_steps(store, Query(KEYS[777]))
+    return lambda: range_at(store, q, store.revision).kvs.join(), lambda: range_by_general_path(store, Query(KEYS[777]))
 
 
-def a_range_of_a_thousand_keys() -> tuple[Way, Way]:
-    store = filled()
+def range_1000_keys() -> tuple[Implementation, Implementation]:
+    store = filled_store()
     bounds = KEYS[500], KEYS[1500]
     q = Query(*bounds)
-    return lambda: range_at(store, q, store.revision).kvs.join(), lambda: by_steps(store, Query(*bounds))
+    return lambda: range_at(store, q, store.revision).kvs.join(), lambda: range_by_general_path(store, Query(*bounds))
 
 
-def the_oldest_of_two_thousand_keys() -> tuple[Way, Way]:
-    entries = filled().range(Query(b"/", b"\0")).kvs.entries()
+def find_oldest_of_2000_keys() -> tuple[Implementation, Implementation]:
+    entries = filled_store().range(Query(b"/", b"\0")).kvs.entries()
 
     def oldest(limit: int) -> bytes:
         steps = sort_steps(Query(b"/", b"\0", limit, order=ORDER_ASCEND, target=TARGET_CREATE), entries)
@@ -119,10 +119,10 @@ def the_oldest_of_two_thousand_keys() -> tuple[Way, Way]:
     return lambda: oldest(1), lambda: oldest(2)
 
 
-def two_thousand_keys_deleted() -> tuple[Way, Way]:
-    store = filled()
+def delete_2000_keys() -> tuple[Implementation, Implementation]:
+    store = filled_store()
 
-    def together() -> int:
+    def batched() -> int:
         for key in KEYS:
             store.put(key, b"")
         return len(store.delete_range(b"/", b"\0"))
@@ -132,11 +132,11 @@ def two_thousand_keys_deleted() -> tuple[Way, Way]:
             store.put(key, b"")
         return sum(len(store.delete_range(key, b"")) for key in KEYS)
 
-    return together, one_by_one
+    return batched, one_by_one
 
 
-def two_thousand_dead_keys() -> tuple[Way, Way]:
-    def together() -> list[bytes]:
+def index_2000_deleted_keys() -> tuple[Implementation, Implementation]:
+    def batched() -> list[bytes]:
         keys = SortedKeys()
         keys.add_all(KEYS)
         return list(keys)
@@ -147,13 +147,13 @@ def two_thousand_dead_keys() -> tuple[Way, Way]:
             keys.add(key)
         return list(keys)
 
-    return together, one_by_one
+    return batched, one_by_one
 
 
-def two_thousand_keys_buried() -> tuple[Way, Way]:
+def add_2000_tombstones_to_history() -> tuple[Implementation, Implementation]:
     live, tombstones = range(0, 4000, 2), range(1, 4001, 2)
 
-    def together() -> dict[bytes, Any]:
+    def batched() -> dict[bytes, Any]:
         history = History()
         history.add_tombstones(KEYS, live, tombstones)
         return dict(history.revs.items())
@@ -165,18 +165,18 @@ def two_thousand_keys_buried() -> tuple[Way, Way]:
             history.supersede(key, tombstone)
         return dict(history.revs.items())
 
-    return together, one_by_one
+    return batched, one_by_one
 
 
-def two_thousand_revisions_loaded() -> tuple[Way, Way]:
+def decode_2000_revisions() -> tuple[Implementation, Implementation]:
     raws = [main_key(n) for n in range(2000)]
     return lambda: revisions(raws), lambda: [from_key(raw) for raw in raws]
 
 
-def fifty_entries_into_the_log() -> tuple[Way, Way]:
+def encode_50_wal_entries() -> tuple[Implementation, Implementation]:
     entries = [Entry(3, 100_000 + n, 0, VALUE) for n in range(50)]
 
-    def short() -> bytes:
+    def fast() -> bytes:
         pieces: list[bytes] = []
         RecordEncoder().entries(entries, pieces)
         return b"".join(pieces)
@@ -185,7 +185,7 @@ def fifty_entries_into_the_log() -> tuple[Way, Way]:
         encoder = RecordEncoder()
         return b"".join([encoder.record(RecordType.ENTRY, encode_entry(entry)) for entry in entries])
 
-    return short, plain
+    return fast, plain
 
 
 def read_bytes(path: str) -> bytes:
@@ -197,7 +197,7 @@ class PlainDecoder(RecordDecoder):
         return None
 
 
-def fifty_entries_out_of_the_log() -> tuple[Way, Way]:
+def decode_50_wal_entries() -> tuple[Implementation, Implementation]:
     encoder = RecordEncoder()
     pieces = [encoder.record(RecordType.CRC)]
     encoder.entries([Entry(3, 100_000 + n, 0, VALUE) for n in range(50)], pieces)
@@ -209,11 +209,11 @@ def fifty_entries_out_of_the_log() -> tuple[Way, Way]:
     return lambda: read(RecordDecoder(data)), lambda: read(PlainDecoder(data))
 
 
-def a_share_of_a_page() -> tuple[Way, Way]:
+def look_up_bbolt_page_share() -> tuple[Implementation, Implementation]:
     return lambda: SHARES[300], lambda: share(300)
 
 
-def a_small_request_without_long_numbers() -> tuple[Way, Way]:
+def check_small_request_for_overflow() -> tuple[Implementation, Implementation]:
     request = rpc.TxnRequest(
         compare=[rpc.Compare(key=KEY, mod_revision=900_000, target=rpc.Compare.MOD)],
         success=[rpc.RequestOp(request_put=rpc.PutRequest(key=KEY, value=VALUE))],
@@ -225,7 +225,7 @@ def a_small_request_without_long_numbers() -> tuple[Way, Way]:
     )
 
 
-def a_change_for_a_thousand_watchers() -> tuple[Way, Way]:
+def notify_1000_watchers() -> tuple[Implementation, Implementation]:
     class Sink:
         pending = 0
         backlogged = False
@@ -248,7 +248,7 @@ def a_change_for_a_thousand_watchers() -> tuple[Way, Way]:
             stream.create(KEY)
     change = store.put(KEY, VALUE)
 
-    def short() -> int:
+    def fast() -> int:
         hub.notify(store.revision, (change,))
         return hub.flush()
 
@@ -256,41 +256,54 @@ def a_change_for_a_thousand_watchers() -> tuple[Way, Way]:
         hub._offer_each(list(hub.synced.keys[KEY]), store.revision, hub.header(store.revision), (SharedEvent(change),))
         return hub.flush()
 
-    return short, plain
+    return fast, plain
 
 
-def a_renewed_lease() -> tuple[Way, Way]:
+def renew_lease() -> tuple[Implementation, Implementation]:
     queue, deadlines = DueQueue(), {7: 0.0}
     for id in range(1000):
         queue.schedule(id, float(id))
 
-    def short() -> None:
+    def fast() -> None:
         deadlines[7] = 5000.0
 
     def plain() -> None:
         deadlines[7] = 5000.0
         queue.schedule(7, 5000.0)
 
-    return short, plain
+    return fast, plain
 
 
-SHORT_CUTS = [
-    a_varint, the_next_version_of_a_key, the_first_version_of_a_key, two_thousand_tombstones, a_range_of_one_key,
-    a_range_of_a_thousand_keys, the_oldest_of_two_thousand_keys, two_thousand_keys_deleted, two_thousand_dead_keys,
-    two_thousand_keys_buried, two_thousand_revisions_loaded, fifty_entries_into_the_log, fifty_entries_out_of_the_log,
-    a_share_of_a_page, a_small_request_without_long_numbers, a_change_for_a_thousand_watchers, a_renewed_lease,
-]  # fmt: skip
+FAST_PATHS = [
+    encode_varint,
+    encode_next_key_version,
+    encode_first_key_version,
+    encode_2000_tombstones,
+    range_one_key,
+    range_1000_keys,
+    find_oldest_of_2000_keys,
+    delete_2000_keys,
+    index_2000_deleted_keys,
+    add_2000_tombstones_to_history,
+    decode_2000_revisions,
+    encode_50_wal_entries,
+    decode_50_wal_entries,
+    look_up_bbolt_page_share,
+    check_small_request_for_overflow,
+    notify_1000_watchers,
+    renew_lease,
+]
 
 
-@pytest.mark.parametrize("way", [0, 1], ids=["short", "plain"])
-@pytest.mark.parametrize("short_cut", SHORT_CUTS, ids=lambda each: each.__name__)
+@pytest.mark.parametrize("variant", [0, 1], ids=["fast", "plain"])
+@pytest.mark.parametrize("fast_path", FAST_PATHS, ids=lambda each: each.__name__)
 def test_fast_path_matches_plain_implementation(
-    benchmark: Any, short_cut: Callable[[], tuple[Way, Way]], way: int
+    benchmark: Any, fast_path: Callable[[], tuple[Implementation, Implementation]], variant: int
 ) -> None:
-    benchmark.group = short_cut.__name__
-    ways = short_cut()
-    assert ways[0]() == ways[1]()
-    benchmark(ways[way])
+    benchmark.group = fast_path.__name__
+    implementations = fast_path()
+    assert implementations[0]() == implementations[1]()
+    benchmark(implementations[variant])
 
 
 @pytest.fixture
@@ -302,11 +315,11 @@ def rocks(tmp_path: Path) -> Iterator[RocksBackend]:
     backend.abandon()
 
 
-@pytest.mark.parametrize("held", [VALUE, None], ids=["short", "plain"])
+@pytest.mark.parametrize("held", [VALUE, None], ids=["fast", "plain"])
 def test_two_thousand_rows_deleted_whose_values_are_known(
     benchmark: Any, rocks: RocksBackend, held: bytes | None
 ) -> None:
-    benchmark.group = "two_thousand_rows_deleted_whose_values_are_known"
+    benchmark.group = "delete_2000_rows_with_known_values"
 
     def delete() -> None:
         for key in KEYS:
@@ -316,9 +329,9 @@ def test_two_thousand_rows_deleted_whose_values_are_known(
     benchmark(delete)
 
 
-@pytest.mark.parametrize("read", [read_segment, read_bytes], ids=["short", "plain"])
+@pytest.mark.parametrize("read", [read_segment, read_bytes], ids=["fast", "plain"])
 def test_a_segment_with_space_behind_its_records(benchmark: Any, tmp_path: Path, read: Callable[[str], Bytes]) -> None:
-    benchmark.group = "a_segment_with_space_behind_its_records"
+    benchmark.group = "read_preallocated_wal_segment"
     path = tmp_path / "segment"
     path.write_bytes(VALUE * 12_000)
     os.truncate(path, SEGMENT_SIZE)

@@ -1,4 +1,7 @@
-"""Micro-benchmarks of the hot paths: codec, store, hub, HTTP/2.  `make micro` measures; `make test` runs each once."""
+"""Microbenchmarks of the codec, the store, the watch hub and HTTP/2.
+
+`make micro` measures them, and `make test` runs each benchmark once.
+"""
 
 from __future__ import annotations
 
@@ -32,7 +35,7 @@ def name(i: int) -> bytes:
 
 @pytest.fixture(scope="module")
 def store() -> Store:
-    """KEYS keys of 256 bytes; tests may add revisions but no keys."""
+    """A store with KEYS values of 256 bytes. Tests may overwrite keys, but must not add keys."""
     filled = Store(MemoryBackend())
     filled.load()
     for i in range(KEYS):
@@ -67,7 +70,7 @@ def test_first_page_knows_the_count(benchmark: Benchmark, store: Store) -> None:
 
 
 class Sink:
-    """A sink that counts; its client reads at once."""
+    """A sink that counts messages and never applies backpressure."""
 
     pending = 0
     backlogged = False
@@ -110,7 +113,7 @@ REPLY = b"\x0a\x10" + b"r" * 300
 
 
 class Echo:
-    """A router with one method that answers at once with constant bytes."""
+    """A router with one method, which immediately returns a constant response."""
 
     def __init__(self) -> None:
         path = b"/etcdserverpb.KV/Range"
@@ -131,7 +134,7 @@ def frame(kind: int, flags: int, stream: int, payload: bytes) -> bytes:
 
 
 class Client:
-    """Writes what a Go client writes: one header block over and over, one DATA frame a call."""
+    """Encodes requests as a Go client does, with the same header block and one DATA frame for each request."""
 
     CALLS = 100
 
@@ -172,6 +175,6 @@ def test_a_hundred_unary_calls_in_one_read(benchmark: Benchmark) -> None:
         output = connection.take()
         return len(output) if isinstance(output, bytes) else sum(map(len, output))
 
-    # rounds stay under the connection window of the client: nothing gives it back here
+    # This client sends no window updates, so all rounds together must fit in its connection window.
     sent = benchmark.pedantic(exchange, setup=prepared, rounds=1000)  # type: ignore[attr-defined]
     assert sent > client.CALLS * len(REPLY)

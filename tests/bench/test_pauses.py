@@ -15,7 +15,7 @@ import pytest
 @pytest.mark.parametrize(("kind", "size"), [(dict, 2_730), (dict, 699_050), (set, 629_144)])
 def test_pause_when_full_container_is_resized(benchmark: Any, kind: Any, size: int) -> None:
     """Adding one element to ``size`` elements triggers the resize."""
-    benchmark.group = "the_moment_in_which_a_container_makes_room"
+    benchmark.group = "container_resize"
     numbers = dict.fromkeys(range(size))
 
     def full() -> tuple[tuple[Any], dict[str, Any]]:
@@ -45,11 +45,11 @@ BESIDE: dict[str, Callable[[range], object]] = {
 @pytest.mark.parametrize("kind", BESIDE)
 def test_garbage_collection_pause_with_half_a_million_keys(benchmark: Any, kind: str) -> None:
     """The collector traverses sets and lists, but skips dictionaries and tuples of plain values."""
-    benchmark.group = "a_collection_beside_half_a_million_keys"
+    benchmark.group = "garbage_collection_with_half_a_million_keys"
     gc.collect()
     gc.freeze()
     kept = BESIDE[kind](range(500_000))
-    gc.collect()  # which takes the tuples off its list
+    gc.collect()  # the first collection stops tracking the tuples
     benchmark.pedantic(gc.collect, rounds=3)
     gc.unfreeze()
     del kept

@@ -53,7 +53,7 @@ def decoded_txn(body: bytes) -> Txn:
     return r
 
 
-@pytest.mark.parametrize("read", [simple_put.parse, decoded_put], ids=["short", "plain"])
+@pytest.mark.parametrize("read", [simple_put.parse, decoded_put], ids=["fast", "plain"])
 def test_put(benchmark: Any, read: Any) -> None:
     benchmark.group = "put"
     writes, body = applier(), rpc.PutRequest(key=KEY, value=VALUE).SerializeToString()
@@ -61,7 +61,7 @@ def test_put(benchmark: Any, read: Any) -> None:
     assert writes.store.revision > FIRST
 
 
-@pytest.mark.parametrize("read", [compare_and_put.parse, decoded_txn], ids=["short", "plain"])
+@pytest.mark.parametrize("read", [compare_and_put.parse, decoded_txn], ids=["fast", "plain"])
 def test_compare_and_put(benchmark: Any, read: Any) -> None:
     benchmark.group = "compare_and_put"
     writes = applier()
@@ -80,7 +80,7 @@ def test_compare_and_put(benchmark: Any, read: Any) -> None:
 
 
 class Call:
-    """One that answers into the void."""
+    """A fake call that discards its response."""
 
     open, backlogged, observed = True, False, None
     metadata = Metadata(b"", b"", ())
@@ -89,7 +89,7 @@ class Call:
         assert body
 
 
-@pytest.mark.parametrize("way", ["range", "range_in_full"], ids=["short", "plain"])
+@pytest.mark.parametrize("way", ["range", "range_in_full"], ids=["fast", "plain"])
 def test_range_of_one_key(benchmark: Any, way: str) -> None:
     benchmark.group = "range_of_one_key"
     world = World()

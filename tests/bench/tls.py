@@ -1,4 +1,4 @@
-"""Servers with a TLS port beside the plain one, and etcd's benchmark over it."""
+"""Add a TLS port to a server, and run etcd's benchmark tool on that port."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from tests.servers import Server, free_ports
 
 
 def with_tls(server: Server) -> None:
-    """Gives a server that has not started yet a certificate and a second client URL."""
+    """Give a server a certificate and a second client URL. Call this before the server starts."""
     authority = Authority(server.folder / "certificates")
     pair = authority.server()
     secure_port = next(free_ports)
@@ -24,7 +24,7 @@ def with_tls(server: Server) -> None:
 
 
 def over_tls(arguments: str) -> Callable[[Server, int], Load]:
-    """As loads.of_tool, over the TLS port."""
+    """Return a workload that runs etcd's benchmark tool on the TLS port."""
 
     def run(server: Server, total: int) -> Load:
         endpoint = f"https://127.0.0.1:{(server.folder / 'secure').read_text()}"

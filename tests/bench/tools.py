@@ -1,4 +1,4 @@
-"""The load generators, run pinned to their own CPU, and what their output says."""
+"""Run the load generators on their own CPU, and parse their output."""
 
 from __future__ import annotations
 
@@ -19,12 +19,12 @@ LOAD_CPU = 1
 
 
 class LoadFailed(RuntimeError):
-    """A load generator ended with an error or said something that cannot be read."""
+    """A load generator failed, or its output could not be parsed."""
 
 
 @dataclass
 class Load:
-    """One run of a generator. Latencies in milliseconds, None where the tool tells none that mean anything."""
+    """The result of one run. Latencies are in milliseconds, and are None if the tool reports no meaningful values."""
 
     ops: int
     rate: float
@@ -37,13 +37,18 @@ def pinned(command: list[str], timeout: float = 900, nice: int = 0) -> str:
     prefix = ["taskset", "-c", str(LOAD_CPU), *(["nice", "-n", str(nice)] if nice else [])]
     done = subprocess.run([*prefix, *command], capture_output=True, text=True, timeout=timeout)
     if done.returncode != 0:
-        raise LoadFailed(f"{' '.join(command)}: exit {done.returncode}\n{(done.stdout + done.stderr)[-1500:]}")
+        raise LoadFailed(
+            f"{' '.join(command)} exited with status {done.returncode}\n{(done.stdout + done.stderr)[-1500:]}"
+        )
     return done.stdout
 
 
 @contextmanager
 def beside(command: list[str], cpu: int = LOAD_CPU, nice: int = 10) -> Iterator[None]:
-    """``command`` on the load's CPU, at low priority, while the body runs."""
+    """Run ``command`` in the background during the block.
+
+    By default, it has low priority on the load generator's CPU.
+    """
     pinned_command = ["nice", "-n", str(nice), "taskset", "-c", str(cpu), *command]
     process = subprocess.Popen(pinned_command, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
     try:
@@ -54,17 +59,17 @@ def beside(command: list[str], cpu: int = LOAD_CPU, nice: int = 10) -> Iterator[
 
 
 def benchmark(endpoint: str, arguments: str, ops: int, *, latency: bool = True) -> Load:
-    """etcd's ``benchmark``."""
+    """Run etcd's ``benchmark`` tool."""
     command = [str(FOLDER / "benchmark"), f"--endpoints={endpoint}", "--precise", *arguments.split()]
     return read_benchmark(pinned(command), ops, latency=latency)
 
 
 def read_benchmark(output: str, ops: int, *, latency: bool = True) -> Load:
-    """What the tool said; with several summaries (watch) the last one is the one meant."""
+    """Parse the output of ``benchmark``. If it has several summaries, as for watches, use the last summary."""
     text = output.rsplit("Summary:", 1)[-1]
     rate = re.search(r"Requests/sec:\s+([\d.e+-]+)", text)
     if rate is None or "Error distribution" in text:
-        raise LoadFailed(f"benchmark said:\n{text[-1500:]}")
+        raise LoadFailed(f"benchmark reported errors or no request rate:\n{text[-1500:]}")
     if not latency:
         return Load(ops, float(rate[1]))
     slowest = _milliseconds(text, r"Slowest:\s+([\d.e+-]+)")
@@ -79,7 +84,7 @@ def _milliseconds(text: str, pattern: str) -> float | None:
 
 
 def load(endpoint: str, arguments: str) -> Load:
-    """Our own generator (load/): Kubernetes transactions, filling, paced small calls."""
+    """Run the generator in load/, which has workloads for Kubernetes transactions, bulk loading and paced requests."""
     command = [str(FOLDER / "load"), *arguments.split()]
     said = json.loads(pinned([*command[:2], f"--endpoint={endpoint}", *command[2:]]))
     return Load(said["ops"], said["ops"] / said["seconds"], said["p50_ms"], said["p99_ms"], said["max_ms"])
@@ -89,13 +94,13 @@ def h2load_program() -> str:
     program = shutil.which("h2load")
     if program is None:
         raise LoadFailed(
-            "h2load is missing: install Debian's nghttp2-client, or leave h2load and stalls out with --only"
+            "h2load is not installed. Install Debian's nghttp2-client, or use --only to skip h2load and stalls"
         )
     return program
 
 
 def h2load_command(endpoint: str, method: str, message: bytes, scratch: Path, arguments: str) -> list[str]:
-    """h2load posting one gRPC message to ``method`` over and over; every request is the same bytes."""
+    """Return an h2load command that repeatedly sends the same gRPC message to ``method``."""
     body = scratch / "body"
     body.write_bytes(b"\0" + len(message).to_bytes(4, "big") + message)
     headers = ["-H", "content-type: application/grpc", "-H", "te: trailers"]
@@ -111,7 +116,7 @@ def h2load(endpoint: str, method: str, message: bytes, arguments: str) -> Load:
         rate = re.search(r"finished in .*?, ([\d.]+) req/s", text)
         failed = re.search(r"(\d+) failed, (\d+) errored", text)
         if rate is None or failed is None or failed.groups() != ("0", "0"):
-            raise LoadFailed(f"{' '.join(command)}:\n{text[-1500:]}")
+            raise LoadFailed(f"{' '.join(command)} reported errors or no request rate:\n{text[-1500:]}")
         micros = [int(line.split("\t")[2]) for line in log.read_text().splitlines()]
     hundredths = statistics.quantiles(micros, n=100)
     return Load(len(micros), float(rate[1]), hundredths[49] / 1000, hundredths[98] / 1000, max(micros) / 1000)

@@ -9,8 +9,8 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 )
 
-// gap puts without a pause, each worker through a connection of its own, while something happens to the cluster. It
-// reports the longest time in which no put was acknowledged, and how many were refused or got no answer.
+// gap sends puts continuously while the caller disrupts the cluster. Each worker has its own connection. gap reports
+// the longest time without an acknowledged put, and the number of puts that failed or timed out.
 func gap(o options) (report, error) {
 	o.conns = o.clients
 	var (

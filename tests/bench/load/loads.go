@@ -61,8 +61,8 @@ func fill(o options) (report, error) {
 	})
 }
 
-// kubernetesTxn: each worker updates keys of its own in turn, as a controller does with its objects. It knows the
-// mod revision from its last write; a stale one takes the other branch, whose get tells the right revision.
+// kubernetesTxn makes each worker update its own keys in rotation, as a controller updates its objects. The worker
+// compares the mod revision of its last write. If that revision is stale, the else branch reads the current revision.
 func kubernetesTxn(o options) (report, error) {
 	value := strings.Repeat("v", o.valueSize)
 	perWorker := max(o.keySpace/o.clients, 1)
@@ -96,14 +96,14 @@ func kubernetesTxn(o options) (report, error) {
 	})
 }
 
-// pace sends a get and a put in turn at a fixed rate, whether or not earlier ones were answered, and counts a latency
-// from the moment the call was due: a server that stands still for a second shows in every call of that second.
+// pace alternates gets and puts at a fixed rate, without waiting for earlier responses. Latency is measured from the
+// scheduled send time, so a one-second server stall affects every request that was due during that second.
 func pace(o options) (report, error) {
 	clients, err := dial(o)
 	if err != nil {
 		return report{}, err
 	}
-	// connections, streams and the two keys exist before the first call that counts
+	// Open the connections and create the key before the measurement starts.
 	for _, client := range clients {
 		if _, err := client.Put(context.Background(), "pace", "0"); err != nil {
 			return report{}, err

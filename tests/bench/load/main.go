@@ -1,11 +1,11 @@
-// Load that etcd's own benchmark tool does not offer, through the official Go client:
+// A load generator for workloads that etcd's benchmark tool does not offer. It uses etcd's Go client.
 //
-//	load fill  write many keys quickly, 100 a transaction
-//	load txn   transactions as Kubernetes sends them: compare the mod revision, put, else get
-//	load pace  small calls at a fixed rate; their latency is the stall other work causes
-//	load gap   puts to a cluster without a pause; the longest time between two that were acknowledged
+//	load fill  Write many keys quickly, with 100 keys per transaction.
+//	load txn   Send the transactions of Kubernetes, which compare the mod revision and then put or get.
+//	load pace  Send small requests at a fixed rate. Their latency shows the stalls that other work causes.
+//	load gap   Send puts continuously, and measure the longest time between two acknowledged puts.
 //
-// Each prints one line of JSON: operations, seconds, latencies in milliseconds.
+// Each workload prints one line of JSON with the operation count, the seconds and the latencies in milliseconds.
 package main
 
 import (
@@ -22,7 +22,7 @@ import (
 	"go.uber.org/zap"
 )
 
-// options are the flags all loads share; a load reads those it needs.
+// options has the flags of all workloads. Each workload reads only the flags that it needs.
 type options struct {
 	endpoint         string
 	clients, conns   int
@@ -34,7 +34,7 @@ type options struct {
 	seconds          float64
 }
 
-// report is what a load prints.
+// report is the JSON output of a workload.
 type report struct {
 	Operations int     `json:"ops"`
 	Seconds    float64 `json:"seconds"`
@@ -53,17 +53,17 @@ func main() {
 	}
 	var o options
 	flags := flag.NewFlagSet(os.Args[1], flag.ExitOnError)
-	flags.StringVar(&o.endpoint, "endpoint", "127.0.0.1:2379", "host:port of the server, or of several members with commas between")
-	flags.IntVar(&o.clients, "clients", 1, "calls in flight")
-	flags.IntVar(&o.conns, "conns", 1, "connections they share")
-	flags.IntVar(&o.total, "total", 10000, "operations (fill: keys)")
-	flags.IntVar(&o.keySpace, "keys", 10000, "distinct keys")
-	flags.IntVar(&o.valueSize, "val-size", 256, "bytes of a value")
-	flags.IntVar(&o.stale, "stale", 20, "every so many transactions compare with an old revision (0: none)")
-	flags.StringVar(&o.prefix, "prefix", "/registry/load/", "start of every key")
-	flags.IntVar(&o.rate, "rate", 200, "calls a second (pace)")
-	flags.BoolVar(&o.reads, "reads", false, "gets only: a put waits for the requests before it (pace)")
-	flags.Float64Var(&o.seconds, "seconds", 5, "duration (pace, gap)")
+	flags.StringVar(&o.endpoint, "endpoint", "127.0.0.1:2379", "comma-separated list of host:port endpoints")
+	flags.IntVar(&o.clients, "clients", 1, "number of concurrent requests")
+	flags.IntVar(&o.conns, "conns", 1, "number of connections that the clients share")
+	flags.IntVar(&o.total, "total", 10000, "number of operations, or of keys for fill")
+	flags.IntVar(&o.keySpace, "keys", 10000, "number of distinct keys")
+	flags.IntVar(&o.valueSize, "val-size", 256, "size of each value in bytes")
+	flags.IntVar(&o.stale, "stale", 20, "compare with a stale revision in every Nth transaction (0 disables this)")
+	flags.StringVar(&o.prefix, "prefix", "/registry/load/", "prefix of all keys")
+	flags.IntVar(&o.rate, "rate", 200, "requests per second, for pace")
+	flags.BoolVar(&o.reads, "reads", false, "for pace, send only gets, because a put waits for earlier writes")
+	flags.Float64Var(&o.seconds, "seconds", 5, "duration in seconds, for pace and gap")
 	if err := flags.Parse(os.Args[2:]); err != nil {
 		log.Fatal(err)
 	}
@@ -92,7 +92,7 @@ func dial(o options) ([]*clientv3.Client, error) {
 	return clients, nil
 }
 
-// summarize sorts the latencies and reads off the percentiles.
+// summarize sorts the latencies and computes their percentiles.
 func summarize(latencies []time.Duration, elapsed time.Duration) report {
 	sort.Slice(latencies, func(i, j int) bool { return latencies[i] < latencies[j] })
 	at := func(share float64) float64 {
