@@ -24,7 +24,7 @@ START = "pyetcd --data-dir demo.etcd &\n"
 """The command that starts a server on the default ports, as in the quick start."""
 START_WITH_KEY = f"{START}server=$!\netcdctl put greeting hello\n"
 STOP = "kill $server; wait $server || true\n"
-"""What a reader does for the step "Stop the server"."""
+"""The commands for the step "Stop the server" in a guide."""
 
 
 def commands(page: str, heading: str = "") -> str:

@@ -26,7 +26,7 @@ PATIENT = {"ETCDCTL_DIAL_TIMEOUT": "60s", "ETCDCTL_COMMAND_TIMEOUT": "60s"}
 
 
 class Typed(Program):
-    """A command from a guide. It is ready when it has printed ``awaited``."""
+    """A command from a guide. The command counts as ready when it has printed ``awaited``."""
 
     def __init__(self, line: str, folder: Path, awaited: str = "") -> None:
         name, *words = shlex.split(line.removesuffix("&"))

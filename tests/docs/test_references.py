@@ -46,7 +46,7 @@ def test_every_recorded_case_exists() -> None:
     named = []
     for page in (ROOT / "docs" / "protocol").glob("*.md"):
         text = page.read_text()
-        if page.name == "http.md":  # its tables have paths of the gateway
+        if page.name == "http.md":  # The gateway paths in its tables look like case names.
             text = re.sub(r"^\|.*$", "", text, flags=re.MULTILINE)
         named += [(page.name, name) for name in re.findall(rf"`((?:{group})/\w+)`", text)]
     assert len(named) > 50

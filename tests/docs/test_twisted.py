@@ -34,7 +34,7 @@ def flags(folder: Path, port: int) -> list[str]:
 def serve_and_stop(arguments: list[str], folder: Path, port: int) -> str:
     """Start twistd, write and read a key, stop twistd, and return its output."""
     path = folder / "said"
-    around = {**os.environ, "PYTHONPATH": str(DOCS.parent), "PYTHONUNBUFFERED": "1"}  # the plugin, in a checkout
+    around = {**os.environ, "PYTHONPATH": str(DOCS.parent), "PYTHONUNBUFFERED": "1"}  # twistd finds the plugin here
     with path.open("w") as said:
         process = subprocess.Popen([TWISTD, *arguments], cwd=folder, env=around, stdout=said, stderr=said)
     try:

@@ -1,6 +1,8 @@
-"""``python -m tests.fuzz [--target NAME]... [--seconds N]``: atheris at every target in turn, each in its own process.
+"""Run each fuzz target with atheris, in a separate process.
 
-Inputs that open something they should not are kept in ``.fuzz/NAME/`` beside the corpus, and the exit code is 1.
+Inputs that cause a failure are saved in ``.fuzz/NAME/`` next to the corpus, and the exit status is then 1.
+
+usage: python -m tests.fuzz [--target NAME]... [--seconds N]
 """
 
 from __future__ import annotations
@@ -15,8 +17,8 @@ FOLDER = Path(__file__).parents[2] / ".fuzz"
 
 def main() -> int:
     parser = argparse.ArgumentParser(prog="make fuzz")
-    parser.add_argument("--target", action="append", help="only this one; may be repeated")
-    parser.add_argument("--seconds", type=int, default=60, help="for each target (default 60)")
+    parser.add_argument("--target", action="append", help="Run only this target. May be repeated.")
+    parser.add_argument("--seconds", type=int, default=60, help="Time limit for each target (default: 60).")
     parser.add_argument("--one", help=argparse.SUPPRESS)
     arguments = parser.parse_args()
     if arguments.one:
@@ -24,7 +26,7 @@ def main() -> int:
     from tests.fuzz.targets import TARGETS
 
     failed = [name for name in arguments.target or TARGETS if not _apart(name, arguments.seconds)]
-    print(f"{len(failed)} failed: {', '.join(failed)}" if failed else "nothing found")
+    print(f"{len(failed)} failed: {', '.join(failed)}" if failed else "no failures found")
     return 1 if failed else 0
 
 
@@ -35,7 +37,7 @@ def _apart(name: str, seconds: int) -> bool:
 
 
 def hunt(name: str, seconds: int) -> int:
-    """Ends the process when the time is up or something was found."""
+    """Fuzz one target. atheris exits the process at the time limit or at the first failure."""
     import atheris
 
     with atheris.instrument_imports(include=["pyetcd"]):

@@ -1,6 +1,7 @@
-"""Targets in the data directory and in snapshots: the log, the .snap file, the bbolt file.
+"""Fuzz targets for the files in a data directory or a snapshot: the WAL, the .snap file and the bbolt file.
 
-Checksums survive no mutation, so the log and the .snap file have a target behind theirs, too.
+Almost every mutation invalidates a checksum. The WAL and the .snap file are therefore also fuzzed with valid checksums
+around the mutated data.
 """
 
 from __future__ import annotations
@@ -27,7 +28,7 @@ _RECORDS = 2048
 
 @contextmanager
 def _file(name: str, data: bytes) -> Iterator[Path]:
-    """Have these bytes as the only file of a folder."""
+    """Write ``data`` to the only file in a temporary directory, and yield the file's path."""
     with tempfile.TemporaryDirectory(prefix="pyetcd-fuzz-", dir=_IN_MEMORY) as folder:
         path = Path(folder, name)
         path.write_bytes(data)
@@ -35,7 +36,7 @@ def _file(name: str, data: bytes) -> Iterator[Path]:
 
 
 def log(data: bytes) -> None:
-    """One segment: read whole, or refused with file and offset."""
+    """Read a WAL segment. The read must succeed, or fail with an error that identifies the file or the offset."""
     with _file(segment_name(0, 0), data) as path:
         try:
             read_wal(str(path.parent))
@@ -46,7 +47,7 @@ def log(data: bytes) -> None:
 
 
 def records(data: bytes) -> None:
-    """A segment with sound checksums whose records say anything: kind, length, body, again and again."""
+    """Read a WAL segment with valid checksums and arbitrary records. ``data`` repeats type, length and body."""
     encoder = RecordEncoder()
     parts = [encoder.record(RecordType.CRC)]
     at = 0
@@ -66,7 +67,7 @@ def snap(data: bytes) -> None:
 
 
 def _checked(body: bytes) -> bytes:
-    """``body`` in the wrapper, under its right checksum."""
+    """Wrap ``body`` in the envelope of a .snap file, with the correct checksum."""
     crc = extend(0, body)
     parts = bytearray(b"\x08")
     while crc > 0x7F:
@@ -77,7 +78,7 @@ def _checked(body: bytes) -> bytes:
 
 
 def bbolt(data: bytes) -> None:
-    """A snapshot file somebody hands to ``snapshot restore``."""
+    """Read an untrusted bbolt file, as ``snapshot restore`` does."""
     with _file("db", data) as path:
         try:
             with BboltReader(str(path)) as reader:
@@ -96,7 +97,7 @@ def _image() -> bytes:
 
 
 def _bodies(segment: bytes) -> bytes:
-    """The records of a segment as ``records`` takes them."""
+    """Convert a WAL segment to the input format of ``records``."""
     decoder = RecordDecoder(segment)
     found = []
     while (record := decoder.next()) is not None:

@@ -1,4 +1,4 @@
-"""Targets at the client port: frames, header blocks, TLS hellos, WebSocket frames."""
+"""Fuzz targets for the client port: HTTP/2 frames, header blocks, TLS ClientHello messages and WebSocket frames."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ def _greeting() -> bytes:
 
 
 def converse(data: bytes) -> None:
-    """A whole connection: the first byte cuts the rest in two; what is answered is bounded by what was sent."""
+    """Feed an entire connection in two reads, and check that the output is bounded. The first byte sets the split."""
     connection = Connection(EchoRouter(), now=0.0, peer="fuzz")
     cut = data[0] * len(data) // 256 if data else 0
     sent = 0
@@ -40,7 +40,7 @@ def _conversation(path: bytes, body: bytes) -> bytes:
 
 
 def decode_headers(data: bytes) -> None:
-    """Blocks of one connection share the table: the first byte says where the second begins."""
+    """Decode two header blocks that share an HPACK table. The first byte is the length of the first block."""
     connection = Connection(EchoRouter(), now=0.0, peer="fuzz")
     cut = data[0] if data else 0
     connection.receive(_greeting(), 0.0)

@@ -1,4 +1,4 @@
-"""Targets behind the transport: protobuf requests of every RPC on a whole member, and the gateway's JSON."""
+"""Fuzz targets above the transport layer: protobuf requests for every RPC on a member, and the gateway's JSON."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ CALLS_PER_MEMBER = 300
 
 
 class Members:
-    """A member that has seen all calls so far, and now and then a new one."""
+    """Provides a member that keeps its state between inputs, and replaces it after CALLS_PER_MEMBER requests."""
 
     def __init__(self) -> None:
         self._made = 0
@@ -38,7 +38,7 @@ class Members:
 
 
 def _watched(world: AuthWorld) -> AuthWorld:
-    """Every entry has its line in a log, as if all were slow; a line that cannot be made is a find."""
+    """Log every applied entry as slow, so that an error in formatting a log line also fails the target."""
     durations = world.member.durations
     lines = ApplyLines(Logger(LogOutput([])), durations)
     durations.warning = durations.fast_below = -1.0
@@ -50,7 +50,7 @@ _members = Members()
 
 
 def request(data: bytes) -> None:
-    """The first byte chooses the method.  Afterwards nothing has crashed, and the member's state holds together."""
+    """Send a request, and check that the member has not crashed and is consistent. The first byte selects the RPC."""
     if not data:
         return
     world = _members.world()
@@ -74,7 +74,7 @@ def request(data: bytes) -> None:
 
 
 def _requests() -> tuple[bytes, ...]:
-    """For every method a few bytes that mean something to most of them: field 1 bytes, field 2 bytes, a number."""
+    """Return the seed inputs, which combine every RPC with a few bodies that are valid for many RPCs."""
     bodies = (
         b"",
         b"\x0a\x02k1\x12\x01z",
@@ -101,7 +101,7 @@ def _routes() -> list[Route]:
 
 
 def json(data: bytes) -> None:
-    """JSON to a message and back to JSON: what was accepted can be shown."""
+    """Decode JSON to a message, and check that every accepted message can be encoded as JSON again."""
     if not data:
         return
     route = _routes()[data[0] % len(_routes())]
@@ -116,7 +116,7 @@ def json(data: bytes) -> None:
 
 
 def target(data: bytes) -> None:
-    """A request target of HTTP/1.1."""
+    """Parse an HTTP/1.1 request target, and check that cleaning its path is idempotent."""
     try:
         path, _query = split_target(data.decode("latin-1"))
     except BadTarget:

@@ -1,4 +1,4 @@
-"""What a fuzz target is: one function that takes bytes from bystanders."""
+"""The definition of a fuzz target, which is a function that processes untrusted bytes."""
 
 from __future__ import annotations
 
@@ -8,8 +8,13 @@ from dataclasses import dataclass
 
 @dataclass(frozen=True, slots=True)
 class Target:
-    """``run`` takes any bytes and raises only when the code under test misbehaves: what it may answer is
-    swallowed inside.  ``seeds`` are sound inputs to start from.  ``largest`` bounds the input, in bytes."""
+    """A fuzz target.
+
+    Attributes:
+        run: Accepts any bytes, and raises only if the code under test has a bug. It catches all expected errors.
+        seeds: Valid inputs from which the fuzzer starts.
+        largest: The maximum size of an input, in bytes.
+    """
 
     name: str
     run: Callable[[bytes], None]

@@ -16,7 +16,7 @@ from tests.fuzz.targets import TARGETS
 
 @st.composite
 def bent(draw: st.DrawFn, target: Target) -> bytes:
-    """A seed with a few places overwritten, cut out, doubled or swollen."""
+    """Generate a seed input in which a few byte ranges are overwritten, deleted, duplicated or inserted."""
     data = bytearray(draw(st.sampled_from(target.seeds)))
     for _ in range(draw(st.integers(0, 4))):
         at = draw(st.integers(0, len(data)))

@@ -1,20 +1,25 @@
-"""etcd's own test suites, run against our server.
+"""Run etcd's own test suites against pyetcd.
 
-`tests/common` (built with the tag e2e) and `tests/e2e` of etcd 3.7.1 start a program called ``etcd`` from a folder and
-drive it with etcdctl, etcdutl and curl.  Here that folder holds a launcher for the server under test.  All other
-programs are official, also ``gateway``, ``grpc-proxy``, and 3.6 as the last release: some clusters are mixed.
-Time limits are tight: a case that fails runs once more, and then its logs stay in build/upstream/.
+`tests/common` (built with the e2e tag) and `tests/e2e` of etcd 3.7.1 start a binary called ``etcd`` from a directory,
+and use it through etcdctl, etcdutl and curl. This package puts a launcher for the server under test in that directory.
+All other binaries come from upstream etcd, including ``gateway`` and ``grpc-proxy``. etcd 3.6 serves as the previous
+version, so some clusters are mixed.
 
-The suites come from the Go module go.etcd.io/etcd/tests/v3 and stay in a cache outside the tree; what is kept here is
-plain text:
+The suites have tight time limits, so a failed case runs a second time. The logs of failed cases are saved in
+build/upstream/.
 
-    selected.txt   the cases, with what official etcd made of those that it was asked for
-    left_out.txt   those that upstream itself skips
-    reasons.txt    why a case fails on ours
+The suites come from the Go module go.etcd.io/etcd/tests/v3, and are cached outside the repository. This directory has
+three lists:
 
-    python -m tests.upstream                          every case on ours; updates docs/concepts/verification.md
-    python -m tests.upstream --only Snapshot          some of them; writes nothing
-    python -m tests.upstream --server .peers/bin/etcd the same on another program
-    python -m tests.upstream survey                   the same on official etcd; writes selected.txt and left_out.txt
-    python -m tests.upstream robustness               tests/robustness: traffic, a fault, a judgement; no list, no table
+    selected.txt   The cases to run, each with its result on upstream etcd, or "unasked" if it was not run there.
+    left_out.txt   The cases that the upstream suites skip.
+    reasons.txt    The reasons why cases fail on pyetcd.
+
+Usage:
+
+    python -m tests.upstream                           Run all cases, and update docs/concepts/verification.md.
+    python -m tests.upstream --only Snapshot           Run the matching cases, without updating the page.
+    python -m tests.upstream --server .peers/bin/etcd  Run the cases on another server.
+    python -m tests.upstream survey                    Run upstream etcd, and write selected.txt and left_out.txt.
+    python -m tests.upstream robustness                Run etcd's robustness tests. No list or page is updated.
 """

@@ -1,4 +1,4 @@
-"""Command line of `python -m tests.upstream`; the package says what for."""
+"""The command line of `python -m tests.upstream`. The package docstring describes the commands."""
 
 from __future__ import annotations
 
@@ -28,18 +28,20 @@ def main() -> int:
 
 
 def arguments() -> argparse.Namespace:
-    parser = argparse.ArgumentParser(prog="python -m tests.upstream", description="etcd's own suites against ours")
+    parser = argparse.ArgumentParser(prog="python -m tests.upstream", description="Run etcd's test suites on pyetcd.")
     parser.add_argument("what", nargs="?", choices=("run", "survey", "robustness"), default="run")
-    parser.add_argument("--server", help="command under test (default: ours)", default=shlex.join(our_command()))
-    parser.add_argument("--only", help="tests whose name contains this; the table is not written", default="")
-    parser.add_argument("--limit", type=float, help="seconds per top-level test", default=300.0)
-    parser.add_argument("--tries", type=int, help="how often what fails is run before it counts", default=2)
-    parser.add_argument("--jobs", type=int, help="tests at a time, where each has a network of its own", default=1)
+    parser.add_argument("--server", help="Server command (default: pyetcd).", default=shlex.join(our_command()))
+    parser.add_argument(
+        "--only", help="Run only tests whose name contains this text. The docs are not updated.", default=""
+    )
+    parser.add_argument("--limit", type=float, help="Time limit for each top-level test, in seconds.", default=300.0)
+    parser.add_argument("--tries", type=int, help="Number of attempts before a case counts as failed.", default=2)
+    parser.add_argument("--jobs", type=int, help="Number of concurrent tests. Requires network namespaces.", default=1)
     return parser.parse_args()
 
 
 def judge(options: argparse.Namespace) -> int:
-    """Run the selected cases; 0 when each one fares as on official etcd or has a reason on record."""
+    """Run the selected cases. Return 0 if every case passes or has a reason in reasons.txt."""
     selected = [line for line in lists.read(lists.SELECTED) if options.only in line.test]
     reasons = lists.read(lists.REASONS)
     verdicts = all_verdicts(selected, options)
@@ -52,7 +54,7 @@ def judge(options: argparse.Namespace) -> int:
 
 
 def all_verdicts(selected: list[Line], options: argparse.Namespace) -> dict[tuple[str, str], str]:
-    """Return the verdict of each case, by suite and name."""
+    """Return the result of each case, by suite and name."""
     by_name = {suite.name: suite for suite in suites()}
 
     def of_one_test(lines: list[Line]) -> dict[tuple[str, str], str]:
@@ -64,7 +66,10 @@ def all_verdicts(selected: list[Line], options: argparse.Namespace) -> dict[tupl
 
 
 def verdicts_of(suite: Suite, test: str, wanted: list[str], options: argparse.Namespace) -> dict[str, str]:
-    """Verdicts of the wanted cases.  What fails is run again: the suites' own limits are seconds of a quiet machine."""
+    """Return the results of the ``wanted`` cases.
+
+    Failed cases are retried, because the suites assume an idle machine.
+    """
     found: dict[str, str] = {}
     server = shlex.split(options.server)
     for _ in range(options.tries):
@@ -75,7 +80,7 @@ def verdicts_of(suite: Suite, test: str, wanted: list[str], options: argparse.Na
 
 
 def timed(suite: Suite, test: str, server: list[str], cases: list[str], *, limit: float) -> Outcome:
-    """One top-level test, told on one line; the log of one that does not pass stays in build/upstream."""
+    """Run one top-level test and print a summary line. The log of a failed test is saved in build/upstream."""
     begun = time.monotonic()
     outcome = run(suite, test, server, cases=cases, limit=limit)
     keep_log(outcome, f"{suite.name}.{test}")
@@ -85,14 +90,14 @@ def timed(suite: Suite, test: str, server: list[str], cases: list[str], *, limit
 
 
 def keep_log(outcome: Outcome, name: str) -> None:
-    """Write the log of a test that does not pass."""
+    """Save the log of a test if any of its cases failed."""
     if "fail" in outcome.verdicts.values():
         LOGS.mkdir(parents=True, exist_ok=True)
         (LOGS / f"{name}.log").write_text(outcome.log)
 
 
 def survive(options: argparse.Namespace) -> int:
-    """Play the scenarios of the robustness tests; 0 when each one passes."""
+    """Run the scenarios of the robustness tests. Return 0 if all of them pass."""
     verdicts: dict[str, str] = {}
     for scenario in (scenario for scenario in robustness.SCENARIOS if options.only in scenario):
         outcome = robustness.play(scenario, shlex.split(options.server), options.limit)
@@ -104,7 +109,7 @@ def survive(options: argparse.Namespace) -> int:
 
 
 def survey(options: argparse.Namespace) -> int:
-    """Run everything on official etcd, or the tests of --only, and write down what it made of each case."""
+    """Run all tests, or those of --only, on upstream etcd, and write the result of each case to the lists."""
     found: list[Line] = []
     asked: set[tuple[str, str]] = set()
     for suite in suites():

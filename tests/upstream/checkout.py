@@ -1,4 +1,4 @@
-"""The upstream suites as two test programs: fetched as a Go module, built once, kept in a cache outside the tree."""
+"""Download the upstream suites as a Go module, build their test binaries, and cache them outside the repository."""
 
 from __future__ import annotations
 
@@ -13,10 +13,10 @@ from pathlib import Path
 MODULE = "go.etcd.io/etcd/tests/v3"
 RELEASE = "v3.7.1"
 CHECKSUM = "h1:nXtm+xMeqAv6TcrWrX/30FXYFdeZ5vcv/btrfFJnd7g="
-"""of the module's files, as go.sum has it"""
+"""The checksum of the module's files, in the format of go.sum."""
 SUITES = ("common", "e2e")
 SIBLINGS = ("api", "cache", "client/pkg", "client", "etcdctl", "etcdutl", "pkg", "server")
-"""modules upstream's go.mod takes from the neighbouring folders; here they come from the proxy, at the same release"""
+"""The modules that upstream's go.mod replaces with sibling directories. They are downloaded at RELEASE instead."""
 
 PROXY = Path("framework/e2e/etcd_process.go")
 PROXY_READY = "\t\tcase err := <-ep.proxy.Error():\n\t\t\treturn err\n\t\t}\n"
@@ -25,7 +25,7 @@ DRAIN = "\t\tgo func(errors <-chan error) {\n\t\t\tfor range errors {\n\t\t\t}\n
 
 @dataclass(frozen=True, slots=True)
 class Suite:
-    """One suite: its test program, and the files it finds by relative paths."""
+    """One suite: its test binary, and the files that the tests open by relative path."""
 
     name: str
     program: Path
@@ -33,28 +33,28 @@ class Suite:
     sample: Path
 
     def tests(self) -> list[str]:
-        """Names of the top-level tests, in the order of the suite."""
+        """Return the names of the top-level tests, in the order of the suite."""
         command = [str(self.program), "-test.list", "."]
         listed = subprocess.run(command, cwd=self.fixtures, capture_output=True, text=True, check=True)
         return [line for line in listed.stdout.splitlines() if line.startswith("Test")]
 
 
 def cache() -> Path:
-    """Where the suites and their builds live."""
+    """Return the directory in which the suites and their binaries are cached."""
     base = os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache"
     return Path(base) / "pyetcd" / f"upstream-{RELEASE}"
 
 
 def suites() -> list[Suite]:
-    """Those whose cases are listed, built when they are not."""
+    """Return the suites that selected.txt covers, and build them if necessary."""
     return [built(name) for name in SUITES]
 
 
 def fetch(tree: Path) -> None:
-    """Copy the module's files to ``tree`` and let its go.mod name releases instead of neighbouring folders."""
+    """Copy the module's files to ``tree``, and make its go.mod use released modules instead of sibling directories."""
     answer = json.loads(go("mod", "download", "-json", f"{MODULE}@{RELEASE}", cwd=Path("/")))
     if answer["Sum"] != CHECKSUM:
-        raise LookupError(f"{MODULE} {RELEASE} is {answer['Sum']}, not {CHECKSUM}")
+        raise LookupError(f"checksum mismatch for {MODULE} {RELEASE}: expected {CHECKSUM}, got {answer['Sum']}")
     fresh = tree.with_name("tests.fresh")
     shutil.rmtree(fresh, ignore_errors=True)
     shutil.copytree(answer["Dir"], fresh)
@@ -67,18 +67,20 @@ def fetch(tree: Path) -> None:
 
 
 def keep_proxies_going(source: Path) -> None:
-    """Upstream's proxy between members stands still for good after 16 failed connections whose errors nobody reads.
+    """Patch the suite's peer proxy so that it discards connection errors.
 
-    A member of ours is back after one or two seconds, and the others try ten times a second, as official ones do.
+    The proxy blocks permanently after 16 failed connections, because nothing reads their errors. A pyetcd member needs
+    one or two seconds to restart. During that time, the other members reconnect ten times per second, as etcd members
+    do.
     """
     text = source.read_text()
     if PROXY_READY not in text:
-        raise LookupError(f"{source} does not start proxies where it did")
+        raise LookupError(f"cannot patch {source}: the code that starts proxies has changed. Update PROXY_READY")
     source.write_text(text.replace(PROXY_READY, PROXY_READY + DRAIN))
 
 
 def built(name: str) -> Suite:
-    """The suite in the folder ``name``; builds it when it is not."""
+    """Return the suite in the directory ``name``, and build it if necessary."""
     tree = cache() / "tests"
     if not tree.exists():
         fetch(tree)
@@ -90,7 +92,7 @@ def built(name: str) -> Suite:
 
 
 def sample(tree: Path) -> Path:
-    """The example configuration file, which upstream keeps in another module."""
+    """Return the path of the sample configuration file, which is downloaded from another upstream module."""
     path = tree / "etcd.conf.yml.sample"
     if not path.exists():
         answer = go("mod", "download", "-json", f"go.etcd.io/etcd/v3@{RELEASE}", cwd=Path("/"))

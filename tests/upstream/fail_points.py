@@ -1,9 +1,9 @@
-"""Runs a command, and meanwhile answers where official etcd, built with fail points, would list them: there are none.
+"""Run a command while serving an empty failpoint list on the ports where etcd would serve its failpoints.
 
-``tests/robustness`` skips a server that has no such list.  With an empty one it chooses among the faults that come from
-outside the process: a kill, a bad network, another member in the place of one.
+``tests/robustness`` skips a server that has no failpoint list. With an empty list, the suite uses only external faults:
+killing a process, disrupting the network and replacing a member.
 
-    python tests/upstream/fail_points.py COMMAND ARGUMENT...
+usage: python tests/upstream/fail_points.py COMMAND ARGUMENT...
 """
 
 from __future__ import annotations
@@ -14,7 +14,7 @@ from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from threading import Thread
 
 PORTS = (12381, 22381, 32381)
-"""of the first three members, as the suite numbers them"""
+"""The failpoint ports that the suite assigns to the first three members."""
 
 
 class NoFailPoints(BaseHTTPRequestHandler):
@@ -24,7 +24,7 @@ class NoFailPoints(BaseHTTPRequestHandler):
         self.end_headers()
 
     def log_message(self, format: str, *arguments: object) -> None:
-        """Not between the lines of the test."""
+        """Log nothing, so that requests do not appear in the test output."""
 
 
 def main() -> int:

@@ -1,6 +1,6 @@
-"""The folder the suites take their programs from: ``etcd`` is whatever is under test, the tools are official.
+"""Create the suites' binary directory, in which ``etcd`` is the server under test and the tools are upstream's.
 
-The sub-commands ``gateway`` and ``grpc-proxy`` are programs of their own that happen to share the name: official ones.
+The ``gateway`` and ``grpc-proxy`` subcommands are separate programs, so they always run upstream etcd.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ exec {server} "$@"
 
 
 def lay_out(folder: Path, server: list[str]) -> Path:
-    """Fill ``folder`` with etcd (a launcher of the command ``server``), etcdctl, etcdutl and the release before."""
+    """Fill a directory with etcd's tools, the previous etcd version, and an ``etcd`` script that runs ``server``."""
     folder.mkdir(parents=True, exist_ok=True)
     for tool in TOOLS:
         (folder / tool).symlink_to(FOLDER / tool)

@@ -1,7 +1,7 @@
-"""The kept text data: which cases are selected, which are left out, why some fail.
+"""Read and write the lists of selected cases, skipped cases and reasons for failures.
 
-One case a line: suite, case and the rest of the line, parted by blanks; ``#`` begins a comment line.  In reasons.txt
-the case may be a glob, and the first line that fits counts.
+Each line has a suite, a case and a free-form text, separated by spaces. A line that starts with ``#`` is a comment. In
+reasons.txt, the case may be a glob, and the first matching line is used.
 """
 
 from __future__ import annotations
@@ -13,13 +13,13 @@ from pathlib import Path
 
 HERE = Path(__file__).resolve().parent
 SELECTED, LEFT_OUT, REASONS = HERE / "selected.txt", HERE / "left_out.txt", HERE / "reasons.txt"
-ASKED = "cases, and what official etcd makes of them"
-NOT_ASKED = "cases that are not asked, and why"
+ASKED = "The selected cases, each with its result on upstream etcd. 'unasked' means that it was not run on etcd."
+NOT_ASKED = "The cases that are not run, each with the reason."
 
 
 @dataclass(frozen=True, slots=True)
 class Line:
-    """A case and what is said of it: official's verdict, why it is left out, or why it fails on ours."""
+    """One line of a list. ``says`` is the result on etcd, or the reason why the case is skipped or fails on pyetcd."""
 
     suite: str
     case: str
@@ -32,7 +32,7 @@ class Line:
 
 
 def read(path: Path) -> list[Line]:
-    """The lines of a list; an absent file is an empty list."""
+    """Return the lines of a list, or an empty list if the file does not exist."""
     if not path.exists():
         return []
     kept = [line for line in path.read_text().splitlines() if line.strip() and not line.startswith("#")]
@@ -45,13 +45,13 @@ def write(path: Path, title: str, lines: Iterable[Line]) -> None:
 
 
 def reason(reasons: Iterable[Line], suite: str, case: str) -> str:
-    """Why a case fails, as reasons.txt has it; "" when nobody has looked yet."""
+    """Return the reason why a case fails, or an empty string if reasons.txt has no matching line."""
     fitting = (line.says for line in reasons if line.suite == suite and fnmatchcase(case, line.case))
     return next(fitting, "")
 
 
 def by_test(lines: Iterable[Line]) -> dict[tuple[str, str], list[Line]]:
-    """Lines grouped by (suite, top-level test), in their order."""
+    """Group the lines by suite and top-level test, keeping their order."""
     groups: dict[tuple[str, str], list[Line]] = {}
     for line in lines:
         groups.setdefault((line.suite, line.test), []).append(line)

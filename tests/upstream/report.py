@@ -1,4 +1,4 @@
-"""The part of docs/concepts/verification.md that a run of the suites writes: counts, and why cases fail."""
+"""Generate the section of docs/concepts/verification.md with the counts of passed cases and the failure reasons."""
 
 from __future__ import annotations
 
@@ -11,22 +11,22 @@ from tests.upstream_tools import ROOT
 
 PAGE = ROOT / "docs" / "concepts/verification.md"
 UNASKED = "unasked"
-"""of a case that official etcd was not run for"""
-UNEXPLAINED = "**not looked into yet**"
+"""The result in selected.txt for a case that was not run on upstream etcd."""
+UNEXPLAINED = "**Not yet investigated**"
 Verdicts = Mapping[tuple[str, str], str]
-"""what ours made of each case, by (suite, case): "pass", "fail", "skip" """
+"""The result of each case on pyetcd, by (suite, case). A result is "pass", "fail" or "skip"."""
 
 
 def table(selected: list[Line], left_out: list[Line], reasons: list[Line], ours: Verdicts) -> str:
-    """The whole generated part."""
+    """Return the entire generated section."""
     return f"{counts(selected, left_out, ours)}\n\n{failing(selected, reasons, ours)}"
 
 
 def counts(selected: list[Line], left_out: list[Line], ours: Verdicts) -> str:
     rows = [
-        f"Suites of etcd {RELEASE}; a case is a test or sub-test without sub-tests of its own.",
+        f"These are the suites of etcd {RELEASE}. A case is a test or subtest that has no subtests.",
         "",
-        "| suite | cases | passed on official | passed on ours | left out |",
+        "| Suite | Cases | Passed on etcd | Passed on pyetcd | Skipped |",
         "| --- | ---: | ---: | ---: | ---: |",
     ]
     for suite in SUITES:
@@ -40,21 +40,21 @@ def counts(selected: list[Line], left_out: list[Line], ours: Verdicts) -> str:
 
 
 def failing(selected: list[Line], reasons: list[Line], ours: Verdicts) -> str:
-    """One row per reason, with the tests whose cases fail for it."""
+    """Return a table with one row per reason, which lists the tests that fail for that reason."""
     failed = [line for line in selected if ours.get((line.suite, line.case)) != "pass"]
     if not failed:
-        return "No case fails on ours."
+        return "No case fails on pyetcd."
     by_reason: dict[str, list[Line]] = {}
     for line in failed:
         by_reason.setdefault(reason(reasons, line.suite, line.case) or UNEXPLAINED, []).append(line)
-    rows = ["| why cases fail on ours | which |", "| --- | --- |"]
+    rows = ["| Reason for the failure on pyetcd | Tests |", "| --- | --- |"]
     for why, lines in by_reason.items():
         rows.append(f"| {why} | {', '.join(_names(lines))} |")
     return "\n".join(rows)
 
 
 def _names(lines: Iterable[Line]) -> Iterable[str]:
-    """The tests, each with the number of its cases when they are several."""
+    """Yield the name of each test, with the number of its cases if there is more than one."""
     for (_, test), cases in by_test(lines).items():
         yield f"`{test}`" + (f" ({len(cases)})" if len(cases) > 1 else "")
 

@@ -1,8 +1,10 @@
-"""etcd's robustness tests: traffic on a cluster, one fault, and a judgement of what clients, watchers and logs say.
+"""Run etcd's robustness tests, which inject one fault under load and then check the histories of clients and watchers.
 
-The suite chooses the fault of most scenarios by chance, so there is no list of cases to compare: each run must pass.
-Faults come from outside (fail_points.py).  Downgrades are left out, as official 3.6 cannot read our data directory.
-Issue20221 needs spare cores: a member that is cut off from one side must fall 20 revisions behind within a minute.
+Most scenarios choose their fault at random, so there is no list of cases and every run must pass. Only external faults
+are used (see fail_points.py). Downgrades are skipped, because etcd 3.6 cannot read a pyetcd data directory.
+
+Issue20221 requires idle CPU cores, because a member with a one-way partition must fall 20 revisions behind within a
+minute.
 """
 
 from __future__ import annotations
@@ -16,7 +18,7 @@ from tests.upstream.run import Outcome, run
 
 EXPLORATORY, REGRESSION = "TestRobustnessExploratory", "TestRobustnessRegression"
 FROM_OUTSIDE = ("Issue13766", "Issue15220", "Issue20221", "Issue15271")
-"""Regressions whose fault needs no fail point inside the server."""
+"""The regression tests whose fault requires no failpoint inside the server."""
 TRAFFIC = ("EtcdHighTraffic", "EtcdTrafficDeleteLeases", "KubernetesHighTraffic", "KubernetesLowTraffic")
 SCENARIOS = (
     *(f"{EXPLORATORY}/{traffic}/ClusterOfSize{size}" for traffic in TRAFFIC for size in (1, 3)),
@@ -25,7 +27,7 @@ SCENARIOS = (
 
 
 def play(scenario: str, server: list[str], limit: float) -> Outcome:
-    """One scenario.  All members are of this release: the one before cannot read our data directory."""
+    """Run one scenario. No member runs the previous etcd version, which cannot read a pyetcd data directory."""
     below = (sys.executable, str(Path(fail_points.__file__)))
     test, flags = scenario.partition("/")[0], ["-bin-last-release=none"]
     return run(built("robustness"), test, server, cases=[scenario], limit=limit, below=below, flags=flags)

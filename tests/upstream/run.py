@@ -1,4 +1,4 @@
-"""One top-level test of a suite: run it, read what became of its cases."""
+"""Run one top-level test of a suite, and parse the results of its cases."""
 
 from __future__ import annotations
 
@@ -20,12 +20,12 @@ VERDICT = re.compile(r"^\x16?\s*--- (PASS|FAIL|SKIP): (\S+) \(([0-9.]+)s\)", re.
 BEGUN = re.compile(r"^\x16?=== RUN\s+(\S+)", re.MULTILINE)
 NETWORK = "ip link set lo up && ip addr add 192.0.2.1/32 dev lo && ip route add default dev lo src 192.0.2.1"
 GRACE = 20.0
-"""seconds after its own time limit before a test program is killed"""
+"""The number of seconds after its own time limit at which a test binary is killed."""
 
 
 @dataclass(frozen=True, slots=True)
 class Outcome:
-    """What a run of a top-level test gave: verdict by case ("pass", "fail", "skip"), and the log."""
+    """The log of a top-level test, and the result of each case: "pass", "fail" or "skip"."""
 
     verdicts: dict[str, str]
     log: str
@@ -41,9 +41,10 @@ def run(
     below: Iterable[str] = (),
     flags: Iterable[str] = (),
 ) -> Outcome:
-    """Run ``test`` (only ``cases`` of it, when given) with ``server`` as its etcd, for at most ``limit`` seconds.
+    """Run ``test`` with ``server`` as its etcd, for at most ``limit`` seconds.
 
-    ``below`` is a command that runs the test program, ``flags`` are more flags for the latter.
+    ``cases`` selects cases of the test. ``below`` is a wrapper command for the test binary, and ``flags`` are
+    additional flags for the test binary.
     """
     with tempfile.TemporaryDirectory(prefix="upstream-", ignore_cleanup_errors=True) as name:
         folder = Path(name)
@@ -57,7 +58,10 @@ def run(
 
 
 def working_folder(suite: Suite, folder: Path) -> Path:
-    """An empty folder from where the paths the suites know lead to their files: servers leave data where they start."""
+    """Create an empty working directory from which the suite's relative paths resolve.
+
+    The tests cannot run in the cache, because servers write data to their working directory.
+    """
     (folder / "etcd.conf.yml.sample").symlink_to(suite.sample)
     (folder / "tests" / suite.name).mkdir(parents=True)
     (folder / "tests" / "fixtures").symlink_to(suite.fixtures)
@@ -65,7 +69,7 @@ def working_folder(suite: Suite, folder: Path) -> Path:
 
 
 def bounded(command: list[str], cwd: Path, environment: dict[str, str], log: Path, limit: float) -> str:
-    """Run a command in a session of its own, end all of it when ``limit`` seconds are over; its output."""
+    """Run a command in a new session, and return its output. Kill the entire session after ``limit`` seconds."""
     with log.open("wb") as sink:
         running = subprocess.Popen(
             command, cwd=cwd, env=environment, stdin=subprocess.DEVNULL, stdout=sink, stderr=subprocess.STDOUT,
@@ -80,17 +84,17 @@ def bounded(command: list[str], cwd: Path, environment: dict[str, str], log: Pat
 
 
 def end_session(leader: subprocess.Popen[bytes]) -> None:
-    """Kill what is left of the test; with its process table go the servers of a test that gave up."""
+    """Kill the test's remaining processes. This ends its PID namespace, including any servers that it left running."""
     with contextlib.suppress(ProcessLookupError):
         os.killpg(leader.pid, signal.SIGKILL)
     leader.wait()
 
 
 def own_network() -> list[str]:
-    """The suites use fixed ports from 20000 on and give each server a session of its own.
+    """Return a command prefix that runs a test in new network and PID namespaces, if they are available.
 
-    Where the system lets us, a test gets a network and a process table of its own: nothing collides, nothing survives.
-    That network has a second address, which the suites find by asking for the way to the internet.
+    The suites use fixed ports from 20000, and start each server in its own session. The namespaces prevent port
+    conflicts and leftover processes. The network has a second address, which the suites find through the default route.
     """
     if shutil.which("unshare") is None or shutil.which("ip") is None:
         return []
@@ -100,7 +104,7 @@ def own_network() -> list[str]:
 
 
 def pattern(test: str, cases: Iterable[str]) -> str:
-    """Go's -test.run for the test, or for some of its cases: one regular expression per level."""
+    """Return Go's -test.run pattern for a test or some of its cases, with one regular expression per level."""
     levels: list[set[str]] = []
     for case in cases:
         for depth, part in enumerate(case.split("/")[1:]):
@@ -110,7 +114,7 @@ def pattern(test: str, cases: Iterable[str]) -> str:
 
 
 def verdicts(log: str) -> dict[str, str]:
-    """Verdict of every case without sub-cases; one that began and never ended has failed."""
+    """Return the result of every case that has no subtests. A case that started but never finished counts as failed."""
     found = dict.fromkeys(BEGUN.findall(log), "fail")
     found.update({name: verdict.lower() for verdict, name, _ in VERDICT.findall(log)})
     parents = {name.rsplit("/", depth)[0] for name in found for depth in range(1, name.count("/") + 1)}
