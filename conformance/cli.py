@@ -15,7 +15,7 @@ from pyetcd.command_line.parser import CommandParser
 from pyetcd.command_line.passwords import add_login_flags
 from pyetcd.errors import sentence
 
-SAME, DIFFERENT, CANNOT_JUDGE = 0, 1, 2
+SAME, DIFFERENT, CANNOT_TEST = 0, 1, 2
 EXIT_STATUS = "The exit status is 0 if the server passed, 1 if it failed, and 2 if it could not be tested."
 RUNNING_SERVER_WARNING = "Warning: On a running server, the tests can delete any key."
 ALLOW_DIRTY_HELP = "Delete all keys and leases of a running server before the test. Users and roles are kept."
@@ -25,7 +25,7 @@ def main(argv: Sequence[str]) -> int:
     """Run a subcommand and return the exit status. ``argv`` does not include the program name."""
     arguments = build_parser().parse_args(list(argv), argparse.Namespace(words=list(argv)))
     with suppress(ValueError):  # Only the main thread can install signal handlers.
-        _end_as_by_ctrl_c()
+        _treat_signals_as_interrupts()
     from .commands import BadCertificate, CannotJudge, CaseError
 
     handler: Callable[[argparse.Namespace], int] = arguments.handler
@@ -35,13 +35,13 @@ def main(argv: Sequence[str]) -> int:
         raise
     except (CannotJudge, CaseError, BadCertificate, LookupError, OSError) as error:
         print(f"pyetcd conformance: {sentence(error)}", file=sys.stderr)
-        return CANNOT_JUDGE
+        return CANNOT_TEST
     except KeyboardInterrupt:
         print("pyetcd conformance: interrupted before the test finished", file=sys.stderr)
-        return CANNOT_JUDGE
+        return CANNOT_TEST
 
 
-def _end_as_by_ctrl_c() -> None:
+def _treat_signals_as_interrupts() -> None:
     """Handle SIGTERM and SIGHUP like Ctrl-C, so that the server under test is restored to its original state.
 
     An ignored signal stays ignored, as under ``nohup``. Raises ValueError outside the main thread.
@@ -104,7 +104,7 @@ def _add_run(group: CommandParser) -> None:
     _add_reports(parser)
     add("--kubernetes", action="store_true", help="Check only the requests and fields that Kubernetes uses.")
     add("--any-release", action="store_true", help="Test a running server even if it does not report version 3.7.")
-    _add_reach(parser)
+    _add_connection_options(parser)
 
 
 def _add_record(group: CommandParser) -> None:
@@ -171,7 +171,7 @@ def _add_duel(group: CommandParser) -> None:
     add("--save", metavar="DIR", help="Save each minimized script in DIR as a test case.")
     add("--keep-going", action="store_true", help="Continue with the next seed after a difference.")
     add("--allow-dirty", action="store_true", help=ALLOW_DIRTY_HELP)
-    _add_reach(parser)
+    _add_connection_options(parser)
 
 
 def _add_stress(group: CommandParser) -> None:
@@ -195,7 +195,7 @@ def _add_stress(group: CommandParser) -> None:
     add(
         "--seconds", type=float, default=10.0, metavar="N", help="Run the clients for N seconds (default: %(default)g)."
     )
-    _add_callers(parser)
+    _add_client_options(parser)
     add(
         "--pause",
         type=float,
@@ -205,7 +205,7 @@ def _add_stress(group: CommandParser) -> None:
     )
     add("--seed", type=int, default=1, metavar="N", help="Random seed for the requests (default: %(default)s).")
     add("--allow-dirty", action="store_true", help=ALLOW_DIRTY_HELP)
-    _add_reach(parser)
+    _add_connection_options(parser)
 
 
 def _add_hunt(group: CommandParser) -> None:
@@ -280,7 +280,7 @@ def _add_hunt(group: CommandParser) -> None:
 
 
 def _add_hunt_traffic(parser: argparse.ArgumentParser) -> None:
-    _add_callers(parser)
+    _add_client_options(parser)
     add, loads = parser.add_argument, ("sometimes", "always", "never")
     add("--load", choices=loads, default=loads[0], help="Add unchecked background writes (default: sometimes).")
     add("--kubernetes", action="store_true", help="Send only the key-value requests of a Kubernetes API server.")
@@ -291,7 +291,7 @@ def _add_hunt_traffic(parser: argparse.ArgumentParser) -> None:
     )
 
 
-def _add_callers(parser: argparse.ArgumentParser) -> None:
+def _add_client_options(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--clients", type=int, default=8, metavar="N", help="Run N key-value clients (default: 8).")
     parser.add_argument("--keys", type=int, default=5, metavar="N", help="Share N keys among the clients (default: 5).")
 
@@ -316,7 +316,7 @@ def _add_selection(parser: argparse.ArgumentParser) -> None:
     add("--jobs", type=int, default=2, metavar="N", help="With --server, run N cases at a time (default: %(default)s).")
 
 
-def _add_reach(parser: argparse.ArgumentParser) -> None:
+def _add_connection_options(parser: argparse.ArgumentParser) -> None:
     """Add the TLS and authentication options for a running server. They have the same names as in etcdctl."""
     parser.add_argument("--cacert", metavar="FILE", help="CA certificates that are used to verify a running server.")
     parser.add_argument("--cert", metavar="FILE", help="Client certificate for mutual TLS with a running server.")

@@ -30,7 +30,7 @@ from .terminal import terminal
 from .wire.client import connect
 from .wire.probe import ONLY_KUBERNETES, CannotJudge, probe, serves_only_kubernetes
 
-SILENT_MAX = 3
+MAX_UNRESPONSIVE_CASES = 3
 """A run is aborted after this many consecutive cases without any response."""
 
 __all__ = ["BadCertificate", "CannotJudge", "CaseError", "duel", "hunt", "record", "run", "stress"]
@@ -43,7 +43,7 @@ def run(arguments: argparse.Namespace) -> int:
     target, version = _target(arguments)
     console = terminal()
     with given_back(target):
-        results = _play_all(arguments, cases, target, console)
+        results = _run_all(arguments, cases, target, console)
     report = Report(arguments.title or target.name, version, results, arguments.kubernetes, _command(arguments))
     write_reports(arguments, report, json=write_json, junit=write_junit, html=write_html)
     for case, effect, command in report.effects():
@@ -54,14 +54,16 @@ def run(arguments: argparse.Namespace) -> int:
     return 0 if report.same else 1
 
 
-def _play_all(arguments: argparse.Namespace, cases: list[Case], target: Target, console: Console) -> list[CaseResult]:
+def _run_all(arguments: argparse.Namespace, cases: list[Case], target: Target, console: Console) -> list[CaseResult]:
     """Run all cases. Raises CannotJudge if the server stops responding."""
     jobs = arguments.jobs if target.managed else 1
     results: list[CaseResult] = []
     for result in _progress(console, cases, lambda case: play(case, target, kubernetes=arguments.kubernetes), jobs):
         results.append(result)
-        _say(console, result)
-        if len(results) >= SILENT_MAX and all(one.broken and not one.steps for one in results[-SILENT_MAX:]):
+        _print_result(console, result)
+        if len(results) >= MAX_UNRESPONSIVE_CASES and all(
+            one.broken and not one.steps for one in results[-MAX_UNRESPONSIVE_CASES:]
+        ):
             raise CannotJudge(f"the server stopped responding after {len(results)} cases: {result.broken}")
     return results
 
@@ -78,11 +80,11 @@ def record(arguments: argparse.Namespace) -> int:
             f"cases must be recorded from upstream etcd {RELEASE}, but this server reports version {version}"
         )
     console = terminal()
-    good = True
+    passed = True
     for result in _progress(console, cases, lambda case: record_case(case, target), arguments.jobs):
-        good = good and result.same and not result.skipped
-        _say(console, result)
-    return 0 if good else 1
+        passed = passed and result.same and not result.skipped
+        _print_result(console, result)
+    return 0 if passed else 1
 
 
 def _cases(arguments: argparse.Namespace) -> list[Case]:
@@ -99,13 +101,13 @@ def _target(arguments: argparse.Namespace) -> tuple[Target, str]:
     if arguments.server:
         target = ManagedTarget(arguments.server, arguments.server)
         with started(target) as channel:
-            _notice_kubernetes(arguments, channel)
+            _detect_kubernetes_only(arguments, channel)
             return target, probe(channel).version
     url = arguments.endpoint
     (remote,) = remote_targets([url], arguments)
     version = remote.check(arguments.allow_dirty).version
     with connect(remote.address, remote.credentials) as channel:
-        _notice_kubernetes(arguments, channel)
+        _detect_kubernetes_only(arguments, channel)
     if not (version.startswith("3.7.") or arguments.any_release or arguments.kubernetes):
         raise CannotJudge(
             f"{url} reports version {version}, but the cases were recorded from etcd 3.7.1. "
@@ -114,7 +116,7 @@ def _target(arguments: argparse.Namespace) -> tuple[Target, str]:
     return remote, version
 
 
-def _notice_kubernetes(arguments: argparse.Namespace, channel: grpc.Channel) -> None:
+def _detect_kubernetes_only(arguments: argparse.Namespace, channel: grpc.Channel) -> None:
     if not arguments.kubernetes and serves_only_kubernetes(channel):
         arguments.kubernetes = True
         terminal().print(ONLY_KUBERNETES)
@@ -133,15 +135,18 @@ def _progress(
     console: Console, cases: list[Case], work: Callable[[Case], CaseResult], jobs: int
 ) -> Iterator[CaseResult]:
     columns = (TextColumn("{task.description}"), BarColumn(), MofNCompleteColumn(), TimeElapsedColumn())
-    with Progress(*columns, console=console, transient=True) as progress, closing(_played(cases, work, jobs)) as played:
+    with (
+        Progress(*columns, console=console, transient=True) as progress,
+        closing(_run_jobs(cases, work, jobs)) as results,
+    ):
         task = progress.add_task("cases", total=len(cases))
         for case in cases:
             progress.update(task, description=case.name)
-            yield next(played)
+            yield next(results)
             progress.advance(task)
 
 
-def _played(cases: list[Case], work: Callable[[Case], CaseResult], jobs: int) -> Generator[CaseResult]:
+def _run_jobs(cases: list[Case], work: Callable[[Case], CaseResult], jobs: int) -> Generator[CaseResult]:
     """Run ``jobs`` cases at a time. A single job runs on the current thread, so that Ctrl-C stops it immediately."""
     if jobs == 1:
         yield from map(work, cases)
@@ -155,18 +160,18 @@ def _played(cases: list[Case], work: Callable[[Case], CaseResult], jobs: int) ->
                 future.cancel()
 
 
-def _say(console: Console, result: CaseResult) -> None:
+def _print_result(console: Console, result: CaseResult) -> None:
     """Print the error of a case that could not run, and the first differences of each step."""
     if result.broken:
         console.print(f"{result.case.name}: could not run: {result.broken}")
-    for played in result.judged:
-        assert played.comparison is not None
-        for difference in played.comparison.differences[:3]:
+    for results in result.judged:
+        assert results.comparison is not None
+        for difference in results.comparison.differences[:3]:
             console.print(
-                f"{result.case.path.name}:{played.step.line}: {result.case.name} {played.method} {difference.where}: "
-                f"expected {_short(difference.recorded)}, got {_short(difference.actual)}"
+                f"{result.case.path.name}:{results.step.line}: {result.case.name} {results.method} {difference.where}: "
+                f"expected {_truncate(difference.recorded)}, got {_truncate(difference.actual)}"
             )
 
 
-def _short(text: str) -> str:
+def _truncate(text: str) -> str:
     return text if len(text) <= 160 else text[:150] + f"… ({len(text)} characters)"

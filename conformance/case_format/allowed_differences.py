@@ -24,9 +24,13 @@ class Entry:
     captured: bool = False
     several: bool = False
 
-    def applies(self, where: ComparisonContext) -> bool:
-        demands = ((self.rebased, where.rebased), (self.captured, where.captured), (self.several, where.several))
-        return all(given or not wanted for wanted, given in demands)
+    def applies(self, context: ComparisonContext) -> bool:
+        conditions = (
+            (self.rebased, context.rebased),
+            (self.captured, context.captured),
+            (self.several, context.several),
+        )
+        return all(actual or not required for required, actual in conditions)
 
     def permits(self, old: int, new: int, live: bool) -> bool:
         """Return whether a difference is within ``up to N less``.
@@ -53,15 +57,17 @@ def entries() -> tuple[Entry, ...]:
         return tuple(Entry(**item) for item in tomllib.load(file)["may_differ"])
 
 
-def excuse(recorded: Message, actual: Message, where: ComparisonContext) -> list[Entry]:
+def excuse(recorded: Message, actual: Message, context: ComparisonContext) -> list[Entry]:
     """Copy the declared fields that differ from ``recorded`` to ``actual``, and return the entries that were used."""
-    known = {entry.path: entry for entry in entries() if entry.applies(where)}
+    known = {entry.path: entry for entry in entries() if entry.applies(context)}
     used: list[Entry] = []
-    _excuse(recorded, actual, known, used, where.live)
+    _copy_allowed_fields(recorded, actual, known, used, context.live)
     return used
 
 
-def _excuse(recorded: Message, actual: Message, known: dict[str, Entry], used: list[Entry], live: bool) -> None:
+def _copy_allowed_fields(
+    recorded: Message, actual: Message, known: dict[str, Entry], used: list[Entry], live: bool
+) -> None:
     for descriptor in recorded.DESCRIPTOR.fields:
         entry = known.get(descriptor.full_name)
         old, new = getattr(recorded, descriptor.name), getattr(actual, descriptor.name)
@@ -73,9 +79,9 @@ def _excuse(recorded: Message, actual: Message, known: dict[str, Entry], used: l
             continue
         elif descriptor.is_repeated:
             for left, right in zip(old, new, strict=False):
-                _excuse(left, right, known, used, live)
+                _copy_allowed_fields(left, right, known, used, live)
         elif recorded.HasField(descriptor.name) and actual.HasField(descriptor.name):
-            _excuse(old, new, known, used, live)
+            _copy_allowed_fields(old, new, known, used, live)
 
 
 def _allowed(entry: Entry, descriptor: Any, old: object, new: object, live: bool) -> bool:

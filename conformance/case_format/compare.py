@@ -48,10 +48,10 @@ def compare(
     several = bool(numbers.members) or numbers.one_of_several
     where = ComparisonContext(numbers.shifted, bool(numbers.variables), live, several)
     found = Comparison()
-    pairs = [(normalise(answer, kind, numbers), is_canonical(answer, kind)) for answer in actual.answers]
+    pairs = [(normalise(response, kind, numbers), is_canonical(response, kind)) for response in actual.answers]
     if any_order:
         pairs.sort(key=lambda pair: sort_key(pair[0], kind))
-    found.normal = Outcome(tuple(answer for answer, _ in pairs), actual.status)
+    found.normal = Outcome(tuple(response for response, _ in pairs), actual.status)
     if len(pairs) != len(recorded.answers):
         found.differences.append(Difference("messages", str(len(recorded.answers)), str(len(pairs))))
     for at, (left, (right, canonical)) in enumerate(zip(recorded.answers, pairs, strict=False)):
@@ -101,7 +101,7 @@ def _compare_status(recorded: Outcome, actual: Outcome, numbers: NumberMapping, 
     left, right = recorded.status, actual.status
     if left is None and right is None:
         return
-    if left is not None and right is not None and _ended_here(left) and _ended_here(right):
+    if left is not None and right is not None and _ended_by_client(left) and _ended_by_client(right):
         return
     if (
         left is None
@@ -112,7 +112,7 @@ def _compare_status(recorded: Outcome, actual: Outcome, numbers: NumberMapping, 
         found.differences.append(Difference("status", _status(left), _status(right)))
 
 
-def _ended_here(status: Status) -> bool:
+def _ended_by_client(status: Status) -> bool:
     """Return whether the client ended the call. grpcio reports this unpredictably as a deadline or a cancellation."""
     return status.text is None and status.code in ("DeadlineExceeded", "Canceled")
 
@@ -172,8 +172,8 @@ def _compare_answers(
     found.declared += [entry.path for entry in used]
     if old.SerializeToString() == new.SerializeToString():
         return
-    places = field_differences(old, new, prefix)
-    found.differences += places or [Difference(prefix + "bytes", left.body.hex(), right.body.hex())]
+    differences = field_differences(old, new, prefix)
+    found.differences += differences or [Difference(prefix + "bytes", left.body.hex(), right.body.hex())]
 
 
 def field_differences(old: Message, new: Message, prefix: str = "") -> list[Difference]:

@@ -58,16 +58,16 @@ KINDS: dict[str, str] = {
     _RPC + "AuthStatusResponse.authRevision": "auth_revision",
 }
 
-REVISION_FAR = 2**62
+OUT_OF_RANGE_REVISION = 2**62
 """Revisions from this value upward are deliberately out of range, and are not shifted."""
 
-OF_ELECTIONS = ("raft_term", "raft_index")
+ELECTION_COUNTERS = ("raft_term", "raft_index")
 """Counters that grow with each election. A cluster can hold extra elections, so only their presence is compared."""
 
-JSON_OF_ELECTIONS = re.compile(r'("(?:raft_?term|raftIndex|raftAppliedIndex)": ?)"[1-9]\d*"', re.IGNORECASE)
+JSON_ELECTION_COUNTERS = re.compile(r'("(?:raft_?term|raftIndex|raftAppliedIndex)": ?)"[1-9]\d*"', re.IGNORECASE)
 JSON_NAME = re.compile(r'("name": ?)"([^"]*)"')
 
-ALONE_AND_FIRST = "//localhost:", "//m1:"
+SINGLE_NODE_TO_FIRST_MEMBER = "//localhost:", "//m1:"
 """The URL prefix of a single node, and the prefix of the first member that replaces it in a cluster."""
 
 HEX_DIGITS_MIN = 8
@@ -121,15 +121,16 @@ class NumberMapping:
     def request(self, message: Message) -> Message:
         """Convert the recorded numbers in a request to this server's numbers, in place."""
         if self.shifted:
-            _walk(message, self._forth)
+            _walk(message, self._to_server)
         if self.names:
-            own = {recorded: actual for actual, recorded in self.names.items()}
+            actual_names = {recorded: actual for actual, recorded in self.names.items()}
             for holder, descriptor, value in leaves(message):
                 if (
                     isinstance(value, str)
-                    and (named := value.replace(*ALONE_AND_FIRST) if self.members else value) in own
+                    and (named := value.replace(*SINGLE_NODE_TO_FIRST_MEMBER) if self.members else value)
+                    in actual_names
                 ):
-                    _store(holder, descriptor, value, own[named])
+                    _store(holder, descriptor, value, actual_names[named])
         return message
 
     def answer(self, body: bytes, kind: type[Message]) -> bytes:
@@ -140,7 +141,7 @@ class NumberMapping:
             message = kind.FromString(body)
         except DecodeError:
             return body
-        _walk(message, self._back)
+        _walk(message, self._to_recording)
         self._replace(message)
         if self.members:
             _sort_members(message)
@@ -150,11 +151,11 @@ class NumberMapping:
         """Translate the IDs, the captured values and the cluster member names in a JSON body or a status message."""
         for actual, recorded in self._texts():
             text = text.replace(actual, recorded)
-        return self._of_several(text) if self.members else text
+        return self._translate_cluster_json(text) if self.members else text
 
-    def _of_several(self, text: str) -> str:
+    def _translate_cluster_json(self, text: str) -> str:
         """Translate the election counters, member names and URLs of a multi-node cluster in JSON."""
-        text = JSON_OF_ELECTIONS.sub(r'\g<1>"1"', text)
+        text = JSON_ELECTION_COUNTERS.sub(r'\g<1>"1"', text)
         text = JSON_NAME.sub(lambda found: f'{found[1]}"{self.names.get(found[2], found[2])}"', text)
         for url in filter(lambda name: "://" in name, self.names):
             text = text.replace(url, self.names[url])
@@ -170,15 +171,15 @@ class NumberMapping:
                 pairs.append((_hex(variable.actual), _hex(int(variable.recorded))))
         return [pair for pair in pairs if pair[0] != pair[1] and pair[0]]
 
-    def _forth(self, kind: str, value: int) -> int:
-        return value + self.revision if kind == "revision" and 0 < value < REVISION_FAR else value
+    def _to_server(self, kind: str, value: int) -> int:
+        return value + self.revision if kind == "revision" and 0 < value < OUT_OF_RANGE_REVISION else value
 
-    def _back(self, kind: str, value: int) -> int:
+    def _to_recording(self, kind: str, value: int) -> int:
         if kind == "cluster_id":
             return CLUSTER_ID if value == self.cluster_id else value
         if kind == "member_id":
             return self.members.get(value, MEMBER_ID if value == self.member_id else value)
-        if self.members and kind in OF_ELECTIONS:
+        if self.members and kind in ELECTION_COUNTERS:
             return min(value, 1)
         return value - int(getattr(self, kind)) if value > 0 else value
 

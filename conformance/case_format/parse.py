@@ -39,8 +39,8 @@ def parse_case(text: str, path: Path, name: str) -> Case:
         try:
             reader.line(number, line)
         except (ValueError, KeyError) as error:
-            sentence = error.args[0] if error.args else error
-            raise CaseError(f"{path}:{number}: {sentence}") from None
+            message = error.args[0] if error.args else error
+            raise CaseError(f"{path}:{number}: {message}") from None
     title = next((line[1:].strip() for line in reader.preamble if line.startswith("#")), name)
     for step, lines in zip(reader.steps, reader.outcomes, strict=True):
         step.outcome = _outcome(lines)
@@ -113,22 +113,22 @@ def parse_step(line: str) -> Step:
     >>> parse_step('w expect 2 any order').count
     2
     """
-    word, _, rest = line.partition(" ")
-    if word == "sleep":
+    keyword, _, rest = line.partition(" ")
+    if keyword == "sleep":
         return Step(Verb.SLEEP, 0, [], seconds=float(rest))
-    if word == "restart":
+    if keyword == "restart":
         return Step(Verb.RESTART, 0, [])
-    if word in _MEMBER:
-        return Step(Verb(word), 0, [], member=int(rest))
-    if word == "http":
+    if keyword in _MEMBER:
+        return Step(Verb(keyword), 0, [], member=int(rest))
+    if keyword == "http":
         return _http(rest)
-    if word == "fill":
+    if keyword == "fill":
         return _fill(line)
-    if word == "snapshot":
+    if keyword == "snapshot":
         step = _call("Maintenance.Snapshot " + rest)
         step.verb = Verb.SNAPSHOT
         return step
-    if word == "open":
+    if keyword == "open":
         name, _, call = rest.partition(" ")
         step = _call(call)
         step.verb, step.name = Verb.OPEN, name
@@ -197,19 +197,19 @@ def _stream(name: str, verb: str, rest: str) -> Step:
 def _outcome(lines: list[str]) -> Outcome | None:
     if not lines:
         return None
-    answers, status = [], None
-    for shown, line in zip([""] + lines, lines, strict=False):
+    responses, status = [], None
+    for text_line, line in zip([""] + lines, lines, strict=False):
         if line[0] == "=":
-            answers.append(_answer(line[1:].split(), shown))
+            responses.append(_answer(line[1:].split(), text_line))
         elif line[0] == "!" and line != "! nothing":
             code, _, text = line[1:].strip().partition(" ")
             status = Status(code, json.loads(text) if text else None)
-    return Outcome(tuple(answers), status)
+    return Outcome(tuple(responses), status)
 
 
-def _answer(words: list[str], shown: str) -> Answer:
+def _answer(words: list[str], text_line: str) -> Answer:
     if words and words[0].startswith("sha256:"):
-        size = _SIZE.search(shown)
+        size = _SIZE.search(text_line)
         return Answer(None, int(size[1]) if size else 0, words[0][7:])
     body = bytes.fromhex("".join(words))
     return Answer(body, len(body))

@@ -14,7 +14,7 @@ from .schema import RPCS, Rpc, rpc_for
 from .text import TextError, parse
 
 BY_PATH = {each.path: each for each in RPCS.values()}
-IN_JSON = {
+GATEWAY_PATHS = {
     "kv/put": "KV.Put",
     "kv/txn": "KV.Txn",
     "lock/lock": "Lock.Lock",
@@ -39,7 +39,7 @@ IN_JSON = {
 """The JSON gateway paths whose RPCs write keys or need a safety check. The first match is used."""
 
 
-class _Any(dict[str, int | str]):
+class _DummyVariables(dict[str, int | str]):
     """Provides a dummy value for every variable, because the actual values do not matter here."""
 
     def __missing__(self, name: str) -> int:
@@ -63,7 +63,7 @@ def _request(text: str, known: Rpc) -> Message | None:
     try:
         if text.startswith("raw"):
             return known.request.FromString(bytes.fromhex(text[3:]))
-        return parse(text, known.request, _Any())
+        return parse(text, known.request, _DummyVariables())
     except (TextError, DecodeError, ValueError):
         return None
 
@@ -71,7 +71,7 @@ def _request(text: str, known: Rpc) -> Message | None:
 def _over_http(step: Step) -> tuple[Rpc | None, Message | None]:
     """Determine the RPC from the path alone, ignoring the method and headers, because a WebSocket begins as a GET."""
     path = normpath(unquote(step.method.lower()))
-    found = next((RPCS[name] for part, name in IN_JSON.items() if part in path), None)
+    found = next((RPCS[name] for part, name in GATEWAY_PATHS.items() if part in path), None)
     if found is None:
         return None, None
     try:

@@ -41,8 +41,8 @@ def render_outcome(outcome: Outcome, method: str) -> list[str]:
     An empty outcome gets a line, because a step without one counts as unrecorded.
     """
     lines = []
-    for answer in outcome.answers:
-        lines += _answer(answer, method)
+    for response in outcome.answers:
+        lines += _answer(response, method)
     if outcome.status is not None:
         text = outcome.status.text
         lines.append(
@@ -56,10 +56,10 @@ def _answer(answer: Answer, method: str) -> list[str]:
         return [f"> ({answer.size} bytes)", f"= sha256:{answer.digest}"]
     plain = " " in method or (method == "Maintenance.Snapshot" and answer.body[:1].isalnum())
     text = _http(answer.body) if plain else describe(answer.body, rpc_for(method).response)
-    shown = [f"> {text.splitlines()[0]}" if text else ">", *text.splitlines()[1:]]
+    text_lines = [f"> {text.splitlines()[0]}" if text else ">", *text.splitlines()[1:]]
     digits = answer.body.hex()
     rows = [digits[at : at + HEX_WIDTH] for at in range(0, len(digits), HEX_WIDTH)] or [""]
-    return shown + ["= " + rows[0]] + ["  " + row for row in rows[1:]]
+    return text_lines + ["= " + rows[0]] + ["  " + row for row in rows[1:]]
 
 
 def _http(body: bytes) -> str:

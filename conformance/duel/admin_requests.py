@@ -6,7 +6,7 @@ from .generator import STREAMS, Draw, Lines, member_of
 from .kv_requests import kv, txn
 from .values import ROLES, USERS
 
-ALONE = ('Cluster.MemberAdd peerURLs: "http://localhost:2380"', "Cluster.MemberRemove ID: $member")
+REJECTED_BY_SINGLE_NODE = ('Cluster.MemberAdd peerURLs: "http://localhost:2380"', "Cluster.MemberRemove ID: $member")
 """Requests that a single node rejects."""
 
 
@@ -53,7 +53,11 @@ def cluster(g: Draw) -> Lines:
         "Cluster.MemberPromote ID: 7",
     ]
     if g.world.members > 1:  # separate moves handle the members of a cluster
-        choices = [choice.replace("//localhost:2380", "//m1:2380") for choice in choices if choice not in ALONE]
+        choices = [
+            choice.replace("//localhost:2380", "//m1:2380")
+            for choice in choices
+            if choice not in REJECTED_BY_SINGLE_NODE
+        ]
     method, _, request = g.random.choice(choices).partition(" ")
     return [g.call(method, request)]
 
@@ -118,9 +122,9 @@ def members(g: Draw) -> Lines:
     if world.auth:
         return []
     if world.down:
-        back, world.down = world.down, 0
+        restarted, world.down = world.down, 0
         streams = [name for name in STREAMS if g.streams and name not in world.watchers]
-        return [f"start {back}", *(line for name in streams for line in g.open(name))]
+        return [f"start {restarted}", *(line for name in streams for line in g.open(name))]
     number = g.random.choice(world.running())
     if g.v.chance(0.5):
         world.leader = number

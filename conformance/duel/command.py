@@ -26,8 +26,8 @@ from .server_pair import ServerPair, UnexpectedElection, script_case, undisturbe
 from .shrink import Blocks, shrink, split
 from .side_by_side import Divergence, Lockstep, parse_lines
 
-_NOTHING = script_case("duel")
-MISPLAYED = (LookupError, TextError, CaseError, ValueError)
+_EMPTY_CASE = script_case("duel")
+INVALID_SCRIPT_ERRORS = (LookupError, TextError, CaseError, ValueError)
 """The errors of a shrunken script that refers to a removed stream or variable. Such a script shows no difference."""
 URL = re.compile(r"\w+://|\S+:\d+$")
 """Matches an endpoint, as opposed to a server command."""
@@ -51,20 +51,20 @@ def _duel(arguments: argparse.Namespace, console: Console) -> bool:
     if unknown:
         raise CannotJudge(f"unknown request group {unknown[0]}; choose from {', '.join(GROUPS)}")
     reference, endpoint = (_target(name, arguments) for name in (arguments.reference, arguments.endpoint))
-    arena = ServerPair(reference, endpoint, arguments.members)
+    servers = ServerPair(reference, endpoint, arguments.members)
     with given_back(reference, endpoint):
         if arguments.cases:
-            return recorded(arguments.cases, arguments.seed, arena, console)
-        different = _random(arena, groups, arguments, console)
-    for reason, count in arena.left_out.items():
+            return recorded(arguments.cases, arguments.seed, servers, console)
+        different = _random(servers, groups, arguments, console)
+    for reason, count in servers.left_out.items():
         console.print(f"  {pluralize(count, 'request sequence')} skipped because {reason}")
     return different
 
 
-def _random(arena: ServerPair, groups: list[str], arguments: argparse.Namespace, console: Console) -> bool:
+def _random(servers: ServerPair, groups: list[str], arguments: argparse.Namespace, console: Console) -> bool:
     different = False
     for seed in range(arguments.seed, arguments.seed + arguments.seeds):
-        different = _one_seed(seed, arena, groups, arguments, console) or different
+        different = _one_seed(seed, servers, groups, arguments, console) or different
         if different and not arguments.keep_going:
             break
     return different
@@ -82,10 +82,12 @@ def _target(name: str, arguments: argparse.Namespace) -> Target:
     return target
 
 
-def _one_seed(seed: int, arena: ServerPair, groups: list[str], arguments: argparse.Namespace, console: Console) -> bool:
+def _one_seed(
+    seed: int, servers: ServerPair, groups: list[str], arguments: argparse.Namespace, console: Console
+) -> bool:
     start = time.monotonic()
     script, divergence = undisturbed(
-        lambda: fight(seed, arguments.steps, arena, groups, console), f"seed {seed}", console
+        lambda: fight(seed, arguments.steps, servers, groups, console), f"seed {seed}", console
     )
     rate = len(script) / max(0.001, time.monotonic() - start)
     if divergence is None:
@@ -94,7 +96,7 @@ def _one_seed(seed: int, arena: ServerPair, groups: list[str], arguments: argpar
     console.print(f"seed {seed}: the responses differ at step {divergence.at + 1} of {len(script)}")
     if arguments.shrink:
         console.print(story(seed, script[divergence.at :], divergence) + "\nminimizing the script …")
-    short, last = reduce(script, arena, arguments.shrink, divergence)
+    short, last = reduce(script, servers, arguments.shrink, divergence)
     text = story(seed, short, last)
     console.print(text)
     if arguments.save:
@@ -108,21 +110,21 @@ def _one_seed(seed: int, arena: ServerPair, groups: list[str], arguments: argpar
 
 
 def fight(
-    seed: int, count: int, arena: ServerPair, groups: list[str], console: Console | None = None
+    seed: int, count: int, servers: ServerPair, groups: list[str], console: Console | None = None
 ) -> tuple[Blocks, Divergence | None]:
     """Run up to ``count`` random steps, and return the script and the first difference. Raises UnexpectedElection."""
-    grammar = Grammar(Random(seed), groups, arena.members, arena.permits if arena.lent else None)
+    grammar = Grammar(Random(seed), groups, servers.members, servers.permits if servers.lent else None)
     script: Blocks = split(grammar.opening())
     columns = (TextColumn("seed {task.fields[seed]}"), BarColumn(), MofNCompleteColumn(), TimeElapsedColumn())
     progress = Progress(*columns, console=console, transient=True, disable=console is None, refresh_per_second=2)
-    with arena.fight(_NOTHING) as lockstep, progress as bar:
+    with servers.fight(_EMPTY_CASE) as lockstep, progress as bar:
         task = bar.add_task("", total=count, seed=seed)
         played = 0
         while played < len(script) or len(script) < count:
             if played == len(script):
                 script += split(grammar.next())
                 continue
-            divergence = _play(lockstep, script, played, grammar)
+            divergence = _run_move(lockstep, script, played, grammar)
             played += 1
             if divergence is not None:
                 return script[:played], divergence
@@ -130,7 +132,7 @@ def fight(
     return script, None
 
 
-def _play(lockstep: Lockstep, script: Blocks, at: int, grammar: Grammar | None) -> Divergence | None:
+def _run_move(lockstep: Lockstep, script: Blocks, at: int, grammar: Grammar | None) -> Divergence | None:
     """Run one move, and return its difference or None. Raises UnexpectedElection."""
     for step in parse_lines(script[at]):
         outcome, divergence = lockstep.step(step, at)
@@ -143,13 +145,13 @@ def _play(lockstep: Lockstep, script: Blocks, at: int, grammar: Grammar | None) 
     return None
 
 
-def reduce(script: Blocks, arena: ServerPair, attempts: int, divergence: Divergence) -> tuple[Blocks, Divergence]:
+def reduce(script: Blocks, servers: ServerPair, attempts: int, divergence: Divergence) -> tuple[Blocks, Divergence]:
     """Shrink a script, and return it with the last difference that was observed."""
     last = divergence
 
     def differs(blocks: Blocks) -> int | None:
         nonlocal last
-        found = replay(blocks, arena)
+        found = replay(blocks, servers)
         if found is None:
             return None
         last = found
@@ -158,12 +160,12 @@ def reduce(script: Blocks, arena: ServerPair, attempts: int, divergence: Diverge
     return shrink(script, differs, attempts), last
 
 
-def replay(blocks: Blocks, arena: ServerPair) -> Divergence | None:
+def replay(blocks: Blocks, servers: ServerPair) -> Divergence | None:
     """Run a script on new servers. Return None if both agree or if the script cannot run."""
     try:
-        with arena.fight(_NOTHING) as lockstep:
-            return next(filter(None, (_play(lockstep, blocks, at, None) for at in range(len(blocks)))), None)
-    except (*MISPLAYED, grpc.RpcError, NotReady, UnexpectedElection):
+        with servers.fight(_EMPTY_CASE) as lockstep:
+            return next(filter(None, (_run_move(lockstep, blocks, at, None) for at in range(len(blocks)))), None)
+    except (*INVALID_SCRIPT_ERRORS, grpc.RpcError, NotReady, UnexpectedElection):
         return None
 
 

@@ -9,9 +9,9 @@ from random import Random
 
 from ..case_format.case import Step, Verb
 
-QUORUM = 3
+MIN_MEMBERS_FOR_KILL = 3
 """The smallest cluster that keeps its quorum when one member is down."""
-ALL_LIVE = {
+NEEDS_ALL_MEMBERS = {
     "Auth.Authenticate": "a restarted member may have lost tokens, depending on when it last saved its database",
     "Cluster.MemberAdd": "the new member never starts, and a quorum may require all other members",
     "Cluster.MemberRemove": "a quorum requires both of the two remaining members",
@@ -22,14 +22,20 @@ ALL_LIVE = {
 def spread(steps: list[Step], members: int, random: Random) -> list[Step]:
     """Assign each step to a random member, and insert a kill and a restart that affect no open stream."""
     steps = [replace(step, client=f"{step.client}{random.randint(1, members)}") for step in steps]
-    chances = [(member, stretch) for member in range(1, members + 1) for stretch in _without_stream(steps, member)]
-    if not chances or members < QUORUM or any(step.method in ALL_LIVE or step.member for step in steps):
+    candidates = [
+        (member, step_range) for member in range(1, members + 1) for step_range in _without_stream(steps, member)
+    ]
+    if (
+        not candidates
+        or members < MIN_MEMBERS_FOR_KILL
+        or any(step.method in NEEDS_ALL_MEMBERS or step.member for step in steps)
+    ):
         return steps
-    member, stretch = random.choice(chances)
-    death, back = sorted(random.sample(stretch, 2))
-    kill = Step(Verb.KILL, steps[death].line, [], member=member)
-    start = Step(Verb.START, steps[back].line, [], member=member)
-    return [*steps[:death], kill, *steps[death:back], start, *steps[back:]]
+    member, step_range = random.choice(candidates)
+    kill_at, restart_at = sorted(random.sample(step_range, 2))
+    kill = Step(Verb.KILL, steps[kill_at].line, [], member=member)
+    start = Step(Verb.START, steps[restart_at].line, [], member=member)
+    return [*steps[:kill_at], kill, *steps[kill_at:restart_at], start, *steps[restart_at:]]
 
 
 def _without_stream(steps: list[Step], member: int) -> Iterator[list[int]]:
@@ -42,7 +48,7 @@ def _without_stream(steps: list[Step], member: int) -> Iterator[list[int]]:
         busy.append(bool(streams) or not busy)
         if step.verb in (Verb.CANCEL, Verb.END):
             streams.discard(step.name)
-    for is_busy, stretch in groupby(range(len(steps)), busy.__getitem__):
-        found = list(stretch)
+    for is_busy, step_range in groupby(range(len(steps)), busy.__getitem__):
+        found = list(step_range)
         if not is_busy and len(found) > 1:
             yield found

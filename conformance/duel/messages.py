@@ -63,8 +63,8 @@ def compare(v: Values) -> str:
     text += f" result: {v.random.choice(['EQUAL', 'GREATER', 'LESS', 'NOT_EQUAL'])}"
     member = COMPARES[at if v.chance(0.95) else v.random.randrange(5)]
     if v.chance(0.95):
-        given = v.value() if member == "value" else v.lease() if member == "lease" else str(_compared(v, member))
-        text += f" {member}: {given}"
+        operand = v.value() if member == "value" else v.lease() if member == "lease" else str(_compared(v, member))
+        text += f" {member}: {operand}"
     if v.chance(0.15):
         text += f" range_end: {v.end()}"
     return text

@@ -32,7 +32,7 @@ GROUPS: dict[str, tuple[float, Callable[[Draw], Lines]]] = {
 }
 """The weight and the move generator of each group, by the name that ``--only`` accepts."""
 
-DRAWS = 1000
+MAX_ATTEMPTS = 1000
 """The number of attempts to generate a permitted move before giving up."""
 
 Permits = Callable[[list[Step]], bool]
@@ -58,7 +58,7 @@ class Grammar(Draw):
         """Return the lines of the next move. Raises CannotJudge if the selected groups have no permitted move."""
         if self._permits is None:
             return self._draw()
-        for _ in range(DRAWS):
+        for _ in range(MAX_ATTEMPTS):
             before = deepcopy(vars(self.world))
             lines = self._draw()
             if self._permits(parse_lines(lines)):
@@ -80,7 +80,7 @@ class Grammar(Draw):
         """Track the reference server's revision, for use in later moves."""
         if not outcome.answers or outcome.answers[-1].body is None or step.verb in (Verb.HTTP, Verb.SNAPSHOT):
             return
-        answer = rpc_for(method).response.FromString(outcome.answers[-1].body)
-        header: Any = getattr(answer, "header", None)
+        response = rpc_for(method).response.FromString(outcome.answers[-1].body)
+        header: Any = getattr(response, "header", None)
         if header is not None and header.revision:
             self.world.revision = max(self.world.revision, header.revision)

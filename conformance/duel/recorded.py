@@ -23,79 +23,83 @@ from .member_failures import spread
 from .server_pair import ServerPair, UnexpectedElection, undisturbed
 from .side_by_side import Divergence, Lockstep
 
-UNPLAYABLE = (LookupError, ValueError, TextError, grpc.RpcError)
+CASE_ERRORS = (LookupError, ValueError, TextError, grpc.RpcError)
 """The errors of a case that cannot run. A single-node case can crash a cluster member or make no sense there."""
-SAME, DIFFERENT, UNPLAYED, ENDED = "no difference", "different", "skipped", "cluster failed"
+SAME, DIFFERENT, SKIPPED, ENDED = "no difference", "different", "skipped", "cluster failed"
 """The possible results of a case. ENDED means that a member did not start or that there was no leader."""
 
-LEFT_OUT = {
+SKIPPED_CASES = {
     "kv/request_size_exact": "the request size depends on IDs, which differ between the two clusters",
     "traps/25_error_texts": "the case removes the leader, and the next leader is random",
     "txn/very_deep": "the responses are nested too deeply to translate their IDs",
     "cluster/member_urls": "etcd members crash when a member is updated with a missing or invalid URL",
 }
-OF_IDS = ("Maintenance.Hash", "POST /v3/maintenance/hash")
+DEPENDS_ON_MEMBER_IDS = ("Maintenance.Hash", "POST /v3/maintenance/hash")
 """Requests whose hash includes the member IDs. They are sent, but any response is accepted."""
-OF_ITS_OWN_TIME, REPEATS = "Maintenance.Status", 12
+DEPENDS_ON_TIMING, REPEATS = "Maintenance.Status", 12
 """The request whose response depends on timing, and how often it is retried.
 
 Members update their versions only every few seconds.
 """
 
 
-def recorded(names: list[str], seed: int, arena: ServerPair, console: Console) -> bool:
+def recorded(names: list[str], seed: int, servers: ServerPair, console: Console) -> bool:
     """Run the named cases, and return whether any of them differs. Raises CannotJudge if the run is inconclusive."""
-    with _keeping(arena) as kept:
-        played = {case.name: _outcome(case, seed, kept, console) for case in load_all(only=names)}
-    if DIFFERENT in played.values():
+    with _with_shared_clusters(servers) as kept:
+        outcomes = {case.name: _outcome(case, seed, kept, console) for case in load_all(only=names)}
+    if DIFFERENT in outcomes.values():
         return True
-    if ended := [name for name, outcome in played.items() if outcome == ENDED]:
+    if ended := [name for name, outcome in outcomes.items() if outcome == ENDED]:
         raise CannotJudge(f"a cluster did not start or had no leader in these cases: {', '.join(ended)}")
-    if SAME not in played.values():
+    if SAME not in outcomes.values():
         raise CannotJudge("none of the selected cases could run. The lines above give the reasons")
     return False
 
 
 @contextmanager
-def _keeping(arena: ServerPair) -> Iterator[ServerPair]:
+def _with_shared_clusters(servers: ServerPair) -> Iterator[ServerPair]:
     """Yield a server pair that reuses one cluster per side for all cases that can share it."""
-    kept = [KeptClusters(target) for target in (arena.reference, arena.endpoint) if isinstance(target, ManagedTarget)]
+    kept = [
+        KeptClusters(target) for target in (servers.reference, servers.endpoint) if isinstance(target, ManagedTarget)
+    ]
     try:
-        yield replace(arena, reference=kept[0], endpoint=kept[1]) if len(kept) == 2 and arena.members > 1 else arena
+        yield (
+            replace(servers, reference=kept[0], endpoint=kept[1]) if len(kept) == 2 and servers.members > 1 else servers
+        )
     finally:
         for target in kept:
             target.close()
 
 
-def _outcome(case: Case, seed: int, arena: ServerPair, console: Console) -> str:
+def _outcome(case: Case, seed: int, servers: ServerPair, console: Console) -> str:
     """Run a case, print the details, and return its result."""
-    if case.name in LEFT_OUT:
-        console.print(f"{case.name}: skipped because {LEFT_OUT[case.name]}")
-        return UNPLAYED
-    story = arena.story(case)
-    if story.skipped:
-        console.print(f"{case.name}: skipped because {story.skipped}")
-        return UNPLAYED
-    for reason, count in story.left_out.items():
+    if case.name in SKIPPED_CASES:
+        console.print(f"{case.name}: skipped because {SKIPPED_CASES[case.name]}")
+        return SKIPPED
+    selection = servers.story(case)
+    if selection.skipped:
+        console.print(f"{case.name}: skipped because {selection.skipped}")
+        return SKIPPED
+    for reason, count in selection.left_out.items():
         console.print(f"{case.name}: {pluralize(count, 'step')} skipped because {reason}")
     try:
-        divergence = undisturbed(lambda: play(replace(case, steps=story.steps), arena, seed), case.name, console)
+        divergence = undisturbed(lambda: play(replace(case, steps=selection.steps), servers, seed), case.name, console)
     except NotReady as error:
         console.print(f"{case.name}: {error.sentence}")
         return ENDED
-    except UNPLAYABLE as error:
+    except CASE_ERRORS as error:
         console.print(f"{case.name}: could not run: {error}")
-        return UNPLAYED
-    said = SAME if divergence is None else f"line {divergence.step.line} {divergence.method}: {divergence.where()}"
-    console.print(f"{case.name}: {said}")
+        return SKIPPED
+    summary = SAME if divergence is None else f"line {divergence.step.line} {divergence.method}: {divergence.where()}"
+    console.print(f"{case.name}: {summary}")
     return SAME if divergence is None else DIFFERENT
 
 
-def play(case: Case, arena: ServerPair, seed: int) -> Divergence | None:
+def play(case: Case, servers: ServerPair, seed: int) -> Divergence | None:
     """Run a case, and return the first difference. Raises UnexpectedElection."""
     random = Random(f"{seed} {case.name}")
-    with arena.fight(case) as lockstep:
-        for at, step in enumerate(spread(case.steps, arena.members, random)):
+    with servers.fight(case) as lockstep:
+        for at, step in enumerate(spread(case.steps, servers.members, random)):
             divergence = _step(lockstep, step, at)
             if divergence is not None and lockstep.disturbed():
                 raise UnexpectedElection
@@ -106,9 +110,9 @@ def play(case: Case, arena: ServerPair, seed: int) -> Divergence | None:
 
 def _step(lockstep: Lockstep, step: Step, at: int) -> Divergence | None:
     _, divergence = lockstep.step(step, at)
-    repeats = REPEATS if step.method == OF_ITS_OWN_TIME else 0
+    repeats = REPEATS if step.method == DEPENDS_ON_TIMING else 0
     while divergence is not None and repeats:
         repeats -= 1
         time.sleep(1)
         _, divergence = lockstep.step(step, at)
-    return None if step.method in OF_IDS else divergence
+    return None if step.method in DEPENDS_ON_MEMBER_IDS else divergence

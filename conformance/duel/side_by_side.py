@@ -57,7 +57,7 @@ class Lockstep:
             self._wait_for_the_slower(step, left, right)
         kind = self._reference.kind(step)
         outcome = _normal(left.actual, kind, self._reference.numbers, step.sorts)
-        numbers = self._toward_reference()
+        numbers = self._mapping_to_reference()
         found = compare(outcome, right.actual, kind, numbers, step.sorts, live=True)
         divergence = (
             None if found.same else Divergence(at, step, left.method, outcome, found.normal or right.actual, found)
@@ -70,15 +70,15 @@ class Lockstep:
         On a busy machine, a server can be silent for longer than settle() waits.
         """
         for _ in range(REPEATS):
-            said, answered = len(left.actual.answers), len(right.actual.answers)
-            if said == answered:
+            reference_count, endpoint_count = len(left.actual.answers), len(right.actual.answers)
+            if reference_count == endpoint_count:
                 return
-            slower, player = (left, self._reference) if said < answered else (right, self._endpoint)
+            slower, player = (left, self._reference) if reference_count < endpoint_count else (right, self._endpoint)
             more = player.step(_copy(step))
             assert more is not None
             slower.actual = Outcome(slower.actual.answers + more.actual.answers, more.actual.status)
 
-    def _toward_reference(self) -> NumberMapping:
+    def _mapping_to_reference(self) -> NumberMapping:
         """Map the endpoint's numbers to the recordings', and its captured values to the reference's."""
         numbers = self._endpoint.numbers
         for name, variable in numbers.variables.items():
@@ -106,10 +106,10 @@ def _copy(step: Step) -> Step:
 
 def _normal(outcome: Outcome, kind: type | None, numbers: NumberMapping, sorts: bool) -> Outcome:
     shifted = replace(numbers, variables={})
-    answers: list[Answer] = [normalise(answer, kind, shifted) for answer in outcome.answers]
+    responses: list[Answer] = [normalise(answer, kind, shifted) for answer in outcome.answers]
     if sorts:
-        answers.sort(key=lambda answer: sort_key(answer, kind))
-    return Outcome(tuple(answers), outcome.status)
+        responses.sort(key=lambda answer: sort_key(answer, kind))
+    return Outcome(tuple(responses), outcome.status)
 
 
 def parse_lines(lines: list[str]) -> list[Step]:

@@ -15,22 +15,22 @@ UNREAD = re.compile(r"(cluster_id|member_id|raft_term|watch_id|cancel_reason|ver
 UNREAD_BY_COMPACTOR = re.compile(r"(cluster_id|member_id|raft_term|_revision|response_range\.header\.revision)$")
 
 
-def drop_unread(played: StepResult) -> None:
+def drop_unread(result: StepResult) -> None:
     """Remove the differences in fields that the API server does not read."""
-    if (found := played.comparison) is not None:
-        found.differences = [each for each in found.differences if _is_read(each, played)]
+    if (found := result.comparison) is not None:
+        found.differences = [each for each in found.differences if _is_read(each, result)]
 
 
-def _is_read(difference: Difference, played: StepResult) -> bool:
+def _is_read(difference: Difference, result: StepResult) -> bool:
     where = difference.where
-    if COMPACTOR_KEY in played.step.request:  # the winning compactor ignores the response to its put
-        return not (UNREAD_BY_COMPACTOR.search(where) or (where == "responses" and _succeeded(played)))
+    if COMPACTOR_KEY in result.step.request:  # the winning compactor ignores the response to its put
+        return not (UNREAD_BY_COMPACTOR.search(where) or (where == "responses" and _succeeded(result)))
     if where.endswith("create_revision"):  # used in a put event to distinguish a create from an update
         return where.endswith(".kv.create_revision") and difference.recorded != "0"
     if where == "header.revision":  # not read for a lease, or where etcd sends no revision
-        return played.method != "Lease.LeaseGrant" and difference.recorded != "0"
+        return result.method != "Lease.LeaseGrant" and difference.recorded != "0"
     return not UNREAD.search(where)
 
 
-def _succeeded(played: StepResult) -> bool:
-    return TxnResponse.FromString(played.actual.answers[0].body or b"").succeeded
+def _succeeded(result: StepResult) -> bool:
+    return TxnResponse.FromString(result.actual.answers[0].body or b"").succeeded

@@ -22,7 +22,7 @@ from .machine_pause import MachinePause
 from .step_runner import Player, StepResult
 
 TRIES = 5
-STOOD_STILL_SECONDS = 0.5
+STALL_SECONDS = 0.5
 
 
 @dataclass(slots=True)
@@ -68,15 +68,15 @@ def play(case: Case, target: Target, recording: bool = False, *, kubernetes: boo
             result = _play(case, target, recording)
         for step in result.steps if kubernetes else ():
             drop_unread(step)
-        if result.same or recording or pause.late < STOOD_STILL_SECONDS:
+        if result.same or recording or pause.late < STALL_SECONDS:
             break
     return result
 
 
 def _play(case: Case, target: Target, recording: bool) -> CaseResult:
-    story = story_for(case, target)
-    result = CaseResult(case, skipped=story.skipped, left_out=story.left_out)
-    if story.skipped:
+    selection = story_for(case, target)
+    result = CaseResult(case, skipped=selection.skipped, left_out=selection.left_out)
+    if selection.skipped:
         return result
     start = time.monotonic()
     try:
@@ -84,13 +84,13 @@ def _play(case: Case, target: Target, recording: bool) -> CaseResult:
     except InUse:
         raise
     except (RuntimeError, grpc.RpcError) as error:
-        result.broken = _said(error)
+        result.broken = _describe_error(error)
         return result
     try:
         if "fresh" in case.needs and session.numbers.shifted:
             result.skipped = "the case requires a newly started server"
         else:
-            _play_on(story.steps, session, result, recording)
+            _run_steps(selection.steps, session, result, recording)
     finally:
         session.close()
     result.seconds = time.monotonic() - start
@@ -108,20 +108,20 @@ def story_for(case: Case, target: Target) -> Story:
     return Story(case.steps)
 
 
-def _play_on(steps: Sequence[Step], session: Session, result: CaseResult, recording: bool) -> None:
+def _run_steps(steps: Sequence[Step], session: Session, result: CaseResult, recording: bool) -> None:
     player = Player(session, recording)
     try:
         for step in steps:
-            played = player.step(step)
-            if played is not None:
-                result.steps.append(played)
+            step_result = player.step(step)
+            if step_result is not None:
+                result.steps.append(step_result)
     except (ValueError, LookupError, OSError, RuntimeError, grpc.RpcError) as error:
-        result.broken = f"line {step.line}: {type(error).__name__}: {_said(error)}"
+        result.broken = f"line {step.line}: {type(error).__name__}: {_describe_error(error)}"
     finally:
         player.close()
 
 
-def _said(error: Exception) -> str:
+def _describe_error(error: Exception) -> str:
     """Summarize an error in one line. grpcio's message has five lines, and a server's log has many more."""
     if isinstance(error, NotReady):
         return error.sentence

@@ -156,7 +156,7 @@ class Player:
         outcome = self._call(step)
         if outcome.status is not None and outcome.status.code != "OK":
             return outcome
-        text = describe_snapshot([answer.body or b"" for answer in outcome.answers]).encode()
+        text = describe_snapshot([response.body or b"" for response in outcome.answers]).encode()
         return Outcome((Answer(text, len(text)),), outcome.status)
 
     def _half_close(self, step: Step) -> None:
@@ -183,10 +183,10 @@ class Player:
 
     def _http(self, step: Step) -> Outcome:
         method, path = step.method.split(" ", 1)
-        headers = {name: self._plain(value) for name, value in step.options.items() if name not in _CLIENT_OPTIONS}
+        headers = {name: self._substitute(value) for name, value in step.options.items() if name not in _CLIENT_OPTIONS}
         seconds = float(step.options.get("timeout", CALL_SECONDS))
         address = self.session.address_of(step.client)
-        body = fetch(address, method, path, headers, self._plain(step.request), self.session.credentials, seconds)
+        body = fetch(address, method, path, headers, self._substitute(step.request), self.session.credentials, seconds)
         return Outcome((Answer(body, len(body)),) if body else ())
 
     # -- helpers ----------------------------------------------------------------------------------------------------
@@ -204,14 +204,14 @@ class Player:
 
     def _options(self, step: Step) -> tuple[list[tuple[str, str | bytes]], float | None, bool]:
         metadata: list[tuple[str, str | bytes]] = [
-            (name, bytes.fromhex(value) if name.endswith("-bin") else self._plain(value))
+            (name, bytes.fromhex(value) if name.endswith("-bin") else self._substitute(value))
             for name, value in step.options.items()
             if name not in _CLIENT_OPTIONS
         ]
         timeout = step.options.get("timeout")
         return metadata, float(timeout) if timeout else None, "gzip" in step.options
 
-    def _plain(self, text: str) -> str:
+    def _substitute(self, text: str) -> str:
         """Replace ``$name`` everywhere, even inside quotes. This is used for metadata and JSON."""
         for name, value in self.numbers.constants().items():
             text = text.replace(f"${name}", str(value))
@@ -239,13 +239,13 @@ class Player:
 
     def _record(self, step: Step, result: StepResult) -> None:
         kind = self.kind(step)
-        answers = [self._of_any_cluster(answer, kind) for answer in result.actual.answers]
+        responses = [self._normalize_for_recording(answer, kind) for answer in result.actual.answers]
         if step.sorts:
-            answers.sort(key=lambda answer: sort_key(answer, kind))
-        step.outcome = Outcome(tuple(map(shorten, answers)), result.actual.status)
+            responses.sort(key=lambda answer: sort_key(answer, kind))
+        step.outcome = Outcome(tuple(map(shorten, responses)), result.actual.status)
         step.captured = {name: self.numbers.variables[name].recorded for name in step.captures}
 
-    def _of_any_cluster(self, answer: Answer, kind: type[Message] | None) -> Answer:
+    def _normalize_for_recording(self, answer: Answer, kind: type[Message] | None) -> Answer:
         """Return the response to record. For a multi-node cluster, its IDs and URLs are mapped first."""
         return normalise(answer, kind, replace(self.numbers, variables={})) if self.numbers.members else answer
 

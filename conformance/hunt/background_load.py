@@ -20,8 +20,8 @@ from pyetcd.pb import rpc_pb2
 
 from ..wire.client import connect
 
-KEYS, VALUE, UNDER_WAY = 500, bytes(100), 100
-CALL_SECONDS, FAILED_SECONDS = 10.0, 0.1
+KEYS, VALUE, MAX_IN_FLIGHT = 500, bytes(100), 100
+CALL_SECONDS, RETRY_SECONDS = 10.0, 0.1
 LOAD_SECONDS = 25.0  # far below the time a member may be unresponsive, so that a slow member can catch up
 ALL_KEYS_EXIST = rpc_pb2.Compare(key=b"full-load/", range_end=b"full-load0", target="MOD", result="GREATER")
 """A slow comparison, which makes a crash likely to occur while an entry is partially applied."""
@@ -64,7 +64,7 @@ def flood(channel: grpc.Channel, numbers: Iterable[int], *, transactions: bool =
     calls: deque[grpc.Future] = deque()
     for number in numbers:
         calls.append(_begin_write(channel, number, transactions and number % 3 == 2))
-        if len(calls) >= UNDER_WAY:
+        if len(calls) >= MAX_IN_FLIGHT:
             calls.popleft().result()
     for call in calls:
         call.result()
@@ -84,7 +84,7 @@ def _main(address: str, calls: str) -> None:
         try:
             flood(channel, takewhile(lambda _: time.monotonic() < end, numbers), transactions=calls == "transactions")
         except grpc.RpcError:
-            time.sleep(FAILED_SECONDS)
+            time.sleep(RETRY_SECONDS)
 
 
 if __name__ == "__main__":

@@ -31,9 +31,9 @@ def hunt(arguments: argparse.Namespace) -> int:
     must_be_writable(arguments, "json_summary")
     if arguments.keep:
         Path(arguments.keep).mkdir(parents=True, exist_ok=True)
-    with closing(Site(plan.members)) as site, closing(RoundExecutor(site)) as stage:
-        plan = _fitted(plan, stage, verdict)
-        _hunt(Hunter(stage, verdict, known, arguments.again, arguments.keep), plan, verdict, arguments)
+    with closing(Site(plan.members)) as site, closing(RoundExecutor(site)) as executor:
+        plan = _restrict_to_supported(plan, executor, verdict)
+        _hunt(Hunter(executor, verdict, known, arguments.again, arguments.keep), plan, verdict, arguments)
     return int(bool(verdict.finds))
 
 
@@ -58,22 +58,22 @@ def _check_servers(commands: list[str], members: int) -> None:
             f"--members must be 1, or 3 to {len(NAMES)}, and at least the number of --server options; got {members}"
         )
     for command in commands:
-        _check_words(command)
+        _check_command(command)
         if has_own_flags(command) and members > 1 and not ("{host}" in command and "{cluster}" in command):
             raise CannotJudge(f"--server `{command}`: add {{host}} and {{cluster}} to run a multi-node cluster")
 
 
-def _check_words(command: str) -> None:
+def _check_command(command: str) -> None:
     try:
-        words = words_of(command)
+        argv = words_of(command)
     except ValueError as error:
         raise CannotJudge(f"--server `{command}`: {error}") from None
-    if not words or "://" in words[0]:
+    if not argv or "://" in argv[0]:
         raise CannotJudge(f"--server must be a command, got `{command}`: the hunt tests only servers that it starts")
 
 
-def _fitted(plan: Plan, stage: RoundExecutor, verdict: Verdict) -> Plan:
-    fitted, verdict.left_out = stage.fit(plan)
+def _restrict_to_supported(plan: Plan, executor: RoundExecutor, verdict: Verdict) -> Plan:
+    fitted, verdict.left_out = executor.fit(plan)
     for line in verdict.omissions():
         terminal().print(line)
     if fitted.kubernetes and not plan.kubernetes:

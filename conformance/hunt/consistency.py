@@ -19,10 +19,10 @@ _numbers = count()
 def check_revisions(cluster: Cluster) -> int:
     """Write a new key, and return the revision that it has on every member.  Raises Violated, NotReady."""
     key, revision = cluster.insist(partial(_put_new_key, cluster.nodes[0]), "no write was acknowledged")
-    answers = [
+    responses = [
         cluster.insist(partial(node.get, key), f"member {node.name} did not serve a read") for node in cluster.nodes
     ]
-    found = [answer.kvs[0].mod_revision if answer.kvs else "none" for answer in answers]
+    found = [response.kvs[0].mod_revision if response.kvs else "none" for response in responses]
     if set(found) != {revision}:
         listed = ", ".join(f"{each} on {node.name}" for node, each in zip(cluster.nodes, found, strict=True))
         raise Violated(CONSISTENT, f"the put acknowledged at revision {revision} has different revisions: {listed}")

@@ -43,6 +43,6 @@ class Broken(NamedTuple):
 class Violated(Exception):
     """Ends a round early because a guarantee was violated."""
 
-    def __init__(self, guarantee: str, sentence: str) -> None:
-        super().__init__(sentence)
-        self.broken = Broken(guarantee, sentence)
+    def __init__(self, guarantee: str, message: str) -> None:
+        super().__init__(message)
+        self.broken = Broken(guarantee, message)

@@ -18,9 +18,9 @@ class KnownViolations:
 
     def __init__(self, file: str) -> None:
         lines = [tuple(line.partition("#")[0].lower().split()) for line in _text(file).splitlines()]
-        for number, words in enumerate(lines, 1):
-            if words and (problem := _problem(*words)):
-                raise CannotJudge(f"{file}:{number}: {' '.join(words)}: {problem}")
+        for number, fields in enumerate(lines, 1):
+            if fields and (problem := _problem(*fields)):
+                raise CannotJudge(f"{file}:{number}: {' '.join(fields)}: {problem}")
         self._accepted = set(lines)
 
     def has(self, guarantee: str, fault: str) -> bool:

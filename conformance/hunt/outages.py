@@ -28,18 +28,18 @@ class Outages:
     def __init__(self) -> None:
         self._gaps: dict[str, list[float]] = defaultdict(list)
 
-    def note(self, blows: list[InjectedFault], history: list[Operation]) -> None:
+    def note(self, injections: list[InjectedFault], history: list[Operation]) -> None:
         writes = sorted(one.end for one in history if one.kind == "put" and one.seen)
-        for blow in blows:
-            if blow.alone and blow.ended:
-                self._gaps[blow.fault + " (leader)" * blow.led].append(_longest_gap(blow, writes))
+        for injection in injections:
+            if injection.alone and injection.ended:
+                self._gaps[injection.fault + " (leader)" * injection.led].append(_longest_gap(injection, writes))
 
     def lines(self) -> Iterator[str]:
         for fault, gaps in sorted(self._gaps.items()):
             yield f"{fault:40} {len(gaps):4} times, median {median(gaps):5.2f} s, maximum {max(gaps):5.2f} s"
 
 
-def _longest_gap(blow: InjectedFault, writes: list[float]) -> float:
-    during = [write for write in writes if blow.began < write < blow.ended]
-    after = next((write for write in writes if write >= blow.ended), blow.ended)
-    return max(late - early for early, late in pairwise([blow.began, *during, after]))
+def _longest_gap(injection: InjectedFault, writes: list[float]) -> float:
+    during = [write for write in writes if injection.began < write < injection.ended]
+    after = next((write for write in writes if write >= injection.ended), injection.ended)
+    return max(late - early for early, late in pairwise([injection.began, *during, after]))

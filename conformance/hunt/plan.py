@@ -47,12 +47,17 @@ class Plan:
 
     def command(self) -> str:
         """Return the command line, without the flags that have their default."""
-        words = ["pyetcd", "conformance", "hunt", *(word for each in self.servers for word in ("--server", each))]
+        arguments = [
+            "pyetcd",
+            "conformance",
+            "hunt",
+            *(argument for each in self.servers for argument in ("--server", each)),
+        ]
         for name in ("members", "load", "clients", "keys", "seed"):
             if getattr(self, name) != getattr(Plan, name):
-                words += [f"--{name}", str(getattr(self, name))]
-        words += ["--kubernetes"] * self.kubernetes + ["--strict-leases"] * self.strict_leases
-        return shlex.join([*words, *(word for each in self.faults for word in ("--only", each))])
+                arguments += [f"--{name}", str(getattr(self, name))]
+        arguments += ["--kubernetes"] * self.kubernetes + ["--strict-leases"] * self.strict_leases
+        return shlex.join([*arguments, *(argument for each in self.faults for argument in ("--only", each))])
 
     def rounds(self) -> Iterator[Plan]:
         """Yield rounds indefinitely: each fault alone, then in groups, then again with the background load toggled."""

@@ -35,7 +35,7 @@ def as_json_summary(verdict: Verdict) -> str:
 
 
 def _violations(verdict: Verdict) -> list[dict[str, object]]:
-    return [{**asdict(find), "certainty": find.certainty()} for find in verdict.finds.values()]
+    return [{**asdict(violation), "certainty": violation.certainty()} for violation in verdict.finds.values()]
 
 
 def as_junit(verdict: Verdict) -> str:
@@ -50,8 +50,10 @@ def as_junit(verdict: Verdict) -> str:
 
 
 def _add_outcome(case: Element, guarantee: str, verdict: Verdict) -> None:
-    if find := verdict.finds.get(guarantee):
-        SubElement(case, "failure", message=clean(find.headline())).text = clean(f"{find.certainty()}\n{find.command}")
+    if violation := verdict.finds.get(guarantee):
+        SubElement(case, "failure", message=clean(violation.headline())).text = clean(
+            f"{violation.certainty()}\n{violation.command}"
+        )
     elif (state := verdict.state(guarantee)) != "held":
         SubElement(case, "skipped", message=state)
 
@@ -72,9 +74,10 @@ def as_html(verdict: Verdict) -> str:
     return page("Fault injection test of", verdict.name, verdict.summary(), not verdict.finds, parts)
 
 
-def _section(find: Violation) -> str:
-    also = table(("Also violated after", "Observation"), find.also.items()) if find.also else ""
+def _section(violation: Violation) -> str:
+    also = table(("Also violated after", "Observation"), violation.also.items()) if violation.also else ""
     return (
-        f"<section><h3>{find.guarantee} <small>after {find.seconds:.0f} s; {find.certainty()}</small></h3>"
-        f"<p>{escape(find.headline())}</p><pre class=call>{escape(find.command)}</pre>{also}</section>"
+        f"<section><h3>{violation.guarantee} <small>after {violation.seconds:.0f} s; "
+        f"{violation.certainty()}</small></h3>"
+        f"<p>{escape(violation.headline())}</p><pre class=call>{escape(violation.command)}</pre>{also}</section>"
     )

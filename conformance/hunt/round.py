@@ -27,7 +27,7 @@ from .sandbox.node import Node
 from .workload import Workload
 
 ROUND_SECONDS = 6.0  # no fault begins later, once each fault has been injected often enough
-PADDING, PAUSE, PATIENCE = 300, 0.002, 3.0
+PADDING, PAUSE, REQUEST_TIMEOUT = 300, 0.002, 3.0
 AFTER_RECOVERY = 0.7  # the fraction of faults that wait until the cluster has recovered from the previous fault
 
 
@@ -43,7 +43,7 @@ class Round:
     def __init__(self, plan: Plan, cluster: Cluster, number: int) -> None:
         self.plan, self._cluster, self._random = plan, cluster, Random(f"{plan.seed}/{number}")
         seed, prefix = self._random.randrange(1 << 30), b"hunt/%06d/" % number
-        self._load = Load(plan.clients, plan.keys, seed, PAUSE, prefix, PATIENCE, PADDING, plan.kubernetes)
+        self._load = Load(plan.clients, plan.keys, seed, PAUSE, prefix, REQUEST_TIMEOUT, PADDING, plan.kubernetes)
         self.blows: list[InjectedFault] = []
         self.history: list[Operation] = []
         self.requests = 0
@@ -52,7 +52,7 @@ class Round:
 
     @property
     def faults(self) -> tuple[str, ...]:
-        return tuple(dict.fromkeys(blow.fault for blow in self.blows)) or self.plan.faults
+        return tuple(dict.fromkeys(injection.fault for injection in self.blows)) or self.plan.faults
 
     def describe(self) -> str:
         load = " with background load" if self.plan.load == "always" else ""
@@ -69,59 +69,59 @@ class Round:
             self.broken = [Broken(STARTS, error.sentence)]
 
     def _play(self) -> None:
-        crowd = Workload(self._cluster, self._load)
+        workload = Workload(self._cluster, self._load)
         try:
-            crowd.begin(self._random.choice(self._cluster.nodes) if self.plan.load == "always" else None)
+            workload.begin(self._random.choice(self._cluster.nodes) if self.plan.load == "always" else None)
             if self.plan.leases:
-                crowd.leases.start()
-            self._inject_faults(crowd)
-            run = self._check_store(crowd)
-            of_leases = self._check_leases(crowd) if self.plan.leases else []
-            self.broken = [*self._check_watches(crowd, run), *of_leases]
+                workload.leases.start()
+            self._inject_faults(workload)
+            run = self._check_store(workload)
+            lease_violations = self._check_leases(workload) if self.plan.leases else []
+            self.broken = [*self._check_watches(workload, run), *lease_violations]
             with suppress(grpc.RpcError):  # without compaction, a long hunt would exceed the quota
                 self._cluster.nodes[0].compact(run.last, physical=True)
             self._cluster.look_after()
-            self.sound = not of_leases
+            self.sound = not lease_violations
         finally:
-            crowd.close()
-            self.history = crowd.history
-            self.requests = len(self.history) + len(crowd.leases.calls)
+            workload.close()
+            self.history = workload.history
+            self.requests = len(self.history) + len(workload.leases.calls)
 
-    def _inject_faults(self, crowd: Workload) -> None:
+    def _inject_faults(self, workload: Workload) -> None:
         end, faults = time.monotonic() + ROUND_SECONDS, cycle(self.plan.faults)
         while time.monotonic() < end or len(self.blows) < self.plan.least_blows:
-            crowd.renew_load()
-            node, blow = self._choose_target(next(faults))
-            self.blows.append(blow)
+            workload.renew_load()
+            node, injection = self._choose_target(next(faults))
+            self.blows.append(injection)
             with suppress(grpc.RpcError):  # a request of the fault failed; its effects so far are still checked
-                FAULTS[blow.fault].hurt(FaultTarget(node, self._cluster, crowd, self._random))
-            blow.ended = time.monotonic()
+                FAULTS[injection.fault].hurt(FaultTarget(node, self._cluster, workload, self._random))
+            injection.ended = time.monotonic()
 
     def _choose_target(self, fault: str) -> tuple[Node, InjectedFault]:
         """Wait until the next fault is due and choose its member.  The leader is twice as likely as any follower."""
-        if alone := self._random.random() < AFTER_RECOVERY:
+        if was_healthy := self._random.random() < AFTER_RECOVERY:
             self._cluster.settle()
         time.sleep(self._random.uniform(0.2, 1.0))
         self._cluster.look_after()
         leader = self._cluster.leader()
         node = self._random.choice([leader, *self._cluster.nodes])
-        return node, InjectedFault(fault, node is leader, alone, time.monotonic())
+        return node, InjectedFault(fault, node is leader, was_healthy, time.monotonic())
 
-    def _check_store(self, crowd: Workload) -> Run:
+    def _check_store(self, workload: Workload) -> Run:
         """Raise Violated if the store is wrong.  Watch and lease violations would then only be consequences."""
-        crowd.stop_calling()
+        workload.stop_calling()
         self._cluster.settle()
         if self.plan.members > 1:
             check_hashes(self._cluster, check_revisions(self._cluster))
-        run = crowd.calls()
-        for guarantee, sentences in store_verdicts(run).items():
-            raise Violated(guarantee, sentences[0])
+        run = workload.calls()
+        for guarantee, messages in store_verdicts(run).items():
+            raise Violated(guarantee, messages[0])
         return run
 
-    def _check_leases(self, crowd: Workload) -> list[Broken]:
-        history = crowd.leases.finish()
+    def _check_leases(self, workload: Workload) -> list[Broken]:
+        history = workload.leases.finish()
         return violations(replace(history, pauses=[]) if self.plan.strict_leases else history)
 
-    def _check_watches(self, crowd: Workload, run: Run) -> list[Broken]:
-        verdicts = watch_verdicts(replace(run, watched=crowd.watches()))
-        return [Broken(guarantee, sentences[0]) for guarantee, sentences in verdicts.items()]
+    def _check_watches(self, workload: Workload, run: Run) -> list[Broken]:
+        verdicts = watch_verdicts(replace(run, watched=workload.watches()))
+        return [Broken(guarantee, messages[0]) for guarantee, messages in verdicts.items()]

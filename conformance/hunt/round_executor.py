@@ -23,31 +23,36 @@ class RoundExecutor:
     def __init__(self, site: Site) -> None:
         self._site, self._rounds = site, 0
         self._cluster: Cluster | None = None
-        self._sound = False
+        self._healthy = False
 
     def fit(self, plan: Plan) -> tuple[Plan, dict[str, str]]:
         """Restrict the plan to what the machine and the servers support.  Also return why each fault is skipped."""
-        lacks = {**self._site.lacks, **_lacks(plan, self._ready(plan).nodes)}
+        unmet = {**self._site.lacks, **_unmet_requirements(plan, self._ready(plan).nodes)}
         wanted = plan.faults or [name for name in FAULTS if name != NONE]
-        left_out = {name: lacks[need] for name in wanted for need in reversed(FAULTS[name].needs) if need in lacks}
+        left_out = {
+            name: unmet[requirement]
+            for name in wanted
+            for requirement in reversed(FAULTS[name].needs)
+            if requirement in unmet
+        }
         if not (faults := tuple(name for name in wanted if name not in left_out)):
             raise CannotJudge(f"cannot inject {wanted[0]} because {left_out[wanted[0]]}")
         return replace(
-            plan, faults=faults, kubernetes=Requirement.ALL_CALLS in lacks, leases=Requirement.LEASES not in lacks
+            plan, faults=faults, kubernetes=Requirement.ALL_CALLS in unmet, leases=Requirement.LEASES not in unmet
         ), left_out
 
     def play(self, plan: Plan) -> Round:
         self._rounds += 1
-        played = Round(plan, self._ready(plan), self._rounds)
-        played.play()
-        self._sound = played.sound
-        return played
+        test_round = Round(plan, self._ready(plan), self._rounds)
+        test_round.play()
+        self._healthy = test_round.sound
+        return test_round
 
     def _ready(self, plan: Plan) -> Cluster:
         """Return the current cluster or a new one.  Raises CannotJudge if the servers fail their first start."""
-        if self._cluster is None or not self._sound:
+        if self._cluster is None or not self._healthy:
             self.close()
-            self._cluster, self._sound = Cluster(plan.commands, self._site.places), True
+            self._cluster, self._healthy = Cluster(plan.commands, self._site.places), True
             try:
                 self._cluster.start()
             except NotReady as error:
@@ -70,16 +75,16 @@ class RoundExecutor:
             self._cluster = None
 
 
-def _lacks(plan: Plan, nodes: list[Node]) -> dict[Requirement, str]:
+def _unmet_requirements(plan: Plan, nodes: list[Node]) -> dict[Requirement, str]:
     kubernetes = plan.kubernetes or any(serves_only_kubernetes(node.channel) for node in nodes)
-    questions = {
+    checks = {
         Requirement.MEMBERS: (len(nodes) == 1, "the cluster has only one member (see --members)"),
         Requirement.ETCD_FLAGS: (any(node.own_flags for node in nodes), "the server does not accept etcd's flags"),
         Requirement.DEFRAGMENT: (any(map(_cannot_defragment, nodes)), "the server does not implement Defragment"),
         Requirement.ALL_CALLS: (kubernetes, "the workload is limited to the requests of Kubernetes"),
         Requirement.LEASES: (kubernetes or any(map(_cannot_renew, nodes)), "the workload does not use leases"),
     }
-    return {need: reason for need, (lacking, reason) in questions.items() if lacking}
+    return {requirement: reason for requirement, (lacking, reason) in checks.items() if lacking}
 
 
 def _cannot_renew(node: Node) -> bool:

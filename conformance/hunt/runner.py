@@ -23,64 +23,74 @@ class Hunter:
     """``again`` is the number of attempts to reproduce a violation.  ``keep`` is the directory for logs and data."""
 
     def __init__(
-        self, stage: RoundExecutor, verdict: Verdict, known: KnownViolations, again: int, keep: str = ""
+        self, executor: RoundExecutor, verdict: Verdict, known: KnownViolations, again: int, keep: str = ""
     ) -> None:
-        self._stage, self._verdict, self._known, self._again, self._keep = stage, verdict, known, again, keep
-        self._say, self._began = terminal().print, time.monotonic()
+        self._executor, self._verdict, self._known, self._repro_attempts, self._artifacts_dir = (
+            executor,
+            verdict,
+            known,
+            again,
+            keep,
+        )
+        self._print, self._started_at = terminal().print, time.monotonic()
         self.outages = Outages()
 
     def hunt(self, plan: Plan, seconds: float) -> None:
         self._verdict.planned, self._verdict.leases = plan.faults, plan.leases
         for each in plan.rounds():
-            played = self._play(each)
-            self.outages.note(played.blows, played.history)
-            finds = [find for broken in played.broken if (find := self._note(broken, played))]
-            self._follow_up(finds, replace(each, faults=played.faults))
+            test_round = self._play(each)
+            self.outages.note(test_round.blows, test_round.history)
+            violations = [
+                violation for broken in test_round.broken if (violation := self._record_violation(broken, test_round))
+            ]
+            self._save_and_minimize(violations, replace(each, faults=test_round.faults))
             if self._verdict.seconds >= seconds:
                 return
 
     def _play(self, plan: Plan) -> Round:
-        played, verdict = self._stage.play(plan), self._verdict
+        test_round, verdict = self._executor.play(plan), self._verdict
         verdict.rounds += 1
-        verdict.calls += played.requests
-        verdict.faults.update(blow.fault for blow in played.blows)
-        verdict.seconds = round(time.monotonic() - self._began, 1)
-        self._say(f"{verdict.seconds:5.0f} s  {played.describe()}")
-        return played
+        verdict.calls += test_round.requests
+        verdict.faults.update(injection.fault for injection in test_round.blows)
+        verdict.seconds = round(time.monotonic() - self._started_at, 1)
+        self._print(f"{verdict.seconds:5.0f} s  {test_round.describe()}")
+        return test_round
 
-    def _note(self, broken: Broken, played: Round) -> Violation | None:
+    def _record_violation(self, broken: Broken, test_round: Round) -> Violation | None:
         """Return a new violation, or None if it is a known one or its guarantee has been reported already."""
-        if any(self._known.has(broken.guarantee, fault) for fault in played.faults):
+        if any(self._known.has(broken.guarantee, fault) for fault in test_round.faults):
             self._verdict.known[broken.guarantee] += 1
         elif (first := self._verdict.finds.get(broken.guarantee)) is None:
-            return self._announce(Violation(*broken, self._verdict.seconds, list(played.faults), played.plan.command()))
-        elif not set(first.faults) <= {NONE, *played.faults}:
-            first.also.setdefault(", ".join(played.faults), broken.sentence)
-            self._say(f"  {broken.guarantee}: {broken.sentence}")
+            return self._announce(
+                Violation(*broken, self._verdict.seconds, list(test_round.faults), test_round.plan.command())
+            )
+        elif not set(first.faults) <= {NONE, *test_round.faults}:
+            first.also.setdefault(", ".join(test_round.faults), broken.sentence)
+            self._print(f"  {broken.guarantee}: {broken.sentence}")
         return None
 
-    def _announce(self, find: Violation) -> Violation:
-        self._verdict.finds[find.guarantee] = find
-        self._say(f"VIOLATED: {find.headline()}")
-        return find
+    def _announce(self, violation: Violation) -> Violation:
+        self._verdict.finds[violation.guarantee] = violation
+        self._print(f"VIOLATED: {violation.headline()}")
+        return violation
 
-    def _follow_up(self, finds: list[Violation], plan: Plan) -> None:
-        if finds and self._keep:
-            self._say(f"  logs and data: {self._stage.save(self._keep, finds[0].guarantee)}")
-        for find in finds:
-            if self._again:
-                self._say(f"  minimizing the faults and the workload that violate {find.guarantee}")
-                self._repeat(find, shortest(plan, partial(self._shows, find)))
-            self._say(f"  {find.guarantee}: {find.certainty()}\n  {find.command}")
+    def _save_and_minimize(self, violations: list[Violation], plan: Plan) -> None:
+        if violations and self._artifacts_dir:
+            self._print(f"  logs and data: {self._executor.save(self._artifacts_dir, violations[0].guarantee)}")
+        for violation in violations:
+            if self._repro_attempts:
+                self._print(f"  minimizing the faults and the workload that violate {violation.guarantee}")
+                self._repeat(violation, shortest(plan, partial(self._reproduces, violation)))
+            self._print(f"  {violation.guarantee}: {violation.certainty()}\n  {violation.command}")
 
-    def _repeat(self, find: Violation, plan: Plan) -> None:
-        find.faults, find.command = list(plan.faults), plan.command()
-        for _ in range(self._again):
-            find.again += self._shows(find, plan)
-            find.rounds += 1
+    def _repeat(self, violation: Violation, plan: Plan) -> None:
+        violation.faults, violation.command = list(plan.faults), plan.command()
+        for _ in range(self._repro_attempts):
+            violation.again += self._reproduces(violation, plan)
+            violation.rounds += 1
 
-    def _shows(self, find: Violation, plan: Plan) -> bool:
+    def _reproduces(self, violation: Violation, plan: Plan) -> bool:
         """Run a round on new servers, and return whether it violates the same guarantee."""
-        self._stage.close()
-        with closing(self._stage):
-            return any(broken.guarantee == find.guarantee for broken in self._play(plan).broken)
+        self._executor.close()
+        with closing(self._executor):
+            return any(broken.guarantee == violation.guarantee for broken in self._play(plan).broken)

@@ -11,24 +11,24 @@ from .plan import Plan
 from .sandbox.provisioning import Requirement
 
 
-def shortest(plan: Plan, shows: Callable[[Plan], bool]) -> Plan:
+def shortest(plan: Plan, reproduces: Callable[[Plan], bool]) -> Plan:
     """Try fewer faults, no fault, no background load, one member, and fewer clients and keys.
 
-    Each reduction is kept if ``shows`` still reports the violation.
+    Each reduction is kept if ``reproduces`` still reports the violation.
     """
-    plan = _fewer_faults(plan, shows)
+    plan = _fewer_faults(plan, reproduces)
     for step in (_no_fault, _no_load, _one_member, _few_clients):
-        if (smaller := step(plan)) != plan and shows(smaller):
+        if (smaller := step(plan)) != plan and reproduces(smaller):
             plan = smaller
     return plan
 
 
-def _fewer_faults(plan: Plan, shows: Callable[[Plan], bool]) -> Plan:
+def _fewer_faults(plan: Plan, reproduces: Callable[[Plan], bool]) -> Plan:
     def of(blocks: Blocks) -> Plan:
         return replace(plan, faults=tuple(fault for (fault,) in blocks))
 
     blocks = [[fault] for fault in plan.faults]
-    return of(shrink(blocks, lambda fewer: len(fewer) - 1 if shows(of(fewer)) else None, len(blocks)))
+    return of(shrink(blocks, lambda fewer: len(fewer) - 1 if reproduces(of(fewer)) else None, len(blocks)))
 
 
 def _no_fault(plan: Plan) -> Plan:

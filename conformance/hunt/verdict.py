@@ -41,8 +41,8 @@ class Violation:
         """Describe how reproducible the violation is. Scripts read the text before the colon from the JSON report."""
         if not self.rounds:
             return "seen once, and not tried again"
-        word = "certain" if self.again == self.rounds else "a matter of chance" if self.again else "rare"
-        return f"{word}: reproduced in {self.again} of {pluralize(self.rounds, 'attempt')}"
+        likelihood = "certain" if self.again == self.rounds else "a matter of chance" if self.again else "rare"
+        return f"{likelihood}: reproduced in {self.again} of {pluralize(self.rounds, 'attempt')}"
 
 
 @dataclass

@@ -19,8 +19,8 @@ from .leases.workload import LeaseWorkload
 from .sandbox.cluster import Cluster
 from .sandbox.node import Node
 
-LAST_SECONDS = 60.0  # the wait for watchers to receive all events
-FAILED_SECONDS = 0.05  # the delay after a failed request
+WATCH_DRAIN_SECONDS = 60.0  # the wait for watchers to receive all events
+RETRY_SECONDS = 0.05  # the delay after a failed request
 
 
 class Workload:
@@ -40,9 +40,9 @@ class Workload:
         kind = KubernetesClient if load.kubernetes else Client
         self._clients = [kind(number, self._members(number), load) for number in range(load.clients + 1)]
         self.hand = self._clients[-1]
-        self._turns = {client: threading.Lock() for client in self._clients[:-1]}
-        self._calling: list[threading.Thread] = []
-        self._watching: dict[Watcher, threading.Thread] = {}
+        self._client_locks = {client: threading.Lock() for client in self._clients[:-1]}
+        self._client_threads: list[threading.Thread] = []
+        self._watcher_threads: dict[Watcher, threading.Thread] = {}
         self._full_load: FullLoad | None = None
         self.leases = LeaseWorkload(cluster, load.seed, load.prefix)
 
@@ -54,7 +54,7 @@ class Workload:
         for number, watched in enumerate((kubernetes_wishes if load.kubernetes else wishes)(load, start)):
             self._add_watcher(watched, self._members(number), restless=number % 2 == 1)
         self._add_watcher(self._everything("slow reader", start), self._members(), slow=True)
-        self._calling = [_begin(self._call, client) for client in self._turns]
+        self._client_threads = [_start_thread(self._call, client) for client in self._client_locks]
         if fully_loaded is not None:
             self._full_load = FullLoad(fully_loaded.endpoint, transactions=not load.kubernetes)
 
@@ -65,9 +65,9 @@ class Workload:
     def _call(self, client: Client) -> None:
         pauses, pause = Random(self.load.seed + client.number), 0.0
         while not self._stop.wait(pause):
-            with self._turns[client]:
+            with self._client_locks[client]:
                 answered = not self._quiet.is_set() and client.call_any()
-            pause = pauses.random() * 2 * self.load.pause if answered else FAILED_SECONDS
+            pause = pauses.random() * 2 * self.load.pause if answered else RETRY_SECONDS
 
     def watch(self, name: str, node: Node, start: int) -> None:
         """Add a watcher of all keys that stays connected to this member."""
@@ -77,8 +77,8 @@ class Workload:
         return Watched(name, self.load.prefix, self.load.end, start, prev_kv=True, notified=self.load.kubernetes)
 
     def _add_watcher(self, watched: Watched, members: Members, *, restless: bool = False, slow: bool = False) -> None:
-        watcher = Watcher(watched, members, self.load.seed + len(self._watching), restless=restless, slow=slow)
-        self._watching[watcher] = _begin(watcher.run, self._end, self._last)
+        watcher = Watcher(watched, members, self.load.seed + len(self._watcher_threads), restless=restless, slow=slow)
+        self._watcher_threads[watcher] = _start_thread(watcher.run, self._end, self._last)
 
     # -- what the clients observed -----------------------------------------------------------------------------------
 
@@ -103,8 +103,8 @@ class Workload:
             stack.enter_context(self.leases.silent())
             if self._full_load is not None:
                 stack.enter_context(self._full_load.paused())
-            for turn in self._turns.values():
-                stack.enter_context(turn)
+            for lock in self._client_locks.values():
+                stack.enter_context(lock)
             yield
 
     def read_on(self) -> int:
@@ -129,7 +129,7 @@ class Workload:
         if self._full_load is not None:
             self._full_load.close()
         self.leases.stop()
-        for thread in self._calling:
+        for thread in self._client_threads:
             thread.join()
 
     def calls(self) -> Run:
@@ -143,26 +143,26 @@ class Workload:
     def watches(self) -> list[Watched]:
         """Wait until the watchers have received all changes that ``calls`` returned, and return their histories."""
         self._write_mark()  # otherwise a watcher that resumed after the last revision gets no progress response
-        for watcher in self._watching:
+        for watcher in self._watcher_threads:
             watcher.expect(self._log)
         self._end.set()
-        end = time.monotonic() + LAST_SECONDS
-        for watcher, thread in self._watching.items():
+        end = time.monotonic() + WATCH_DRAIN_SECONDS
+        for watcher, thread in self._watcher_threads.items():
             if watcher.watched.start <= self._last[0]:
                 thread.join(end - time.monotonic())
             watcher.leave()
-        return [watcher.watched for watcher in self._watching]
+        return [watcher.watched for watcher in self._watcher_threads]
 
     def close(self) -> None:
         """Stop all clients and watchers, without waiting for outstanding events."""
-        for watcher in self._watching:
+        for watcher in self._watcher_threads:
             watcher.leave()
         self.stop_calling()
         for client in self._clients:
             client.close()
 
 
-def _begin(run: Callable[..., None], *arguments: object) -> threading.Thread:
+def _start_thread(run: Callable[..., None], *arguments: object) -> threading.Thread:
     thread = threading.Thread(target=run, args=arguments, daemon=True)
     thread.start()
     return thread

@@ -65,20 +65,20 @@ def _group(fields: str, found: list[tuple[CaseResult, StepResult]]) -> str:
     )
 
 
-def _difference(result: CaseResult, played: StepResult) -> str:
-    assert played.comparison is not None and played.step.outcome is not None
+def _difference(result: CaseResult, step_result: StepResult) -> str:
+    assert step_result.comparison is not None and step_result.step.outcome is not None
     where = "".join(
         f"<tr><td>{escape(item.where)}</td><td><code>{escape(short(item.recorded))}</code></td>"
         f"<td><code>{escape(short(item.actual))}</code></td></tr>"
-        for item in played.comparison.differences[:20]
+        for item in step_result.comparison.differences[:20]
     )
-    recorded, actual = played.step.outcome, played.comparison.normal or played.actual
+    recorded, actual = step_result.step.outcome, step_result.comparison.normal or step_result.actual
     return (
-        f"<section><h3>{escape(result.case.name)} <small>line {played.step.line}</small></h3>"
+        f"<section><h3>{escape(result.case.name)} <small>line {step_result.step.line}</small></h3>"
         f"<p>{escape(result.case.title)}</p>"
-        f"<pre class=call>{escape(short(chr(10).join(played.step.source), 1500))}</pre>"
+        f"<pre class=call>{escape(short(chr(10).join(step_result.step.source), 1500))}</pre>"
         f"<table class=where><tr><th>Field</th><th>Expected</th><th>Actual</th></tr>{where}</table>"
-        f"<div class=pair>{_sides(recorded, actual, played.method)}</div></section>"
+        f"<div class=pair>{_sides(recorded, actual, step_result.method)}</div></section>"
     )
 
 

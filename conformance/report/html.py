@@ -25,9 +25,9 @@ def write_html(report: Report) -> str:
         _effects(report),
         _matrix(report),
         differences(report),
-        _unplayed("Cases that could not run to completion", [(r, r.broken) for r in report.broken]),
-        _unplayed("Skipped cases", [(r, r.skipped) for r in report.skipped if r.skipped != NOT_ITS_CALLS]),
-        _unplayed("Cases with skipped steps", [(r, note) for r in report.results for note in r.notes]),
+        _case_list("Cases that could not run to completion", [(r, r.broken) for r in report.broken]),
+        _case_list("Skipped cases", [(r, r.skipped) for r in report.skipped if r.skipped != NOT_ITS_CALLS]),
+        _case_list("Cases with skipped steps", [(r, note) for r in report.results for note in r.notes]),
         _declared(report),
         _cases(report),
     ]
@@ -79,7 +79,7 @@ def _cell(cell: Cell | None) -> str:
     return f"<td class=different>{cell.same}/{cell.total}</td>"
 
 
-def _unplayed(title: str, found: list[tuple[CaseResult, str]]) -> str:
+def _case_list(title: str, found: list[tuple[CaseResult, str]]) -> str:
     if not found:
         return ""
     return f"<h2>{title} ({len(found)})</h2>" + table(("Case", "Reason"), ((r.case.name, why) for r, why in found))

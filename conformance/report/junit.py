@@ -46,10 +46,11 @@ def _case(suite: ElementTree.Element, result: CaseResult) -> None:
         ElementTree.SubElement(case, "error", message=clean(result.broken))
     elif not result.same:
         lines = [
-            f"line {played.step.line}: {played.method} {item.where}: expected {item.recorded}, got {item.actual}"
-            for played in result.judged
-            if played.comparison is not None
-            for item in played.comparison.differences
+            f"line {step_result.step.line}: {step_result.method} {item.where}: "
+            f"expected {item.recorded}, got {item.actual}"
+            for step_result in result.judged
+            if step_result.comparison is not None
+            for item in step_result.comparison.differences
         ]
         failure = ElementTree.SubElement(case, "failure", message=clean(lines[0][:300]))
         failure.text = clean("\n".join(lines))
@@ -60,4 +61,4 @@ def _case(suite: ElementTree.Element, result: CaseResult) -> None:
 def clean(text: str) -> str:
     """Replace control characters, most of which are not allowed in XML 1.0."""
     bad = "\N{REPLACEMENT CHARACTER}"
-    return "".join(mark if mark.isprintable() or mark == "\n" else bad for mark in text)
+    return "".join(character if character.isprintable() or character == "\n" else bad for character in text)

@@ -24,14 +24,14 @@ def matrix(report: Report) -> tuple[dict[str, Cell], dict[str, str], dict[tuple[
     cells: dict[tuple[str, str], Cell] = {}
     for result in report.results:
         rules = [rule.partition("#")[::2] for rule in result.case.rules] or [("other", "other")]
-        for played in result.judged:
-            assert played.comparison is not None
-            row = _row(played.method)
-            rows.setdefault(row, Cell()).add(played.comparison.same)
+        for step_result in result.judged:
+            assert step_result.comparison is not None
+            row = _row(step_result.method)
+            rows.setdefault(row, Cell()).add(step_result.comparison.same)
             for page, heading in rules:
                 columns.setdefault(page, set()).add(heading)
             for page in {page for page, _ in rules}:
-                cells.setdefault((row, page), Cell()).add(played.comparison.same)
+                cells.setdefault((row, page), Cell()).add(step_result.comparison.same)
     named = {page: ", ".join(sorted(headings)) for page, headings in sorted(columns.items())}
     return dict(sorted(rows.items())), named, cells
 

@@ -70,14 +70,14 @@ def _target(arguments: argparse.Namespace) -> tuple[Target, list[str]]:
 
 def traffic(
     addresses: Sequence[str],
-    secret: Credentials | None,
+    credentials: Credentials | None,
     load: Load,
     during: Callable[[], None],
 ) -> Run:
     """Run clients and watchers on all members until ``during`` returns, and then read the store's history."""
 
     def members(first: int = 0) -> Members:
-        return Members(addresses, secret, first)
+        return Members(addresses, credentials, first)
 
     run = Run(revision(members(), load))
     stop, end, last = threading.Event(), threading.Event(), [0]
@@ -145,8 +145,8 @@ def verdicts(run: Run) -> dict[str, list[str]]:
 def store_verdicts(run: Run) -> dict[str, list[str]]:
     if impossible := replay(run.log, {}, versions=not run.kubernetes):
         return {"log": [impossible]}
-    sentence = violation(run.history, run.log)
-    return {"linearizable": [sentence]} if sentence else {}
+    message = violation(run.history, run.log)
+    return {"linearizable": [message]} if message else {}
 
 
 def watch_verdicts(run: Run) -> dict[str, list[str]]:
@@ -156,8 +156,8 @@ def watch_verdicts(run: Run) -> dict[str, list[str]]:
             found.setdefault("bookmarkable", []).append(
                 f"watcher {watched.name!r}: no progress notification reached revision {run.last}"
             )
-        for name, sentence in judge(watched, run.log, run.last, run.compacted).items():
-            found.setdefault(name, []).append(f"watcher {watched.name!r}: {sentence}")
+        for name, message in judge(watched, run.log, run.last, run.compacted).items():
+            found.setdefault(name, []).append(f"watcher {watched.name!r}: {message}")
     return found
 
 
@@ -170,8 +170,8 @@ def say(console: Console, run: Run, broken: dict[str, list[str]]) -> bool:
         f"{len(run.watched)} watchers, {resumed} watch reconnections"
     ]
     for name in ("linearizable", *GUARANTEES, "log"):
-        sentences = broken.get(name, [])
-        if name != "log" or sentences:
-            lines.append(f"{name}: {'NO: ' + '; '.join(sentences[:5]) if sentences else 'yes'}")
+        messages = broken.get(name, [])
+        if name != "log" or messages:
+            lines.append(f"{name}: {'NO: ' + '; '.join(messages[:5]) if messages else 'yes'}")
     console.print("\n".join(lines))
     return not broken

@@ -49,9 +49,9 @@ class Operation:
 
     def __str__(self) -> str:
         what = "all keys" if self.kind == "list" else shown(self.key)
-        answer = f"response at revision {self.seen[0]}" if self.seen else "no response"
+        response = f"response at revision {self.seen[0]}" if self.seen else "no response"
         result = f" with {self.seen[1]}" if self.seen and self.kind != "put" else ""
-        return f"client {self.client}'s {self.kind} of {what} ({answer}{result})"
+        return f"client {self.client}'s {self.kind} of {what} ({response}{result})"
 
 
 @dataclass(frozen=True, slots=True)

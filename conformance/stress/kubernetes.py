@@ -26,11 +26,11 @@ class KubernetesClient(Client):
         return self._guarded(key, expected, rpc_pb2.RequestOp(request_delete_range={"key": key})) if expected else ()
 
     def _guarded(self, key: bytes, expected: int, change: rpc_pb2.RequestOp) -> tuple[object, ...]:
-        answer = self._ask("KV/Txn", guarded(key, expected, change), rpc_pb2.TxnResponse)
-        if answer.succeeded:
-            self._mods[key] = answer.header.revision if change.HasField("request_put") else 0
-            return answer.header.revision, True
-        self._mods[key] = next((kv.mod_revision for each in answer.responses for kv in each.response_range.kvs), 0)
+        response = self._ask("KV/Txn", guarded(key, expected, change), rpc_pb2.TxnResponse)
+        if response.succeeded:
+            self._mods[key] = response.header.revision if change.HasField("request_put") else 0
+            return response.header.revision, True
+        self._mods[key] = next((kv.mod_revision for each in response.responses for kv in each.response_range.kvs), 0)
         return ()
 
 
@@ -38,7 +38,7 @@ def kubernetes_wishes(load: Load, start: int) -> list[Watched]:
     """Return watchers like those of the API server: with prev_kv and progress notifications, and without filters."""
     ranges = {"all keys": (load.prefix, load.end), "one key": (load.prefix + b"1", b"")}
     return [
-        Watched(name + manner, key, end, start, prev_kv=True, notified=True)
+        Watched(name + suffix, key, end, start, prev_kv=True, notified=True)
         for name, (key, end) in ranges.items()
-        for manner in ("", ", reconnecting")
+        for suffix in ("", ", reconnecting")
     ]

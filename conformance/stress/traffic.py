@@ -18,7 +18,7 @@ from .history import NEVER, ObservedEvent, Operation, Pair, Watched, WatchReport
 
 PREFIX = b"stress/"
 CALL_SECONDS = 10.0
-AGAIN_SECONDS = 0.05  # the delay before a watcher opens a new stream
+RECONNECT_SECONDS = 0.05  # the delay before a watcher opens a new stream
 OWED_SECONDS = 8.0  # the wait for events that a progress response has already passed
 READ_SECONDS = 60.0  # the time limit for reading the entire history
 
@@ -139,31 +139,31 @@ class Client:
         return self._members.ask(path, request, kind, self._load.patience)
 
     def _put(self, key: bytes, value: bytes, expected: int) -> tuple[object, ...]:
-        answer = self._ask("KV/Put", rpc_pb2.PutRequest(key=key, value=value), rpc_pb2.PutResponse)
-        self._mods[key] = answer.header.revision
-        return (answer.header.revision,)
+        response = self._ask("KV/Put", rpc_pb2.PutRequest(key=key, value=value), rpc_pb2.PutResponse)
+        self._mods[key] = response.header.revision
+        return (response.header.revision,)
 
     def _get(self, key: bytes, value: bytes, expected: int) -> tuple[object, ...]:
-        answer = self._ask("KV/Range", rpc_pb2.RangeRequest(key=key), rpc_pb2.RangeResponse)
-        pair = pair_of(answer.kvs[0]) if answer.kvs else None
+        response = self._ask("KV/Range", rpc_pb2.RangeRequest(key=key), rpc_pb2.RangeResponse)
+        pair = pair_of(response.kvs[0]) if response.kvs else None
         self._mods[key] = pair.mod if pair else 0
-        return answer.header.revision, pair
+        return response.header.revision, pair
 
     def _list(self, key: bytes, value: bytes, expected: int) -> tuple[object, ...]:
         everything = rpc_pb2.RangeRequest(key=self._load.prefix, range_end=self._load.end)
-        answer = self._ask("KV/Range", everything, rpc_pb2.RangeResponse)
-        return answer.header.revision, tuple((kv.key, pair_of(kv)) for kv in answer.kvs)
+        response = self._ask("KV/Range", everything, rpc_pb2.RangeResponse)
+        return response.header.revision, tuple((kv.key, pair_of(kv)) for kv in response.kvs)
 
     def _delete(self, key: bytes, value: bytes, expected: int) -> tuple[object, ...]:
-        answer = self._ask("KV/DeleteRange", rpc_pb2.DeleteRangeRequest(key=key), rpc_pb2.DeleteRangeResponse)
+        response = self._ask("KV/DeleteRange", rpc_pb2.DeleteRangeRequest(key=key), rpc_pb2.DeleteRangeResponse)
         self._mods[key] = 0
-        return answer.header.revision, answer.deleted
+        return response.header.revision, response.deleted
 
     def _cas(self, key: bytes, value: bytes, expected: int) -> tuple[object, ...]:
         condition = rpc_pb2.Compare(target="MOD", key=key, mod_revision=expected)
         change = rpc_pb2.RequestOp(request_put=rpc_pb2.PutRequest(key=key, value=value))
-        answer = self._ask("KV/Txn", rpc_pb2.TxnRequest(compare=[condition], success=[change]), rpc_pb2.TxnResponse)
-        return answer.header.revision, answer.succeeded
+        response = self._ask("KV/Txn", rpc_pb2.TxnRequest(compare=[condition], success=[change]), rpc_pb2.TxnResponse)
+        return response.header.revision, response.succeeded
 
 
 class Watcher:
@@ -177,30 +177,32 @@ class Watcher:
         self._slow = slow
         self._members = members
         self._random = Random(seed)
-        self._restless = restless
+        self._reconnects = restless
         self._next = watched.start
-        self._left = False
-        self._owed, self._owed_until = 0, 0.0
+        self._stopped = False
+        self._expected_revision, self._expected_deadline = 0, 0.0
         self._call: grpc.Future | None = None
 
     def expect(self, log: dict[int, tuple[ObservedEvent, ...]]) -> None:
         """Wait a while for these events despite progress responses, so that late events do not count as lost."""
-        self._owed = max((at for at, events in log.items() if any(map(self.watched.wants, events))), default=0)
-        self._owed_until = time.monotonic() + OWED_SECONDS
+        self._expected_revision = max(
+            (at for at, events in log.items() if any(map(self.watched.wants, events))), default=0
+        )
+        self._expected_deadline = time.monotonic() + OWED_SECONDS
 
-    def _waits(self) -> bool:
-        return self._next <= self._owed and time.monotonic() < self._owed_until
+    def _is_waiting_for_events(self) -> bool:
+        return self._next <= self._expected_revision and time.monotonic() < self._expected_deadline
 
     def leave(self) -> None:
         """Stop ``run`` from another thread, without waiting for more events."""
-        self._left = True
+        self._stopped = True
         if self._call is not None:
             self._call.cancel()
 
     def run(self, stop: threading.Event, last: list[int]) -> None:
         """Watch until ``stop`` is set and a progress response confirms all events up to ``last[0]``."""
         end = NEVER
-        while time.monotonic() < end and not self._left:
+        while time.monotonic() < end and not self._stopped:
             if stop.is_set() and end == NEVER:
                 end = time.monotonic() + 20
             if self._session(stop, last):
@@ -208,39 +210,44 @@ class Watcher:
                 break
             self.watched.resumed += 1
             self._members.turn_away()
-            time.sleep(AGAIN_SECONDS)
+            time.sleep(RECONNECT_SECONDS)
         self._members.close()
 
     def _session(self, stop: threading.Event, last: list[int]) -> bool:
         """Run one stream. Return True if all events have arrived."""
         requests: queue.SimpleQueue[bytes | None] = queue.SimpleQueue()
         requests.put(self._create())
-        call = self._call = self._members.channel.stream_stream("/etcdserverpb.Watch/Watch")(_drawn(requests))
-        leave = time.monotonic() + self._random.uniform(0.5, 2.0) if self._restless and not stop.is_set() else NEVER
+        call = self._call = self._members.channel.stream_stream("/etcdserverpb.Watch/Watch")(_iterate_queue(requests))
+        leave = time.monotonic() + self._random.uniform(0.5, 2.0) if self._reconnects and not stop.is_set() else NEVER
         ask = rpc_pb2.WatchRequest(progress_request=rpc_pb2.WatchProgressRequest()).SerializeToString()
-        nap = time.monotonic() + self._random.uniform(0.2, 2.0) if self._slow else NEVER
-        announced, over = False, threading.Event()
-        threading.Thread(target=_ask_again, args=(requests, ask, over), name="progress", daemon=True).start()
+        next_sleep = time.monotonic() + self._random.uniform(0.2, 2.0) if self._slow else NEVER
+        announced, finished = False, threading.Event()
+        threading.Thread(target=_request_progress, args=(requests, ask, finished), name="progress", daemon=True).start()
         try:
             for body in call:
-                answer = rpc_pb2.WatchResponse.FromString(body)
-                if answer.canceled:
-                    self._skip_what_is_compacted(answer.compact_revision)
+                response = rpc_pb2.WatchResponse.FromString(body)
+                if response.canceled:
+                    self._skip_compacted(response.compact_revision)
                     return False
-                if time.monotonic() > nap and not stop.is_set():
+                if time.monotonic() > next_sleep and not stop.is_set():
                     time.sleep(self._random.uniform(1.0, 4.0))
-                    nap = time.monotonic() + self._random.uniform(0.2, 2.0)
-                announced = announced or answer.created
-                if not announced and not answer.events:
+                    next_sleep = time.monotonic() + self._random.uniform(0.2, 2.0)
+                announced = announced or response.created
+                if not announced and not response.events:
                     continue  # the stream has no watcher yet, so earlier events may still arrive
-                if self._take(answer) and stop.is_set() and answer.header.revision >= last[0] and not self._waits():
+                if (
+                    self._record_response(response)
+                    and stop.is_set()
+                    and response.header.revision >= last[0]
+                    and not self._is_waiting_for_events()
+                ):
                     return True
-                if time.monotonic() > leave or self._left:
+                if time.monotonic() > leave or self._stopped:
                     return False
         except grpc.RpcError:
             return False
         finally:
-            over.set()
+            finished.set()
             requests.put(None)
             call.cancel()
         return False
@@ -255,13 +262,13 @@ class Watcher:
         create.filters.extend(filters)  # type: ignore[arg-type]
         return rpc_pb2.WatchRequest(create_request=create).SerializeToString()
 
-    def _skip_what_is_compacted(self, revision: int) -> None:
+    def _skip_compacted(self, revision: int) -> None:
         """Continue at the oldest available revision, because the store has compacted the earlier revisions."""
         if revision > self._next:
             self.watched.compacted_away.append(range(self._next, revision))
             self._next = revision
 
-    def _take(self, answer: rpc_pb2.WatchResponse) -> bool:
+    def _record_response(self, answer: rpc_pb2.WatchResponse) -> bool:
         """Record a response. Return True if it is a progress response."""
         if answer.created:
             return False
@@ -271,14 +278,14 @@ class Watcher:
         return not events
 
 
-def _drawn(requests: queue.SimpleQueue[bytes | None]) -> Iterator[bytes]:
+def _iterate_queue(requests: queue.SimpleQueue[bytes | None]) -> Iterator[bytes]:
     while (body := requests.get()) is not None:
         yield body
 
 
-def _ask_again(requests: queue.SimpleQueue[bytes | None], ask: bytes, over: threading.Event) -> None:
+def _request_progress(requests: queue.SimpleQueue[bytes | None], ask: bytes, finished: threading.Event) -> None:
     """Send a progress request every 50 ms."""
-    while not over.wait(0.05):
+    while not finished.wait(0.05):
         requests.put(ask)
 
 
@@ -305,7 +312,7 @@ def read_changes(
                 break
         else:
             members.turn_away()
-            time.sleep(AGAIN_SECONDS)
+            time.sleep(RECONNECT_SECONDS)
     members.close()
     return {revision: tuple(events) for revision, events in log.items()}, start - 1
 
@@ -316,13 +323,13 @@ def _changes(members: Members, load: Load, start: int, end: float) -> Iterator[O
     requests: queue.SimpleQueue[bytes | None] = queue.SimpleQueue()
     requests.put(rpc_pb2.WatchRequest(create_request=create).SerializeToString())
     watch = members.channel.stream_stream("/etcdserverpb.Watch/Watch")
-    call = watch(_drawn(requests), timeout=max(0.0, end - time.monotonic()))
+    call = watch(_iterate_queue(requests), timeout=max(0.0, end - time.monotonic()))
     try:
         for body in call:
-            answer = rpc_pb2.WatchResponse.FromString(body)
-            if answer.canceled:
+            response = rpc_pb2.WatchResponse.FromString(body)
+            if response.canceled:
                 return
-            yield from map(seen_of, answer.events)
+            yield from map(seen_of, response.events)
     except grpc.RpcError:
         return
     finally:

@@ -76,31 +76,31 @@ def _content(watched: Watched, events: list[ObservedEvent], log: Log, compacted:
     for event in events:
         if not watched.wants(event):
             broken.setdefault("filtered", f"{event} was delivered but not requested")
-        truth = next((one for one in log.get(event.revision, ()) if one.key == event.key), None)
-        if truth is None or truth.deleted != event.deleted or truth.pair != event.pair:
+        expected = next((one for one in log.get(event.revision, ()) if one.key == event.key), None)
+        if expected is None or expected.deleted != event.deleted or expected.pair != event.pair:
             broken.setdefault("reliable", f"{event} does not match the store's history")
             continue
         forgotten = event.before is None and event.revision <= compacted
-        if event.before != (truth.before if watched.prev_kv else None) and not forgotten:
-            broken.setdefault("prev_kv", f"{event} has prev_kv {event.before} instead of {truth.before}")
-        if event.pair is not None and (event.pair.create == event.pair.mod) != (truth.before is None):
+        if event.before != (expected.before if watched.prev_kv else None) and not forgotten:
+            broken.setdefault("prev_kv", f"{event} has prev_kv {event.before} instead of {expected.before}")
+        if event.pair is not None and (event.pair.create == event.pair.mod) != (expected.before is None):
             broken.setdefault("is_create", f"{event} has a create revision that contradicts the store's history")
 
 
 def _gaps(watched: Watched, events: list[ObservedEvent], log: Log, last: int, broken: dict[str, str]) -> None:
     """Check that no revision is missing (reliable), even after a resumption (resumable), or incomplete (atomic)."""
-    told: dict[int, set[bytes]] = {}
+    delivered: dict[int, set[bytes]] = {}
     for event in events:
-        told.setdefault(event.revision, set()).add(event.key)
+        delivered.setdefault(event.revision, set()).add(event.key)
     for revision, changes in log.items():
         wanted = {event.key for event in changes if watched.wants(event)}
-        if revision > last or not wanted or told.get(revision) == wanted:
+        if revision > last or not wanted or delivered.get(revision) == wanted:
             continue
-        if any(revision in gone for gone in watched.compacted_away):
+        if any(revision in skipped for skipped in watched.compacted_away):
             continue
-        if revision in told:
+        if revision in delivered:
             broken.setdefault(
-                "atomic", f"revision {revision} arrived with {len(told[revision])} of {len(wanted)} events"
+                "atomic", f"revision {revision} arrived with {len(delivered[revision])} of {len(wanted)} events"
             )
         else:
             broken.setdefault("resumable" if watched.resumed else "reliable", f"revision {revision} was not delivered")

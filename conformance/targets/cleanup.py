@@ -13,7 +13,7 @@ from ..wire.probe import MISSING, ask, is_missing
 
 ROOT_PASSWORD = re.compile(r'"?name"?: *"root",? *"?password"?: *"([^"]*)"')
 SEPARATOR = b"\xfe\xfd"
-GONE = (grpc.StatusCode.NOT_FOUND,)
+NOT_FOUND = (grpc.StatusCode.NOT_FOUND,)
 
 
 def switch_auth_off(channel: grpc.Channel, passwords: list[str]) -> None:
@@ -68,10 +68,10 @@ def empty_store(channel: grpc.Channel, spared: Callable[[bytes], bool] = lambda 
 def _revoke(channel: grpc.Channel, lease: int, left: list[bytes]) -> None:
     """Revoke a lease unless one of the keys in ``left`` is attached to it."""
     if left:
-        question = rpc.LeaseTimeToLiveRequest(ID=lease, keys=True)
-        if set(ask(channel, "Lease/LeaseTimeToLive", question, rpc.LeaseTimeToLiveResponse).keys) & set(left):
+        request = rpc.LeaseTimeToLiveRequest(ID=lease, keys=True)
+        if set(ask(channel, "Lease/LeaseTimeToLive", request, rpc.LeaseTimeToLiveResponse).keys) & set(left):
             return
-    ask(channel, "Lease/LeaseRevoke", rpc.LeaseRevokeRequest(ID=lease), rpc.LeaseRevokeResponse, none_if=GONE)
+    ask(channel, "Lease/LeaseRevoke", rpc.LeaseRevokeRequest(ID=lease), rpc.LeaseRevokeResponse, none_if=NOT_FOUND)
 
 
 def _delete(channel: grpc.Channel, key: bytes, end: bytes = b"") -> None:

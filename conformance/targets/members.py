@@ -26,7 +26,7 @@ READY_SECONDS, AGREE_SECONDS, POLL_SECONDS = 120.0, 60.0, 0.05
 CONNECTED_SECONDS = 7.0
 """The wait between a start and a membership change. etcd considers a member connected only after five seconds."""
 MEMBER_VERBS = (Verb.KILL, Verb.START, Verb.LEAD)
-ASKS_THE_LEADER = {"KV.Range", "KV.RangeStream", "KV.Put", "KV.DeleteRange", "KV.Txn"}
+LINEARIZABLE_METHODS = {"KV.Range", "KV.RangeStream", "KV.Put", "KV.DeleteRange", "KV.Txn"}
 """Requests that see all earlier acknowledged writes on any member, unless they are serializable."""
 
 
@@ -34,7 +34,7 @@ def answers_alone(step: Step) -> bool:
     """Return whether a member can respond without the leader. An empty transaction also counts as serializable."""
     is_empty = step.method == "KV.Txn" and "request_" not in step.request
     may_be_serializable = "serializable" in step.request or step.request.startswith("raw")
-    return step.method not in ASKS_THE_LEADER or may_be_serializable or is_empty
+    return step.method not in LINEARIZABLE_METHODS or may_be_serializable or is_empty
 
 
 class ClusterSession:
@@ -50,16 +50,18 @@ class ClusterSession:
     def __init__(self, command: str, flags: list[str], size: int) -> None:
         self._members = [EtcdProcess(command) for _ in range(size)]
         names = [f"member-{number}" for number in range(size)]  # distinct from all names in the cases
-        founders = ",".join(f"{name}={each.advertised.peer}" for name, each in zip(names, self._members, strict=True))
+        initial_cluster = ",".join(
+            f"{name}={each.advertised.peer}" for name, each in zip(names, self._members, strict=True)
+        )
         for name, member in zip(names, self._members, strict=True):
-            member.flags = (f"--name={name}", f"--initial-cluster={founders}", *ELECTION, *flags)
+            member.flags = (f"--name={name}", f"--initial-cluster={initial_cluster}", *ELECTION, *flags)
         self._channels: dict[str, grpc.Channel] = {}
         self._passwords: list[str] = []  # the passwords that the case has set for root
-        self._in_step = 0  # the member that is known to have all acknowledged writes
+        self._caught_up_member = 0  # the member that is known to have all acknowledged writes
         self._leader = self._term = 0
         try:
             self._start_all()
-            self.numbers = self._numbered()
+            self.numbers = self._map_members()
             self._lead(1)
         except BaseException:
             self.end()
@@ -71,7 +73,7 @@ class ClusterSession:
             list(pool.map(lambda member: member.start(READY_SECONDS), self._members))
         self._started = time.monotonic()
 
-    def _numbered(self) -> NumberMapping:
+    def _map_members(self) -> NumberMapping:
         """Sort the members by ID, and map their IDs and names to those of the recordings."""
         with connect(self._members[0].endpoint) as channel:
             found = ask(channel, "Cluster/MemberList", rpc.MemberListRequest(linearizable=True), rpc.MemberListResponse)
@@ -94,11 +96,11 @@ class ClusterSession:
     def before(self, step: Step, client: str) -> None:
         self._passwords += ROOT_PASSWORD.findall(step.request)
         number = _number(client)
-        if number != self._in_step:
-            self._in_step = 0  # a linearizable request can be rejected before it reaches the leader
+        if number != self._caught_up_member:
+            self._caught_up_member = 0  # a linearizable request can be rejected before it reaches the leader
             if step.verb not in MEMBER_VERBS and answers_alone(step):
                 self._catch_up(self.address_of(client))
-                self._in_step = number
+                self._caught_up_member = number
         if step.method in ("Cluster.MemberAdd", "Cluster.MemberRemove"):
             time.sleep(max(0, self._started + CONNECTED_SECONDS - time.monotonic()))
 
@@ -111,7 +113,7 @@ class ClusterSession:
         for member in self._members:
             member.stop()
         self._start_all()
-        self._in_step = 0
+        self._caught_up_member = 0
         self._lead(1)
 
     def change(self, step: Step) -> None:
@@ -119,7 +121,7 @@ class ClusterSession:
 
         No member is killed while another is down, because clusters without a quorum cannot be compared.
         """
-        self._in_step, member = 0, self._members[step.member - 1]
+        self._caught_up_member, member = 0, self._members[step.member - 1]
         if step.verb is Verb.LEAD:
             self._lead(step.member)
         elif step.verb is Verb.START and member.process is None:
@@ -199,9 +201,9 @@ def _number(client: str) -> int:
     return int(client[-1]) if client[-1:].isdigit() else 1
 
 
-def _eventually(question: Callable[[], bool], problem: str) -> None:
+def _eventually(condition: Callable[[], bool], problem: str) -> None:
     end = time.monotonic() + AGREE_SECONDS
-    while not question():
+    while not condition():
         if time.monotonic() > end:
             raise NotReady(problem)
         time.sleep(POLL_SECONDS)

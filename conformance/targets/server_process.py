@@ -44,7 +44,7 @@ class Launched(EtcdProcess):
         if not self.own_flags:
             return super().arguments()
         values = self.placeholders()
-        return [PLACEHOLDER.sub(lambda found: str(values[found[1]]), word) for word in self.command]
+        return [PLACEHOLDER.sub(lambda found: str(values[found[1]]), argument) for argument in self.command]
 
     def launch(self) -> int:
         if self.own_flags:

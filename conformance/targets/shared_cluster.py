@@ -14,7 +14,7 @@ from .cleanup import ROOT_PASSWORD, delete_users, disarm, empty_store, roles_of,
 from .members import ClusterSession
 from .target import ManagedTarget, Session
 
-OF_ALL_THERE_WAS = ("Maintenance.HashKV", "POST /v3/maintenance/hashkv")
+DEPENDS_ON_EARLIER_CASES = ("Maintenance.HashKV", "POST /v3/maintenance/hashkv")
 """Requests whose responses also depend on earlier cases."""
 
 
@@ -42,8 +42,8 @@ class InitialState:
         for member in members_of(self.channel):
             self._restore(member)
         cancel = rpc.DowngradeRequest(action=rpc.DowngradeRequest.CANCEL)
-        none_under_way = (*MISSING, grpc.StatusCode.FAILED_PRECONDITION)
-        ask(self.channel, "Maintenance/Downgrade", cancel, rpc.DowngradeResponse, none_if=none_under_way)
+        no_downgrade = (*MISSING, grpc.StatusCode.FAILED_PRECONDITION)
+        ask(self.channel, "Maintenance/Downgrade", cancel, rpc.DowngradeResponse, none_if=no_downgrade)
         disarm(self.channel)
         empty_store(self.channel)
         delete_users(self.channel, users_of(self.channel), roles_of(self.channel))
@@ -65,7 +65,7 @@ class SharedClusterSession(ClusterSession):
 
     def __init__(self, command: str, size: int, back: Callable[[SharedClusterSession], object]) -> None:
         super().__init__(command, [], size)
-        self._back = back
+        self._release = back
 
     def begin(self) -> None:
         """Prepare for a case: make the first member the leader, and use the current revision as the base."""
@@ -74,23 +74,23 @@ class SharedClusterSession(ClusterSession):
         channel = self._channel(self.address)
         found = probe(channel).numbers
         self.numbers = replace(self.numbers, revision=found.revision, auth_revision=found.auth_revision)
-        self._beginning = InitialState(channel)
-        self._beginning.remember()
+        self._initial_state = InitialState(channel)
+        self._initial_state.remember()
 
     def before(self, step: Step, client: str) -> None:
-        self._beginning.passwords += ROOT_PASSWORD.findall(step.request)
+        self._initial_state.passwords += ROOT_PASSWORD.findall(step.request)
         super().before(step, client)
 
     def close(self) -> None:
         """Return the cluster for reuse, or stop it if it cannot be emptied or has lost a member."""
         try:
-            self._beginning.restore()
-            there = len(members_of(self._beginning.channel))
-            complete = len(self._statuses()) == len(self._members) == there
+            self._initial_state.restore()
+            member_count = len(members_of(self._initial_state.channel))
+            complete = len(self._statuses()) == len(self._members) == member_count
         except grpc.RpcError:
             complete = False
         if complete:
-            self._back(self)
+            self._release(self)
         else:
             self.end()
 
@@ -106,7 +106,7 @@ class KeptClusters:
         self._idle: list[SharedClusterSession] = []
 
     def session(self, case: Case) -> Session:
-        if case.needs or any(step.method in OF_ALL_THERE_WAS for step in case.steps):
+        if case.needs or any(step.method in DEPENDS_ON_EARLIER_CASES for step in case.steps):
             return self._target.session(case)
         cluster = (
             self._idle.pop()

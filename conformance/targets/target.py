@@ -28,7 +28,7 @@ from .external.server import ExternalServer
 from .members import ClusterSession
 from .server_process import Launched
 
-ALONE = "this step requires a multi-node cluster. Add the header 'members: 3' to the case"
+NEEDS_CLUSTER = "this step requires a multi-node cluster. Add the header 'members: 3' to the case"
 
 
 class Session(Protocol):
@@ -88,7 +88,7 @@ class ManagedSession:
         self._server.restart()
 
     def change(self, step: Step) -> None:
-        raise CannotJudge(ALONE)
+        raise CannotJudge(NEEDS_CLUSTER)
 
     def disturbed(self) -> bool:
         return False
@@ -120,33 +120,33 @@ class RemoteSession:
 
     credentials: Credentials | None
 
-    def __init__(self, borrowed: ExternalServer) -> None:
-        self._borrowed = borrowed
-        self.address, self.credentials = borrowed.survey.address, borrowed.survey.credentials
-        self.numbers = borrowed.begin()
+    def __init__(self, external: ExternalServer) -> None:
+        self._external = external
+        self.address, self.credentials = external.survey.address, external.survey.credentials
+        self.numbers = external.begin()
 
     def address_of(self, client: str) -> str:
         return self.address
 
     def before(self, step: Step, client: str) -> None:
         """Raise CannotJudge for a step that is forbidden on this server, regardless of which command sends it."""
-        if reason := forbidden(self._borrowed.survey, step):
+        if reason := forbidden(self._external.survey, step):
             raise CannotJudge(f"{step.method} was not sent because {reason}")
-        if advice := self._borrowed.sent(step):
+        if advice := self._external.sent(step):
             terminal().print(advice)
 
     def restart(self) -> None:
         raise CannotJudge("cannot restart an existing server. Run this case with --server")
 
     def change(self, step: Step) -> None:
-        raise CannotJudge(ALONE)
+        raise CannotJudge(NEEDS_CLUSTER)
 
     def disturbed(self) -> bool:
         return False
 
     def close(self) -> None:
         """Empty the server. Raises CannotJudge if that fails."""
-        self._borrowed.tidy()
+        self._external.tidy()
 
 
 @dataclass
@@ -211,19 +211,21 @@ def given_back(*targets: Target) -> Iterator[None]:
 
     Raises CannotJudge.
     """
-    lent = [each.borrowed for each in targets if isinstance(each, RemoteTarget) and each.borrowed is not None]
-    for borrowed in lent:
-        terminal().print(f"{borrowed.survey.address}: {borrowed.survey.describe()}")
+    external_servers = [
+        each.borrowed for each in targets if isinstance(each, RemoteTarget) and each.borrowed is not None
+    ]
+    for external in external_servers:
+        terminal().print(f"{external.survey.address}: {external.survey.describe()}")
     try:
         yield
     finally:
         with uninterrupted(), ExitStack() as stack:  # checks every server, even if one check raises
-            for borrowed in lent:
-                stack.callback(_give_back, borrowed)
+            for external in external_servers:
+                stack.callback(_verify_and_report, external)
 
 
-def _give_back(borrowed: ExternalServer) -> None:
-    terminal().print(borrowed.give_back())
+def _verify_and_report(external: ExternalServer) -> None:
+    terminal().print(external.give_back())
 
 
 @contextmanager

@@ -23,7 +23,7 @@ LARGE = 4096
 
 LOCAL = {"Locally cancelled by application!", "Deadline Exceeded"}
 """Status messages that grpcio generates locally, without a response from the server."""
-CUT = ("Stream removed", "Socket closed", "recvmsg:", "sendmsg:", "failed to connect")
+CONNECTION_ERRORS = ("Stream removed", "Socket closed", "recvmsg:", "sendmsg:", "failed to connect")
 """The prefixes of grpcio's messages about a broken connection."""
 
 _END = object()
@@ -70,10 +70,10 @@ def abandon(channel: grpc.Channel) -> None:
 
 def status_of(error: grpc.RpcError) -> Status:
     """Return the status, with the code in etcd's spelling (``InvalidArgument``) and the server's message."""
-    code = "".join(word.capitalize() for word in error.code().name.split("_"))
+    code = "".join(part.capitalize() for part in error.code().name.split("_"))
     code = {"Ok": "OK", "Cancelled": "Canceled"}.get(code, code)
     details = error.details() or ""
-    return Status(code, None if details in LOCAL or details.startswith(CUT) else details)
+    return Status(code, None if details in LOCAL or details.startswith(CONNECTION_ERRORS) else details)
 
 
 class Call:

@@ -55,5 +55,5 @@ def next_answer(call: Call, timeout: float, or_late: bool = True) -> bytes | Non
 
 def is_progress(body: bytes) -> bool:
     """Return whether a message is a progress response, which has only a header and watch ID -1."""
-    answer = rpc_pb2.WatchResponse.FromString(body)
-    return answer.watch_id == -1 and not (answer.created or answer.canceled or answer.events)
+    response = rpc_pb2.WatchResponse.FromString(body)
+    return response.watch_id == -1 and not (response.created or response.canceled or response.events)

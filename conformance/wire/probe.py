@@ -116,8 +116,8 @@ def serves_only_kubernetes(channel: grpc.Channel) -> bool:
 
 def is_missing(error: grpc.RpcError) -> bool:
     """Return whether the server does not implement the RPC. kine reports this as Unknown, with a message."""
-    in_words = error.code() is grpc.StatusCode.UNKNOWN and "is not supported" in (error.details() or "")
-    return in_words or error.code() in MISSING
+    reported_as_unknown = error.code() is grpc.StatusCode.UNKNOWN and "is not supported" in (error.details() or "")
+    return reported_as_unknown or error.code() in MISSING
 
 
 def cannot_answer(error: grpc.RpcError) -> str:

@@ -17,52 +17,52 @@ from .target import FaultTarget
 PASSWORD, KEY = "hunt", b"guarded"
 
 
-def move_leader(victim: FaultTarget) -> None:
-    victim.cluster.leader().hand_over(victim.node)
+def move_leader(target: FaultTarget) -> None:
+    target.cluster.leader().hand_over(target.node)
 
 
-def replace(victim: FaultTarget) -> None:
+def replace(target: FaultTarget) -> None:
     """Kill a member and delete its data, remove it from the cluster, and add a new member in its place."""
-    node = victim.node
-    victim.cluster.settle()
+    node = target.node
+    target.cluster.settle()
     node.kill()
-    _order(victim, "Cluster/MemberRemove", rpc.MemberRemoveRequest(ID=node.id), done="not found")
+    _retry_request(target, "Cluster/MemberRemove", rpc.MemberRemoveRequest(ID=node.id), done="not found")
     node.lose_data()
-    _order(victim, "Cluster/MemberAdd", rpc.MemberAddRequest(peerURLs=[node.peer_url]))
-    for other in victim.others:  # the new member may request the member list from any of them
-        victim.cluster.wait_for(other)
-    node.configure("existing", victim.cluster.nodes)
-    victim.start(node)
+    _retry_request(target, "Cluster/MemberAdd", rpc.MemberAddRequest(peerURLs=[node.peer_url]))
+    for other in target.others:  # the new member may request the member list from any of them
+        target.cluster.wait_for(other)
+    node.configure("existing", target.cluster.nodes)
+    target.start(node)
 
 
-def authentication_while_behind(victim: FaultTarget) -> None:
+def authentication_while_behind(target: FaultTarget) -> None:
     """Make a member learn about authentication and a user from a snapshot. It must then apply that user's writes."""
-    with victim.crowd.silent():
-        user = f"writer-{check_revisions(victim.cluster)}"
-        _enable_while_away(victim, user)
-        victim.cluster.insist(lambda: _token(victim.node, user), f"member {victim.node.name} rejected authentication")
-        _order(victim, "KV/Put", rpc.PutRequest(key=KEY), user=user)
-        _order(victim, "Auth/AuthDisable", rpc.AuthDisableRequest(), user="root", done="not enabled")
-        check_revisions(victim.cluster)
+    with target.crowd.silent():
+        user = f"writer-{check_revisions(target.cluster)}"
+        _enable_auth_while_down(target, user)
+        target.cluster.insist(lambda: _token(target.node, user), f"member {target.node.name} rejected authentication")
+        _retry_request(target, "KV/Put", rpc.PutRequest(key=KEY), user=user)
+        _retry_request(target, "Auth/AuthDisable", rpc.AuthDisableRequest(), user="root", done="not enabled")
+        check_revisions(target.cluster)
 
 
-def _enable_while_away(victim: FaultTarget, user: str) -> None:
-    victim.node.kill()
-    victim.cluster.leader(besides=victim.node)
-    _add_user(victim, "root")
-    _add_user(victim, user)
+def _enable_auth_while_down(target: FaultTarget, user: str) -> None:
+    target.node.kill()
+    target.cluster.leader(besides=target.node)
+    _add_user(target, "root")
+    _add_user(target, user)
     with suppress(grpc.RpcError):
-        outrun(victim)
-    _order(victim, "Auth/AuthEnable", rpc.AuthEnableRequest(), done="user name is empty")
-    victim.node.launch()
+        outrun(target)
+    _retry_request(target, "Auth/AuthEnable", rpc.AuthEnableRequest(), done="user name is empty")
+    target.node.launch()
 
 
-def _add_user(victim: FaultTarget, name: str) -> None:
+def _add_user(target: FaultTarget, name: str) -> None:
     permission = rpc.AuthRoleGrantPermissionRequest(name=name, perm={"permType": "READWRITE", "key": KEY})
-    _order(victim, "Auth/RoleAdd", rpc.AuthRoleAddRequest(name=name))
-    _order(victim, "Auth/RoleGrantPermission", permission)
-    _order(victim, "Auth/UserAdd", rpc.AuthUserAddRequest(name=name, password=PASSWORD))
-    _order(victim, "Auth/UserGrantRole", rpc.AuthUserGrantRoleRequest(user=name, role=name))
+    _retry_request(target, "Auth/RoleAdd", rpc.AuthRoleAddRequest(name=name))
+    _retry_request(target, "Auth/RoleGrantPermission", permission)
+    _retry_request(target, "Auth/UserAdd", rpc.AuthUserAddRequest(name=name, password=PASSWORD))
+    _retry_request(target, "Auth/UserGrantRole", rpc.AuthUserGrantRoleRequest(user=name, role=name))
 
 
 def _token(node: Node, user: str) -> str:
@@ -70,9 +70,11 @@ def _token(node: Node, user: str) -> str:
     return node.call("Auth/Authenticate", request, rpc.AuthenticateResponse, 5).token
 
 
-def _order(victim: FaultTarget, path: str, request: Message, *, user: str = "", done: str = "already exist") -> None:
+def _retry_request(
+    target: FaultTarget, path: str, request: Message, *, user: str = "", done: str = "already exist"
+) -> None:
     """Retry a request on another member until it succeeds or fails with ``done``, because a response may be lost."""
-    node = victim.others[0]
+    node = target.others[0]
 
     def call() -> bool:
         try:
@@ -82,4 +84,4 @@ def _order(victim: FaultTarget, path: str, request: Message, *, user: str = "", 
                 raise
         return True
 
-    victim.cluster.insist(call, f"{path} failed")
+    target.cluster.insist(call, f"{path} failed")

@@ -19,20 +19,20 @@ ELECTION_TIMEOUTS = 10
 """The longest wait for a new leader.  A leader may keep sending heartbeats while its disk is stalled."""
 
 
-def stall_disk(victim: FaultTarget) -> None:
-    with _stalled(victim, victim.node, large_write=victim.random.random() < 0.5):
-        victim.wait(0.5, 7)
+def stall_disk(target: FaultTarget) -> None:
+    with _stalled(target, target.node, large_write=target.random.random() < 0.5):
+        target.wait(0.5, 7)
 
 
-def stall_leader_disk(victim: FaultTarget) -> None:
+def stall_leader_disk(target: FaultTarget) -> None:
     """Stall the leader's disk for longer than a TTL, while a client keeps its lock alive through another member.
 
     The stalled leader must not renew a lease that its successor has revoked.  When the disk recovers, the old leader
     must not revoke the lease of the lock.
     """
-    victim.cluster.settle()
-    leader, leases = victim.cluster.leader(), victim.crowd.leases
-    other, client = victim.cluster.others(leader)[0], leases.client
+    target.cluster.settle()
+    leader, leases = target.cluster.leader(), target.crowd.leases
+    other, client = target.cluster.others(leader)[0], leases.client
     revoked, holder = leases.grant_with_key(other, 60), leases.grant_with_key(other, LONG_TTL)
     lock = f"stall-{holder:x}"
     client.lock_by_transaction(other, holder, lock)
@@ -46,11 +46,11 @@ def stall_leader_disk(victim: FaultTarget) -> None:
                 client.lock_by_transaction(other, contender, lock)
                 client.read(other, holder)
 
-    with _stalled(victim, leader, large_write=True):
-        end = time.monotonic() + ELECTION_TIMEOUTS * victim.cluster.election_seconds
+    with _stalled(target, leader, large_write=True):
+        end = time.monotonic() + ELECTION_TIMEOUTS * target.cluster.election_seconds
         while client.revoke(other, revoked) is None and time.monotonic() < end:
             hold(RENEW_SECONDS)
-        hold(step_down_seconds(victim.cluster.election_seconds) + 1.5)
+        hold(step_down_seconds(target.cluster.election_seconds) + 1.5)
         contender = client.grant(other, 60)
         client.renew(leader, revoked)
         hold(RENEW_SECONDS)
@@ -60,17 +60,17 @@ def stall_leader_disk(victim: FaultTarget) -> None:
 
 
 @contextmanager
-def _stalled(victim: FaultTarget, node: Node, *, large_write: bool) -> Iterator[None]:
+def _stalled(target: FaultTarget, node: Node, *, large_write: bool) -> Iterator[None]:
     """Stall the disk of a member.
 
     A server may write small entries on its main thread and large entries in the background.  With ``large_write``,
     the first write that blocks is a large one, so that the rest of such a server keeps running.
     """
-    victim.cluster.wait_for(node)
+    target.cluster.wait_for(node)
     with ExitStack() as stall:
         with ExitStack() as silence:
             if large_write:
-                silence.enter_context(victim.crowd.silent())
+                silence.enter_context(target.crowd.silent())
             stall.enter_context(stalled_syncs(node.pid))
             if large_write:
                 begin(partial(node.put, b"ballast", LARGE_VALUE))

@@ -17,19 +17,19 @@ from .partitions import both_ways, cut
 from .target import FaultTarget, begin, paused
 
 ARRIVAL_SECONDS = 0.1
-ASKS_AGAIN_SECONDS = 0.55
+READ_INDEX_RETRY_SECONDS = 0.55
 
 
-def pause_with_late_messages(victim: FaultTarget) -> None:
-    with victim.crowd.silent(), ExitStack() as links:
-        victim.cluster.settle()
-        leader = victim.cluster.leader()
-        victim.crowd.leases.revoke_all(leader)
-        follower, *rest = victim.random.sample(victim.cluster.others(leader), len(victim.others))
+def pause_with_late_messages(target: FaultTarget) -> None:
+    with target.crowd.silent(), ExitStack() as links:
+        target.cluster.settle()
+        leader = target.cluster.leader()
+        target.crowd.leases.revoke_all(leader)
+        follower, *rest = target.random.sample(target.cluster.others(leader), len(target.others))
         _hold_a_repeated_read(leader, follower, links)
         with paused(leader):
             links.enter_context(cut(both_ways(leader, rest)))
-            written = victim.cluster.leader(besides=leader).put(b"after-the-pause")
+            written = target.cluster.leader(besides=leader).put(b"after-the-pause")
         if (read := _read_as_messages_arrive(leader, follower)) < written:
             raise Violated(
                 LINEARIZABLE,
@@ -43,7 +43,7 @@ def _hold_a_repeated_read(leader: Node, follower: Node, links: ExitStack) -> Non
         begin(follower.get)
         time.sleep(ARRIVAL_SECONDS)
         links.enter_context(cut([(follower, leader)], Machine.hold))
-        time.sleep(ASKS_AGAIN_SECONDS)
+        time.sleep(READ_INDEX_RETRY_SECONDS)
 
 
 def _read_as_messages_arrive(leader: Node, follower: Node) -> int:

@@ -27,15 +27,15 @@ BULK, BULK_END = b"bulk/", b"bulk0"
 BULK_TRANSACTIONS, BULK_PUTS, BULK_WATCHERS = 16, 125, 60
 
 
-def refuse_leader_connections(victim: FaultTarget) -> None:
+def refuse_leader_connections(target: FaultTarget) -> None:
     """Make the followers see a closed port at the leader, which keeps running and keeps serving its clients.
 
     A follower may conclude that the leader's process has exited, and start an election early.  The last renewal that
     the old leader acknowledges must still be worth a full TTL.  The possible loss grows with the election timeout.
     """
-    victim.cluster.settle()
-    leader, leases = victim.cluster.leader(), victim.crowd.leases
-    followers, timeout = victim.cluster.others(leader), victim.cluster.election_seconds
+    target.cluster.settle()
+    leader, leases = target.cluster.leader(), target.crowd.leases
+    followers, timeout = target.cluster.others(leader), target.cluster.election_seconds
     lease = leases.grant_with_key(leader, SHORT_TTL)
     with ExitStack() as stack:
         for follower in followers:
@@ -44,26 +44,26 @@ def refuse_leader_connections(victim: FaultTarget) -> None:
         _poll(lambda: leases.client.read(followers[0], lease) is False, EXPIRY_TIMEOUTS * timeout)
 
 
-def pause_leader(victim: FaultTarget) -> None:
+def pause_leader(target: FaultTarget) -> None:
     """Pause the leader, revoke a lease at its successor, and have a renewal waiting when the old leader resumes."""
-    victim.cluster.settle()
-    leader, leases = victim.cluster.leader(), victim.crowd.leases
+    target.cluster.settle()
+    leader, leases = target.cluster.leader(), target.crowd.leases
     lease = leases.grant_with_key(leader, 60)
     with paused(leader):
-        leases.client.revoke(victim.cluster.leader(besides=leader), lease)
-        time.sleep(step_down_seconds(victim.cluster.election_seconds) + 1.0)
+        leases.client.revoke(target.cluster.leader(besides=leader), lease)
+        time.sleep(step_down_seconds(target.cluster.election_seconds) + 1.0)
         renewal = begin(lambda: leases.client.renew(leader, lease, seconds=2))
         time.sleep(ARRIVAL_SECONDS)
     renewal.join()
 
 
-def slow_first_commit(victim: FaultTarget) -> None:
+def slow_first_commit(target: FaultTarget) -> None:
     """Elect a leader whose quorum depends on a follower that is far behind on a slow link.
 
     The first entry of the new term takes longer than a request timeout to commit.  Leases must expire afterwards.
     """
-    cluster, leases = victim.cluster, victim.crowd.leases
-    with victim.crowd.silent():
+    cluster, leases = target.cluster, target.crowd.leases
+    with target.crowd.silent():
         cluster.settle()
         leader = cluster.leader()
         behind, *rest = cluster.others(leader)
@@ -75,7 +75,7 @@ def slow_first_commit(victim: FaultTarget) -> None:
             for node in down:
                 node.kill()
             _poll(lambda: _has_no_leader(leader), STEP_DOWN_TIMEOUTS * cluster.election_seconds)
-            _elect_over_slow_links(victim, behind, [node for node in cluster.others(behind) if node not in down])
+            _elect_over_slow_links(target, behind, [node for node in cluster.others(behind) if node not in down])
             leases.await_expiry(leader, [leases.grant_with_key(leader, SHORT_TTL)])
         finally:
             for node in (behind, *down):
@@ -83,13 +83,13 @@ def slow_first_commit(victim: FaultTarget) -> None:
                     node.launch()
 
 
-def _elect_over_slow_links(victim: FaultTarget, behind: Node, candidates: list[Node]) -> None:
+def _elect_over_slow_links(target: FaultTarget, behind: Node, candidates: list[Node]) -> None:
     with ExitStack() as stack:
         for node in candidates:
             node.machine.slow_down(SLOW_RATE, queue="50ms")  # a long queue would delay heartbeats and cause elections
             stack.callback(node.machine.speed_up)
         behind.launch()
-        victim.cluster.leader(besides=behind)
+        target.cluster.leader(besides=behind)
         time.sleep(SLOW_SECONDS)
 
 
@@ -99,15 +99,15 @@ def _has_no_leader(node: Node) -> bool:
     return False
 
 
-def busy_leader(victim: FaultTarget) -> None:
+def busy_leader(target: FaultTarget) -> None:
     """Make the leader apply an entry more slowly than a follower, and use leases through that follower.
 
     The leader has then not yet applied the grants and revokes that the follower acknowledges.
     """
-    victim.cluster.settle()
-    leader, client = victim.cluster.leader(), victim.crowd.leases.client
-    follower = victim.cluster.others(leader)[0]
-    existing = victim.crowd.leases.grant_with_key(follower, 60)
+    target.cluster.settle()
+    leader, client = target.cluster.leader(), target.crowd.leases.client
+    follower = target.cluster.others(leader)[0]
+    existing = target.crowd.leases.grant_with_key(follower, 60)
 
     def use_new_lease(use: Callable[[Node, int], object]) -> None:
         if lease := client.grant(follower, SHORT_TTL):
@@ -129,9 +129,9 @@ def busy_leader(victim: FaultTarget) -> None:
     with _bulk_watchers(leader):
         request = rpc_pb2.DeleteRangeRequest(key=BULK, range_end=BULK_END)
         follower.call("KV/DeleteRange", request, rpc_pb2.DeleteRangeResponse)
-        for probe in victim.random.sample(probes, len(probes)):  # a probe that waits for the leader ends the lag
+        for probe in target.random.sample(probes, len(probes)):  # a probe that waits for the leader ends the lag
             probe()
-        victim.cluster.wait_for(leader)
+        target.cluster.wait_for(leader)
 
 
 @contextmanager

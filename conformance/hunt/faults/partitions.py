@@ -28,28 +28,28 @@ def cut(links: Links, how: Callable[[Machine, Machine], None] = Machine.lose) ->
             source.machine.reach(target.machine)
 
 
-def cut_off(victim: FaultTarget) -> None:
-    _cut_for_a_while(victim, both_ways(victim.node, victim.others))
+def cut_off(target: FaultTarget) -> None:
+    _cut_for_a_while(target, both_ways(target.node, target.others))
 
 
-def mute(victim: FaultTarget) -> None:
-    _cut_for_a_while(victim, [(victim.node, other) for other in victim.others])
+def mute(target: FaultTarget) -> None:
+    _cut_for_a_while(target, [(target.node, other) for other in target.others])
 
 
-def deafen(victim: FaultTarget) -> None:
-    _cut_for_a_while(victim, [(other, victim.node) for other in victim.others])
+def deafen(target: FaultTarget) -> None:
+    _cut_for_a_while(target, [(other, target.node) for other in target.others])
 
 
-def cut_one_link(victim: FaultTarget) -> None:
-    _cut_for_a_while(victim, both_ways(victim.node, [victim.random.choice(victim.others)]))
+def cut_one_link(target: FaultTarget) -> None:
+    _cut_for_a_while(target, both_ways(target.node, [target.random.choice(target.others)]))
 
 
-def _cut_for_a_while(victim: FaultTarget, links: Links) -> None:
+def _cut_for_a_while(target: FaultTarget, links: Links) -> None:
     with cut(links):
-        victim.wait(0.5, 8)
+        target.wait(0.5, 8)
 
 
-def slow_down(victim: FaultTarget) -> None:
-    victim.node.machine.slow_down(victim.random.choice(["200kbit", "1mbit"]))
-    victim.wait(1, 6)
-    victim.node.machine.speed_up()
+def slow_down(target: FaultTarget) -> None:
+    target.node.machine.slow_down(target.random.choice(["200kbit", "1mbit"]))
+    target.wait(1, 6)
+    target.node.machine.speed_up()

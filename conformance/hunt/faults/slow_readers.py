@@ -20,7 +20,7 @@ from ..sandbox.node import Node
 from .target import FaultTarget
 
 KEY, VALUE = b"for-slow-readers", bytes(4000)
-WATCHERS, UNREAD_PUTS, READS_FOR_A_PUT = 300, 20, 30
+WATCHERS, UNREAD_PUTS, READS_PER_PUT = 300, 20, 30
 STREAM_SECONDS, READ_SECONDS = 7.0, 0.003
 
 
@@ -34,19 +34,19 @@ def narrow_channel(node: Node) -> Iterator[grpc.Channel]:
         abandon(channel)
 
 
-def slow_readers(victim: FaultTarget) -> None:
+def slow_readers(target: FaultTarget) -> None:
     """Check that each slow watcher is either canceled because of the compaction or misses no event."""
-    with _crowded_stream(victim.node) as answers:
-        written = [victim.node.put(KEY, VALUE) for _ in range(UNREAD_PUTS)]
-        victim.compact(victim.crowd.read_on())
-        told = _read_slowly(answers, victim.node, written)
-    for revisions in told.values():
+    with _stream_with_many_watchers(target.node) as responses:
+        written = [target.node.put(KEY, VALUE) for _ in range(UNREAD_PUTS)]
+        target.compact(target.crowd.read_on())
+        received = _read_slowly(responses, target.node, written)
+    for revisions in received.values():
         if missed := [each for each in written if each < max(revisions) and each not in revisions]:
             raise Violated(RELIABLE, f"a slow watcher received revision {max(revisions)} but missed {missed[0]}")
 
 
 @contextmanager
-def _crowded_stream(node: Node) -> Iterator[Iterator[rpc_pb2.WatchResponse]]:
+def _stream_with_many_watchers(node: Node) -> Iterator[Iterator[rpc_pb2.WatchResponse]]:
     requests: queue.SimpleQueue[bytes | None] = queue.SimpleQueue()
     create = rpc_pb2.WatchRequest(create_request={"key": KEY, "start_revision": node.get().header.revision + 1})
     with narrow_channel(node) as channel, ExitStack() as stack:
@@ -60,12 +60,12 @@ def _crowded_stream(node: Node) -> Iterator[Iterator[rpc_pb2.WatchResponse]]:
 
 def _read_slowly(answers: Iterator[rpc_pb2.WatchResponse], node: Node, written: list[int]) -> dict[int, set[int]]:
     """Read until the stream times out, and return the revisions by watcher. New puts are appended to ``written``."""
-    told: dict[int, set[int]] = defaultdict(set)
+    received: dict[int, set[int]] = defaultdict(set)
     with suppress(grpc.RpcError):
-        for number, answer in enumerate(answers):
-            for event in answer.events:
-                told[answer.watch_id].add(event.kv.mod_revision)
-            if number % READS_FOR_A_PUT == 0:
+        for number, response in enumerate(answers):
+            for event in response.events:
+                received[response.watch_id].add(event.kv.mod_revision)
+            if number % READS_PER_PUT == 0:
                 written.append(node.put(KEY, VALUE))
             time.sleep(READ_SECONDS)
-    return told
+    return received

@@ -16,58 +16,58 @@ FAR_FUTURE = 1 << 40
 SNAPSHOT_SECONDS = 6.0  # the wait for reconnection and a snapshot, if the member cannot be queried
 
 
-def outrun(victim: FaultTarget) -> None:
+def outrun(target: FaultTarget) -> None:
     """Write more entries through the other members than their logs keep."""
-    leader = victim.cluster.leader(besides=victim.node)
+    leader = target.cluster.leader(besides=target.node)
     flood(leader.channel, range(leader.log_entries))
 
 
-def cut_off_until_snapshot(victim: FaultTarget) -> None:
+def cut_off_until_snapshot(target: FaultTarget) -> None:
     """Partition a member that has one watcher at the current revision and one at a future revision."""
-    victim.crowd.watch(f"pinned to member {victim.node.name}", victim.node, victim.cluster.wait_for(victim.node) + 1)
-    victim.crowd.watch("from a future revision", victim.node, FAR_FUTURE)
-    victim.wait(0.5, 1.0)
-    with victim.crowd.silent():
+    target.crowd.watch(f"pinned to member {target.node.name}", target.node, target.cluster.wait_for(target.node) + 1)
+    target.crowd.watch("from a future revision", target.node, FAR_FUTURE)
+    target.wait(0.5, 1.0)
+    with target.crowd.silent():
         time.sleep(0.3)  # lets its watchers receive all events
-        with cut(both_ways(victim.node, victim.others)):
-            outrun(victim)
-        victim.cluster.settle()
-    victim.wait(0.5, 1.0)
+        with cut(both_ways(target.node, target.others)):
+            outrun(target)
+        target.cluster.settle()
+    target.wait(0.5, 1.0)
 
 
-def defragment_at_a_snapshot(victim: FaultTarget) -> None:
+def defragment_at_a_snapshot(target: FaultTarget) -> None:
     """Deliver a snapshot during a defragmentation, and then crash the member to reveal what is on its disk."""
-    _send_snapshots_while_defragmenting(victim, 1)
-    victim.wait(0.5, 1.0)
-    victim.crash()
+    _send_snapshots_while_defragmenting(target, 1)
+    target.wait(0.5, 1.0)
+    target.crash()
 
 
-def two_snapshots_while_busy(victim: FaultTarget) -> None:
+def two_snapshots_while_busy(target: FaultTarget) -> None:
     """Deliver a second snapshot while the first is still waiting for a defragmentation to finish."""
-    _send_snapshots_while_defragmenting(victim, 2)
+    _send_snapshots_while_defragmenting(target, 2)
 
 
-def _send_snapshots_while_defragmenting(victim: FaultTarget, count: int) -> None:
-    with victim.crowd.silent():
-        victim.cluster.settle()
-        victim.cluster.leader().hand_over(victim.others[0])
-        with _defragmenting(victim.node):
+def _send_snapshots_while_defragmenting(target: FaultTarget, count: int) -> None:
+    with target.crowd.silent():
+        target.cluster.settle()
+        target.cluster.leader().hand_over(target.others[0])
+        with _defragmenting(target.node):
             for _ in range(count):
-                _send_a_snapshot(victim)
-    victim.cluster.settle()
+                _send_a_snapshot(target)
+    target.cluster.settle()
 
 
-def _send_a_snapshot(victim: FaultTarget) -> None:
+def _send_a_snapshot(target: FaultTarget) -> None:
     """Make a new leader send the snapshot, so that the entries which the old leader sent are discarded.
 
     Those entries would arrive first and wait for the defragmentation. Also, etcd keeps its log for 30 s after it sends
     a snapshot.
     """
-    leader = victim.cluster.leader(besides=victim.node)
-    rest = [other for other in victim.others if other is not leader]
-    with cut(both_ways(victim.node, [leader])):
-        with cut(both_ways(victim.node, rest)):
-            outrun(victim)
+    leader = target.cluster.leader(besides=target.node)
+    rest = [other for other in target.others if other is not leader]
+    with cut(both_ways(target.node, [leader])):
+        with cut(both_ways(target.node, rest)):
+            outrun(target)
             leader.hand_over(rest[0])
         time.sleep(SNAPSHOT_SECONDS)
 

@@ -99,7 +99,7 @@ class _Lease:
     def expired_early(self) -> Iterator[str]:
         for deletion in self._deletions[:1]:
             if renewal := self._contradicted_renewal(deletion):
-                yield f"{self._name} was deleted {_too_soon(deletion, renewal)}"
+                yield f"{self._name} was deleted {_describe_early_absence(deletion, renewal)}"
 
     def renewed_after_deletion(self) -> Iterator[str]:
         """A member may renew a deleted lease only while it has not applied the deletion, or has just been replaced."""
@@ -126,7 +126,10 @@ class _Lease:
             missing = call.action in _FROM_MEMORY and call.exists is False and call.end < deleted
             if missing and self._must_know_the_grant(call) and (renewal := self._contradicted_renewal(call)):
                 request = "LeaseKeepAlive" if call.action is Action.RENEW else "LeaseTimeToLive"
-                yield f"{request} on member {call.member} did not find {self._name} {_too_soon(call, renewal)}"
+                yield (
+                    f"{request} on member {call.member} did not find {self._name} "
+                    f"{_describe_early_absence(call, renewal)}"
+                )
 
     def holds(self) -> Iterator[tuple[str, _Hold]]:
         """Yield each lock of this lease.  A hold ends with the TTL, the release, or the first notice of a loss."""
@@ -176,7 +179,7 @@ def _proves_deletion(call: LeaseCall) -> bool:
     return call.action not in _FROM_MEMORY and call.exists is False
 
 
-def _too_soon(absence: LeaseCall, renewal: LeaseCall) -> str:
+def _describe_early_absence(absence: LeaseCall, renewal: LeaseCall) -> str:
     request = "grant" if renewal.action is Action.GRANT else "renewal"
     return (
         f"{absence.end - renewal.start:.1f} s after a {request} was sent that member {renewal.member} "

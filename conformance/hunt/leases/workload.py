@@ -17,7 +17,7 @@ from .history import Action, LeaseCall, LeaseHistory, Pause
 from .scripts import CLIENTS, SHORT_TTL, Scripts, Steps
 
 REPEAT_SECONDS, POLL_SECONDS = 0.2, 0.05
-PATIENT_SECONDS, EXPIRY_WAIT_SECONDS = 10.0, 60.0
+LONG_TIMEOUT_SECONDS, EXPIRY_WAIT_SECONDS = 10.0, 60.0
 
 
 class LeaseWorkload:
@@ -27,23 +27,23 @@ class LeaseWorkload:
         self._cluster, self._seed = cluster, seed
         self.calls: list[LeaseCall] = []
         self.client = LeaseClient(self.calls, namespace)
-        self._patient_client = LeaseClient(self.calls, namespace, PATIENT_SECONDS)
+        self._long_timeout_client = LeaseClient(self.calls, namespace, LONG_TIMEOUT_SECONDS)
         self._quiet, self._stop = threading.Event(), threading.Event()
-        self._turns: dict[threading.Thread, threading.Lock] = {}
+        self._client_locks: dict[threading.Thread, threading.Lock] = {}
         self._clock, self._running = MachinePause(), ExitStack()
 
     def start(self) -> None:
         self._running.enter_context(self._clock)
         for number, script in enumerate(CLIENTS):
-            scripts, turn = Scripts(self.client, self._cluster.nodes, Random(self._seed + number)), threading.Lock()
-            thread = threading.Thread(target=self._repeat, args=(script, scripts, turn), daemon=True)
+            scripts, lock = Scripts(self.client, self._cluster.nodes, Random(self._seed + number)), threading.Lock()
+            thread = threading.Thread(target=self._repeat, args=(script, scripts, lock), daemon=True)
             thread.start()
-            self._turns[thread] = turn
+            self._client_locks[thread] = lock
 
-    def _repeat(self, script: Callable[[Scripts], Steps], scripts: Scripts, turn: threading.Lock) -> None:
+    def _repeat(self, script: Callable[[Scripts], Steps], scripts: Scripts, lock: threading.Lock) -> None:
         steps, seconds = script(scripts), 0.0
         while not self._stop.wait(seconds):
-            with turn:
+            with lock:
                 step = REPEAT_SECONDS if self._quiet.is_set() else next(steps, None)
             if step is None:
                 steps, step = script(scripts), REPEAT_SECONDS
@@ -51,7 +51,7 @@ class LeaseWorkload:
 
     def stop(self) -> None:
         self._stop.set()
-        for thread in self._turns:
+        for thread in self._client_locks:
             thread.join()
         self._running.close()
 
@@ -61,14 +61,14 @@ class LeaseWorkload:
         with ExitStack() as stack:
             self._quiet.set()
             stack.callback(self._quiet.clear)
-            for turn in self._turns.values():
-                stack.enter_context(turn)
+            for lock in self._client_locks.values():
+                stack.enter_context(lock)
             yield
 
     def revoke_all(self, node: Node) -> None:
         """Revoke the leases of the suspended clients, so that no expiry changes the store during a fault."""
         for lease in self._remaining():
-            if self._patient_client.revoke(node, lease) is None:
+            if self._long_timeout_client.revoke(node, lease) is None:
                 return
 
     def finish(self) -> LeaseHistory:
@@ -91,9 +91,9 @@ class LeaseWorkload:
 
         def attempt() -> int | None:
             nonlocal ttl
-            if not (lease := self._patient_client.grant(node, ttl)):
+            if not (lease := self._long_timeout_client.grant(node, ttl)):
                 return None
-            exists = self._patient_client.attach(node, lease)
+            exists = self._long_timeout_client.attach(node, lease)
             if exists is False:
                 ttl *= 2
             return lease if exists else None
@@ -107,7 +107,7 @@ class LeaseWorkload:
         """
         end = time.monotonic() + EXPIRY_WAIT_SECONDS
         for lease in leases:
-            while self._patient_client.read(node, lease, Action.POLL) is not False:
+            while self._long_timeout_client.read(node, lease, Action.POLL) is not False:
                 if time.monotonic() > end or overdue([call for call in self.calls if call.lease == lease]):
                     return
                 time.sleep(POLL_SECONDS)

@@ -16,7 +16,7 @@ from pyetcd.launch.program import NotReady
 from .node import Node
 from .provisioning import MemberSandbox
 
-PATIENCE = 120.0  # seconds; a member may need to receive a snapshot
+RECOVERY_TIMEOUT = 120.0  # seconds; a member may need to receive a snapshot
 USUAL_LOAD = 5  # the load average per CPU of a hunt with background load
 POLL_SECONDS = 0.05
 Result = TypeVar("Result")
@@ -25,8 +25,8 @@ Result = TypeVar("Result")
 class Cluster:
     """One member for each command. Methods that wait raise NotReady if a member exits or stays unresponsive."""
 
-    def __init__(self, commands: Sequence[str | Sequence[str]], places: Sequence[MemberSandbox]) -> None:
-        self.nodes = list(map(Node, commands, places))
+    def __init__(self, commands: Sequence[str | Sequence[str]], sandboxes: Sequence[MemberSandbox]) -> None:
+        self.nodes = list(map(Node, commands, sandboxes))
 
     def start(self) -> None:
         for node in self.nodes:
@@ -62,17 +62,17 @@ class Cluster:
 
     def insist(self, call: Callable[[], Result | None], problem: str) -> Result:
         """Retry a call until it succeeds and returns something other than None."""
-        began, patience, refusal = time.monotonic(), PATIENCE, ""
-        while time.monotonic() < began + patience:
-            patience = max(patience, PATIENCE * _overload())
+        started_at, timeout, last_error = time.monotonic(), RECOVERY_TIMEOUT, ""
+        while time.monotonic() < started_at + timeout:
+            timeout = max(timeout, RECOVERY_TIMEOUT * _overload())
             self.look_after()
             try:
                 if (result := call()) is not None:
                     return result
             except grpc.RpcError as error:
-                refusal = error.details() or ""
+                last_error = error.details() or ""
             time.sleep(POLL_SECONDS)
-        raise NotReady(f"{problem} for {patience:.0f} s", refusal)
+        raise NotReady(f"{problem} for {timeout:.0f} s", last_error)
 
     def settle(self) -> None:
         for node in self.nodes:
@@ -89,7 +89,7 @@ class Cluster:
         nodes = [node for node in self.nodes if node is not besides]
         if len(nodes) == 1 or not any(node.id for node in nodes):
             return nodes[0]
-        return self.insist(lambda: next(filter(_leads, nodes), None), "the cluster had no leader")
+        return self.insist(lambda: next(filter(_is_leader, nodes), None), "the cluster had no leader")
 
 
 def _overload() -> float:
@@ -97,7 +97,7 @@ def _overload() -> float:
     return os.getloadavg()[0] / (os.cpu_count() or 1) / USUAL_LOAD
 
 
-def _leads(node: Node) -> bool:
+def _is_leader(node: Node) -> bool:
     with suppress(grpc.RpcError):
         return node.status().leader == node.id
     return False

@@ -14,7 +14,7 @@ from pathlib import Path
 from .system import run
 
 EXT4_SHUTDOWN = 0x8004587D
-WITHOUT_THE_LOG = 2  # discards all pending writes, including the file system's journal
+NO_LOG_FLUSH = 2  # discards all pending writes, including the file system's journal
 CONGESTION = 32 << 20  # bytes
 IMAGE_SIZE, MEMORY_SIZE = "4G", "1g"  # only the used part takes up space
 
@@ -67,11 +67,11 @@ class PoweredDisk(Disk):
     def cut_power(self) -> None:
         """Shut the file system down, so that no further writes reach the disk."""
         assert self.path.is_mount(), "only a disk that the hunt has mounted may be shut down"
-        folder = os.open(self.path, os.O_RDONLY)
+        directory = os.open(self.path, os.O_RDONLY)
         try:
-            fcntl.ioctl(folder, EXT4_SHUTDOWN, struct.pack("I", WITHOUT_THE_LOG))
+            fcntl.ioctl(directory, EXT4_SHUTDOWN, struct.pack("I", NO_LOG_FLUSH))
         finally:
-            os.close(folder)
+            os.close(directory)
 
     def come_back(self) -> None:
         """Remount the disk after a simulated power loss. No process may have a file open on it."""

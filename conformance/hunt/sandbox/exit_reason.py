@@ -6,7 +6,7 @@ import json
 import re
 
 _FATAL = re.compile(r'^(panic: |fatal error: |\{"level":"(fatal|panic)").*', re.MULTILINE)
-LONGEST = 400
+MAX_LENGTH = 400
 
 
 def last_words(log: str) -> str:
@@ -16,5 +16,5 @@ def last_words(log: str) -> str:
     try:
         fields = json.loads(found[0])
     except ValueError:
-        return found[0][:LONGEST]
-    return ": ".join(str(fields[name]) for name in ("msg", "error") if name in fields)[:LONGEST]
+        return found[0][:MAX_LENGTH]
+    return ": ".join(str(fields[name]) for name in ("msg", "error") if name in fields)[:MAX_LENGTH]

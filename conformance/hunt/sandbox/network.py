@@ -13,8 +13,8 @@ from contextlib import contextmanager
 from .namespaces import has_own
 from .system import UnsupportedHost, run
 
-HERE = "10.77.0.1"
-NOBODY = "02:00:00:00:00:ff"
+BRIDGE_ADDRESS = "10.77.0.1"
+UNUSED_MAC = "02:00:00:00:00:ff"
 """An unused MAC address. Packets that are sent to it are silently dropped, as on a broken link."""
 
 
@@ -33,7 +33,7 @@ def make_machines(count: int) -> list[Machine]:
 def _make_switch() -> None:
     run("ip", "link", "set", "lo", "up")
     run("ip", "link", "add", "switch", "address", "02:00:00:00:00:fe", "type", "bridge")
-    run("ip", "addr", "add", f"{HERE}/24", "dev", "switch")
+    run("ip", "addr", "add", f"{BRIDGE_ADDRESS}/24", "dev", "switch")
     run("ip", "link", "set", "switch", "up")
 
 
@@ -63,7 +63,7 @@ class Machine:
 
     def lose(self, to: Machine) -> None:
         """Drop the packets that this machine sends to ``to``. The other direction is not affected."""
-        self._run(f"ip neigh replace {to.address} lladdr {NOBODY} dev eth0 nud permanent")
+        self._run(f"ip neigh replace {to.address} lladdr {UNUSED_MAC} dev eth0 nud permanent")
 
     def hold(self, to: Machine) -> None:
         """Delay the packets that this machine sends to ``to``. The kernel queues packets for an unresolved neighbor."""

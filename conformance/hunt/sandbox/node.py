@@ -44,7 +44,7 @@ class Node(Launched):
         self.advertised = Advertised(self.url, self.peer_url)
         self.channel = connect(self.endpoint)
         self.pauses: list[tuple[float, float]] = []  # start and end of each SIGSTOP
-        self._founders = ""
+        self._initial_cluster = ""
 
     @property
     def machine(self) -> Machine:
@@ -53,8 +53,12 @@ class Node(Launched):
 
     def configure(self, state: str, members: Sequence[Node]) -> None:
         """Set the flags for a "new" or "existing" cluster with these members."""
-        self._founders = ",".join(f"{member.name}={member.peer_url}" for member in members)
-        self.flags = (f"--name={self.name}", f"--initial-cluster={self._founders}", f"--initial-cluster-state={state}")
+        self._initial_cluster = ",".join(f"{member.name}={member.peer_url}" for member in members)
+        self.flags = (
+            f"--name={self.name}",
+            f"--initial-cluster={self._initial_cluster}",
+            f"--initial-cluster-state={state}",
+        )
         if len(members) > 1 and not self.own_flags:
             self.flags += _short_log_flags(self.command)
 
@@ -66,11 +70,11 @@ class Node(Launched):
     @property
     def election_seconds(self) -> float:
         """The election timeout that the command sets, or etcd's default."""
-        given = re.findall(r"-election-timeout[= ](\d+)", " ".join(self.command))
-        return int(given[-1]) / 1000 if given else 1.0
+        timeouts = re.findall(r"-election-timeout[= ](\d+)", " ".join(self.command))
+        return int(timeouts[-1]) / 1000 if timeouts else 1.0
 
     def placeholders(self) -> dict[str, object]:
-        return {**super().placeholders(), "name": self.name, "cluster": self._founders}
+        return {**super().placeholders(), "name": self.name, "cluster": self._initial_cluster}
 
     def arguments(self) -> list[str]:
         return [*(self.machine.prefix if self.place.machine else ()), *super().arguments()]

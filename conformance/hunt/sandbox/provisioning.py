@@ -49,15 +49,15 @@ class Site:
 
     def __init__(self, members: int) -> None:
         self.lacks: dict[Requirement, str] = {}
-        self._folder = TemporaryFolder("hunt-")
-        folders = [self._folder.path / name for name in NAMES[:members]]
-        self.places = list(map(MemberSandbox, folders, map(self._disk, folders), self._machines(members)))
-        with self._trying(Requirement.STALLS, "stalling a disk requires strace and namespaces"):
+        self._directory = TemporaryFolder("hunt-")
+        directories = [self._directory.path / name for name in NAMES[:members]]
+        self.places = list(map(MemberSandbox, directories, map(self._disk, directories), self._machines(members)))
+        with self._record_if_unsupported(Requirement.STALLS, "stalling a disk requires strace and namespaces"):
             check_stalls()
 
     def _disk(self, folder: Path) -> Disk | None:
-        for need, kind in ((Requirement.POWER, PoweredDisk), (Requirement.DISK, Disk)):
-            with self._trying(need, "mounting this kind of disk requires root on Linux"):
+        for requirement, kind in ((Requirement.POWER, PoweredDisk), (Requirement.DISK, Disk)):
+            with self._record_if_unsupported(requirement, "mounting this kind of disk requires root on Linux"):
                 if not has_own("mounts"):
                     raise UnsupportedHost("namespaces are not available")
                 return kind(folder)
@@ -65,28 +65,28 @@ class Site:
 
     def _machines(self, count: int) -> Sequence[Machine | None]:
         machines: list[Machine] = []
-        with self._trying(Requirement.NETWORK, "the members have no separate networks"):
+        with self._record_if_unsupported(Requirement.NETWORK, "the members have no separate networks"):
             machines = make_machines(count)
-            with self._trying(Requirement.THIN_LINE, "bandwidth cannot be limited"):
+            with self._record_if_unsupported(Requirement.THIN_LINE, "bandwidth cannot be limited"):
                 machines[0].slow_down("1mbit")
                 machines[0].speed_up()
             with (
-                self._trying(Requirement.REFUSALS, "connections cannot be refused"),
+                self._record_if_unsupported(Requirement.REFUSALS, "connections cannot be refused"),
                 machines[0].refused_by(machines[-1]),
             ):
                 pass
         return machines or [None] * count
 
     @contextmanager
-    def _trying(self, need: Requirement, otherwise: str) -> Iterator[None]:
+    def _record_if_unsupported(self, requirement: Requirement, reason: str) -> Iterator[None]:
         try:
             yield
         except UnsupportedHost as problem:
-            self.lacks[need] = f"{otherwise} ({problem})"
+            self.lacks[requirement] = f"{reason} ({problem})"
 
     def close(self) -> None:
         with uninterrupted():
-            for place in self.places:
-                if place.disk is not None:
-                    place.disk.close()
-            self._folder.remove()
+            for sandbox in self.places:
+                if sandbox.disk is not None:
+                    sandbox.disk.close()
+            self._directory.remove()

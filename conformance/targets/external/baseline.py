@@ -13,7 +13,7 @@ from pyetcd.pb import rpc_pb2 as rpc
 from ...terminal import pluralize
 from ...wire.probe import MISSING, ask, members_of
 
-Things = Mapping[str, str]
+Descriptions = Mapping[str, str]
 """Maps the name of each item to its description, which must not change."""
 
 
@@ -24,13 +24,13 @@ class ServerBaseline:
     Keys are only counted, because cases run on an empty store.
     """
 
-    members: Things = field(default_factory=dict)
-    authentication: Things = field(default_factory=dict)
-    users: Things = field(default_factory=dict)
-    roles: Things = field(default_factory=dict)
-    alarms: Things = field(default_factory=dict)
-    downgrade: Things = field(default_factory=dict)
-    leases: Things = field(default_factory=dict)
+    members: Descriptions = field(default_factory=dict)
+    authentication: Descriptions = field(default_factory=dict)
+    users: Descriptions = field(default_factory=dict)
+    roles: Descriptions = field(default_factory=dict)
+    alarms: Descriptions = field(default_factory=dict)
+    downgrade: Descriptions = field(default_factory=dict)
+    leases: Descriptions = field(default_factory=dict)
     keys: int = 0
 
     @property
@@ -107,7 +107,7 @@ def changes(before: ServerBaseline, after: ServerBaseline) -> Iterator[str]:
             yield f"{each.name}: {what} ({ADVICE[each.name]})"
 
 
-def _differences(old: Things, new: Things) -> Iterator[str]:
+def _differences(old: Descriptions, new: Descriptions) -> Iterator[str]:
     yield from (f"{name} was added" for name in new if name not in old)
     yield from (f"{name} was removed" for name in old if name not in new)
     both = [(name, old[name], new[name]) for name in old if name in new]

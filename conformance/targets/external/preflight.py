@@ -18,7 +18,7 @@ from ...wire.client import Credentials, connect, status_of
 from ...wire.probe import MISSING, CannotJudge, Probe, ask, cannot_answer, probe
 from .baseline import ServerBaseline, read_standing
 
-WANTS_ROOT = "Pass --user NAME[:PASSWORD] or a client certificate for a user with the root role"
+ROOT_ADVICE = "Pass --user NAME[:PASSWORD] or a client certificate for a user with the root role"
 
 
 @dataclass(frozen=True)
@@ -68,8 +68,8 @@ class Survey:
         if self.alone:
             return "single-node cluster"
         members = self.probe.members
-        learners, silent = sum(each.isLearner for each in members), sum(not each.name for each in members)
-        notes = [pluralize(learners, "learner")] * (learners > 0) + [f"{silent} not started"] * (silent > 0)
+        learners, unstarted = sum(each.isLearner for each in members), sum(not each.name for each in members)
+        notes = [pluralize(learners, "learner")] * (learners > 0) + [f"{unstarted} not started"] * (unstarted > 0)
         size = f"cluster of {len(members)} members" if members else "cluster of unknown size"
         return ", ".join([size, *notes])
 
@@ -80,18 +80,18 @@ def survey(address: str, credentials: Credentials, login: Callable[[], UserLogin
     Raises CannotJudge, BadCertificate or OSError.
     """
     with connect(address, credentials) as channel:
-        guarded = _is_guarded(channel)
-    who = ""
-    if guarded:
-        credentials, who = _as_root(address, credentials, login)
+        auth_enabled = _is_auth_enabled(channel)
+    user = ""
+    if auth_enabled:
+        credentials, user = _as_root(address, credentials, login)
     with connect(address, credentials) as channel:
         try:
-            return Survey(address, probe(channel), read_standing(channel), credentials, who)
+            return Survey(address, probe(channel), read_standing(channel), credentials, user)
         except grpc.RpcError as error:
             raise CannotJudge(cannot_answer(error)) from None
 
 
-def _is_guarded(channel: grpc.Channel) -> bool:
+def _is_auth_enabled(channel: grpc.Channel) -> bool:
     try:
         status = ask(channel, "Auth/AuthStatus", rpc.AuthStatusRequest(), rpc.AuthStatusResponse, none_if=MISSING)
     except grpc.RpcError as error:
@@ -101,26 +101,26 @@ def _is_guarded(channel: grpc.Channel) -> bool:
 
 def _as_root(address: str, credentials: Credentials, login: Callable[[], UserLogin]) -> tuple[Credentials, str]:
     """Return credentials with root permissions, and their user name. Raises CannotJudge."""
-    name = _certified(credentials)
+    name = _certificate_user(credentials)
     try:
-        given = login()
+        user_login = login()
     except NoLogin as problem:
         raise CannotJudge(str(problem)) from None
-    if given.user:
-        name = given.user
-        credentials = replace(credentials, login=Login(*given))
+    if user_login.user:
+        name = user_login.user
+        credentials = replace(credentials, login=Login(*user_login))
     elif not name:
-        raise CannotJudge(f"authentication is enabled at {address}. {WANTS_ROOT}")
+        raise CannotJudge(f"authentication is enabled at {address}. {ROOT_ADVICE}")
     with connect(address, credentials) as channel:
         try:  # only root may list the users
             ask(channel, "Auth/UserList", rpc.AuthUserListRequest(), rpc.AuthUserListResponse)
         except grpc.RpcError as error:
-            said = status_of(error).text
-            raise CannotJudge(f"cannot get root access to {address} as user {name} ({said}). {WANTS_ROOT}") from None
+            reason = status_of(error).text
+            raise CannotJudge(f"cannot get root access to {address} as user {name} ({reason}). {ROOT_ADVICE}") from None
     return credentials, name
 
 
-def _certified(credentials: Credentials) -> str:
+def _certificate_user(credentials: Credentials) -> str:
     """Return the user that the client certificate identifies, which is its common name."""
     if not credentials.certificate:
         return ""

@@ -33,7 +33,7 @@ Condition = Callable[[Survey, Any], str]
 """Returns why a request may not be sent, or an empty string. The request is None if it cannot be parsed."""
 
 
-def _free(survey: Survey, request: Message | None) -> str:
+def _always_allowed(survey: Survey, request: Message | None) -> str:
     return ""
 
 
@@ -46,7 +46,7 @@ def _membership(survey: Survey, request: Message | None) -> str:
     return MEMBERSHIP
 
 
-def _of_one_member(survey: Survey, request: Message | None) -> str:
+def _single_node_only(survey: Survey, request: Message | None) -> str:
     return "" if survey.alone else ONE_MEMBER
 
 
@@ -72,7 +72,7 @@ def _users(survey: Survey, request: Message | None) -> str:
     return OWN_USERS if survey.has_users else ""
 
 
-def _switch(survey: Survey, request: Message | None) -> str:
+def _toggle_auth(survey: Survey, request: Message | None) -> str:
     """Permit enabling or disabling authentication only on an unused server, and only without a client certificate.
 
     With authentication enabled, a client certificate identifies a user. The recordings were made without one.
@@ -81,24 +81,24 @@ def _switch(survey: Survey, request: Message | None) -> str:
 
 
 TABLE: Mapping[str, Condition] = {
-    **dict.fromkeys(("KV", "Lease", "Watch", "Lock", "Election", "Health"), _free),
+    **dict.fromkeys(("KV", "Lease", "Watch", "Lock", "Election", "Health"), _always_allowed),
     **dict.fromkeys(("Cluster", "Maintenance"), undecided),
-    "Cluster.MemberList": _of_one_member,
+    "Cluster.MemberList": _single_node_only,
     "Cluster.MemberAdd": _membership,
     "Cluster.MemberRemove": _membership,
     "Cluster.MemberUpdate": _membership,
     "Cluster.MemberPromote": _membership,
     "Maintenance.Alarm": _alarm,
-    "Maintenance.Status": _of_one_member,
+    "Maintenance.Status": _single_node_only,
     "Maintenance.Defragment": _defragment,
-    "Maintenance.Hash": _of_one_member,
-    "Maintenance.HashKV": _free,
-    "Maintenance.Snapshot": _free,
+    "Maintenance.Hash": _single_node_only,
+    "Maintenance.HashKV": _always_allowed,
+    "Maintenance.Snapshot": _always_allowed,
     "Maintenance.MoveLeader": _leader,
     "Maintenance.Downgrade": _downgrade,
     "Auth": _users,
-    "Auth.AuthEnable": _switch,
-    "Auth.AuthDisable": _switch,
+    "Auth.AuthEnable": _toggle_auth,
+    "Auth.AuthDisable": _toggle_auth,
 }
 """The condition for each RPC, or for an entire service if all its RPCs have the same condition."""
 
@@ -116,4 +116,4 @@ def forbidden(survey: Survey, step: Step) -> str:
 def _condition(known: Rpc) -> Condition:
     """Return the condition for an RPC, or the condition for its service if the RPC is not listed."""
     service = known.path.split("/")[1].rpartition(".")[2]
-    return TABLE.get(known.name) or TABLE.get(service, _free)
+    return TABLE.get(known.name) or TABLE.get(service, _always_allowed)

@@ -23,7 +23,7 @@ from .preflight import Survey
 
 RESTART_SECONDS, POLL_SECONDS = 30.0, 0.2
 """How long to wait for an unresponsive server to come back, and the polling interval."""
-PASSING = (grpc.StatusCode.UNAVAILABLE, grpc.StatusCode.UNAUTHENTICATED, grpc.StatusCode.DEADLINE_EXCEEDED)
+TRANSIENT_CODES = (grpc.StatusCode.UNAVAILABLE, grpc.StatusCode.UNAUTHENTICATED, grpc.StatusCode.DEADLINE_EXCEEDED)
 """The status codes of a server that is restarting, or that has lost a token in a restart."""
 SHOWN_KEYS = 3
 
@@ -35,16 +35,16 @@ class ExternalServer:
 
     def __init__(self, survey: Survey) -> None:
         self.survey = survey
-        self._standing = replace(survey.standing, keys=0, leases={})
+        self._baseline = replace(survey.standing, keys=0, leases={})
         self._passwords: list[str] = []  # the passwords that cases have set for root
-        self._own = CreatedResources()
-        self._told: set[str] = set()
+        self._created = CreatedResources()
+        self._printed_commands: set[str] = set()
         self._in_use = False  # the store may contain data from a case
-        self._begun = self._lost = False
+        self._begun = self._unreachable = False
 
     def begin(self) -> NumberMapping:
         """Prepare for a case. Raises InUse if other clients have written since the last case, or CannotJudge."""
-        return self._patiently(self._begin)
+        return self._with_retries(self._begin)
 
     def _begin(self, channel: grpc.Channel) -> NumberMapping:
         """Empty the store.
@@ -54,18 +54,18 @@ class ExternalServer:
         """
         if self._begun or not self.survey.standing.contents:
             if self._in_use:  # the cleanup after the last case failed
-                self._tidy(channel)
-            self._see_nobody(channel)
+                self._clean_up(channel)
+            self._check_no_other_writers(channel)
         self._in_use = True  # set first, because emptying the store also writes and can be interrupted
         empty_store(channel)
         self._begun = True
         return probe(channel).numbers
 
-    def _see_nobody(self, channel: grpc.Channel) -> None:
+    def _check_no_other_writers(self, channel: grpc.Channel) -> None:
         """Raise InUse if another client has written to the store."""
         now = read_store(channel)
         if now.contents:
-            self._standing = replace(self._standing, keys=now.keys, leases=now.leases)
+            self._baseline = replace(self._baseline, keys=now.keys, leases=now.leases)
             raise InUse(
                 f"another client is writing to {self.survey.address}. Its data ({now.contents}) was kept. "
                 "Stop that client, or test another server"
@@ -73,16 +73,16 @@ class ExternalServer:
 
     def sent(self, step: Step) -> str:
         """Record the step that a case is about to send. Return a warning for the user, or an empty string."""
-        self._own.note(step)
+        self._created.note(step)
         if "authenticate" not in step.method.lower():
             self._passwords += ROOT_PASSWORD.findall(step.request)
-        command = self._way_back(step)
-        if not command or command in self._told:
+        command = self._undo_command(step)
+        if not command or command in self._printed_commands:
             return ""
-        self._told.add(command)
+        self._printed_commands.add(command)
         return f"the next step briefly blocks other clients. If this process is killed, undo the step with: {command}"
 
-    def _way_back(self, step: Step) -> str:
+    def _undo_command(self, step: Step) -> str:
         """Return the command that undoes a step that would otherwise keep blocking other clients."""
         rpc, request = asked(step)
         if rpc is not None and rpc.name == "Auth.AuthEnable" and self._passwords:
@@ -97,20 +97,20 @@ class ExternalServer:
 
     def tidy(self) -> None:
         """Delete everything that a case has left behind. Raises CannotJudge."""
-        self._patiently(self._tidy)
+        self._with_retries(self._clean_up)
 
-    def _tidy(self, channel: grpc.Channel) -> None:
-        if not self._standing.authentication:
+    def _clean_up(self, channel: grpc.Channel) -> None:
+        if not self._baseline.authentication:
             switch_auth_off(channel, self._passwords)
         if self.survey.unused:  # cases raise alarms only on an unused server
             disarm(channel)
-        delete_users(channel, self._own.users & users_of(channel), self._own.roles & roles_of(channel))
-        theirs = empty_store(channel, spared=lambda key: not self._own.has(key))
+        delete_users(channel, self._created.users & users_of(channel), self._created.roles & roles_of(channel))
+        other_keys = empty_store(channel, spared=lambda key: not self._created.has(key))
         self._in_use = False
-        if theirs:
-            self._standing = replace(self._standing, keys=len(theirs), leases=read_store(channel).leases)
+        if other_keys:
+            self._baseline = replace(self._baseline, keys=len(other_keys), leases=read_store(channel).leases)
             raise InUse(
-                f"another client is writing to {self.survey.address}. Its keys ({_named(theirs)}) were kept. "
+                f"another client is writing to {self.survey.address}. Its keys ({_format_keys(other_keys)}) were kept. "
                 "Stop that client, or test another server"
             )
 
@@ -123,34 +123,34 @@ class ExternalServer:
             return f"{self.survey.address}: nothing was written"
         if self._in_use:
             self.tidy()
-        if wrong := list(changes(self._standing, self._patiently(read_standing))):
+        if wrong := list(changes(self._baseline, self._with_retries(read_standing))):
             raise CannotJudge(f"{self.survey.address} changed during the test: {'; '.join(wrong)}")
-        store = f"contains {self._standing.contents}" if self._standing.contents else "is empty"
+        store = f"contains {self._baseline.contents}" if self._baseline.contents else "is empty"
         return f"{self.survey.address}: members, users, roles and alarms are unchanged, and the store {store}"
 
-    def _patiently(self, work: Callable[[grpc.Channel], Result]) -> Result:
+    def _with_retries(self, work: Callable[[grpc.Channel], Result]) -> Result:
         """Run ``work``, and retry it if the server is restarting. Raises CannotJudge."""
-        end = time.monotonic() + (0 if self._lost else RESTART_SECONDS)
+        end = time.monotonic() + (0 if self._unreachable else RESTART_SECONDS)
         while True:
             try:
                 with connect(self.survey.address, self.survey.credentials) as channel:
                     result = work(channel)
-                self._lost = False
+                self._unreachable = False
                 return result
             except grpc.RpcError as error:
-                self._lost = time.monotonic() > end
-                if self._lost or error.code() not in PASSING:
-                    raise CannotJudge(self._unknown(error)) from None
+                self._unreachable = time.monotonic() > end
+                if self._unreachable or error.code() not in TRANSIENT_CODES:
+                    raise CannotJudge(self._describe_cleanup_failure(error)) from None
             if self.survey.credentials.login is not None:
                 self.survey.credentials.login.forget()
             time.sleep(POLL_SECONDS)
 
-    def _unknown(self, error: grpc.RpcError) -> str:
+    def _describe_cleanup_failure(self, error: grpc.RpcError) -> str:
         problem = status_of(error)
-        said = f"{problem.code} {problem.text or ''}".rstrip()
-        return f"cannot clean up or check {self.survey.address}, so test data may remain on the server: {said}"
+        reason = f"{problem.code} {problem.text or ''}".rstrip()
+        return f"cannot clean up or check {self.survey.address}, so test data may remain on the server: {reason}"
 
 
-def _named(keys: list[bytes]) -> str:
+def _format_keys(keys: list[bytes]) -> str:
     shown = ", ".join(key.decode("utf-8", "backslashreplace") for key in keys[:SHOWN_KEYS])
     return shown if len(keys) <= SHOWN_KEYS else f"{shown} and {len(keys) - SHOWN_KEYS} more"

@@ -35,25 +35,25 @@ class Story:
 
 def told(case: Case, survey: Survey) -> Story:
     """Skip the steps that are forbidden on this server. Skip the entire case if that would change its meaning."""
-    story = Story([])
+    selection = Story([])
     for step in case.steps:
-        reason = forbidden(survey, step) or (ENTRIES if story.left_out and step.method == COUNTS_ENTRIES else "")
+        reason = forbidden(survey, step) or (ENTRIES if selection.left_out and step.method == COUNTS_ENTRIES else "")
         if not reason:
-            story.steps.append(step)
+            selection.steps.append(step)
         elif not _without_effect(step):
             return Story([], skipped=reason)
         else:
-            story.left_out[reason] += 1
-    if not any(step.verb in RECORDED for step in story.steps):
-        return Story([], skipped=next(iter(story.left_out)))
-    return story
+            selection.left_out[reason] += 1
+    if not any(step.verb in RECORDED for step in selection.steps):
+        return Story([], skipped=next(iter(selection.left_out)))
+    return selection
 
 
 def _without_effect(step: Step) -> bool:
     """Return whether etcd rejected this request, or the request changes nothing that later steps can observe."""
     if step.verb is Verb.HTTP:
-        answers = step.outcome.answers if step.outcome is not None else ()
-        return bool(answers) and not any((answer.body or b"").startswith(b"200") for answer in answers)
+        responses = step.outcome.answers if step.outcome is not None else ()
+        return bool(responses) and not any((response.body or b"").startswith(b"200") for response in responses)
     if step.verb is not Verb.CALL or step.captures or step.outcome is None:
         return False
     refused = step.outcome.status is not None and step.outcome.status.code != "OK"
