@@ -21,8 +21,8 @@ from pyetcd.launch.python import python_module
 
 from .model import NotRun
 
-CANNOT_JUDGE = 2
-BUILT_OFFICIAL = Path(__file__).resolve().parent.parent / ".peers" / "bin" / "etcd"
+CANNOT_TEST = 2
+BUILT_ETCD = Path(__file__).resolve().parent.parent / ".peers" / "bin" / "etcd"
 
 
 def main(argv: Sequence[str]) -> int:
@@ -34,10 +34,10 @@ def main(argv: Sequence[str]) -> int:
         raise
     except (NotRun, LookupError, OSError) as error:
         print(f"pyetcd compat: {sentence(error)}", file=sys.stderr)
-        return CANNOT_JUDGE
+        return CANNOT_TEST
     except KeyboardInterrupt:
         print("pyetcd compat: interrupted before the comparison finished", file=sys.stderr)
-        return CANNOT_JUDGE
+        return CANNOT_TEST
 
 
 def build_parser() -> CommandParser:
@@ -110,7 +110,7 @@ def _run(arguments: argparse.Namespace) -> int:
     for path in (arguments.html, arguments.json):
         if path and path != "-":
             open(path, "a").close()  # Fail before the run if the report cannot be written.
-    official, ours = arguments.official or _official(), arguments.ours or _ours()
+    official, ours = arguments.official or _upstream_command(), arguments.ours or _pyetcd_command()
     versions = version_of(official), version_of(ours)
     console = Console(stderr=True, highlight=False, markup=False, emoji=False, soft_wrap=True)
     tools = Path(shutil.which(words_of(official)[0]) or official).resolve().parent
@@ -134,20 +134,20 @@ def _list(arguments: argparse.Namespace) -> int:
     return 0
 
 
-def _official() -> str:
+def _upstream_command() -> str:
     """Return the command that starts upstream etcd. Raises NotRun if etcd is not found."""
     if named := os.environ.get("PYETCD_COMPAT_OFFICIAL"):
         return named
-    for path in (str(BUILT_OFFICIAL), "etcd"):
+    for path in (str(BUILT_ETCD), "etcd"):
         if found := shutil.which(path):
             return shlex.quote(found)
     raise NotRun("upstream etcd was not found. Build it with `make peers`, or pass its command with --official")
 
 
-def _ours() -> str:
+def _pyetcd_command() -> str:
     script = Path(sys.executable).with_name("pyetcd")
-    words = [str(script)] if script.exists() else list(python_module("pyetcd.cli.main"))
-    return shlex.join(words)
+    arguments = [str(script)] if script.exists() else list(python_module("pyetcd.cli.main"))
+    return shlex.join(arguments)
 
 
 def _write(path: str, text: str) -> None:

@@ -45,7 +45,7 @@ class FolderClient:
     def run(self, target: Target) -> Transcript:
         if self._environment is None:
             raise NotRun("the client's environment is not installed. Call prepare() before run()")
-        places = {
+        placeholders = {
             "environment": str(self._environment),
             "folder": str(self.folder),
             "clients": str(CLIENTS),
@@ -53,6 +53,6 @@ class FolderClient:
             "official_tools": str(target.tools),
         }
         program = self._settings["program"]
-        command = [word.format_map(places) for word in program["command"]]
-        further = {name: value.format_map(places) for name, value in program.get("environment", {}).items()}
-        return run_program(command, further, target, self.masks, self.seconds)
+        command = [argument.format_map(placeholders) for argument in program["command"]]
+        extra_env = {name: value.format_map(placeholders) for name, value in program.get("environment", {}).items()}
+        return run_program(command, extra_env, target, self.masks, self.seconds)

@@ -9,12 +9,12 @@ from .client_directory import FolderClient
 from .model import Client
 
 ROOT = Path(__file__).parent
-PLACES = ("clients/*/client.toml", "applications/*/client.toml", "*/client.toml")
+CLIENT_PATTERNS = ("clients/*/client.toml", "applications/*/client.toml", "*/client.toml")
 
 
 def all_clients() -> list[Client]:
     """Return the libraries and tools, then the applications, and then the remaining clients."""
-    return [FolderClient(path.parent) for place in PLACES for path in sorted(ROOT.glob(place))]
+    return [FolderClient(path.parent) for pattern in CLIENT_PATTERNS for path in sorted(ROOT.glob(pattern))]
 
 
 def select(names: list[str], without: list[str] | None = None, *, fast: bool = False) -> list[Client]:
@@ -26,9 +26,9 @@ def select(names: list[str], without: list[str] | None = None, *, fast: bool = F
     for name in [*names, *(without or [])]:
         if not any(fnmatchcase(client.name, name) for client in known):
             raise LookupError(f"unknown client {name}; choose from {', '.join(client.name for client in known)}")
-    chosen = [client for client in known if not names or _fits(client, names)]
-    return [client for client in chosen if (client.fast or not fast) and not _fits(client, without or [])]
+    chosen = [client for client in known if not names or _matches(client, names)]
+    return [client for client in chosen if (client.fast or not fast) and not _matches(client, without or [])]
 
 
-def _fits(client: Client, names: list[str]) -> bool:
+def _matches(client: Client, names: list[str]) -> bool:
     return any(fnmatchcase(client.name, name) for name in names)

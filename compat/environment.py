@@ -64,14 +64,14 @@ def _locked(path: Path) -> Iterator[None]:
         yield
 
 
-def _run(arguments: Sequence[str], folder: Path, **further: str) -> None:
+def _run(arguments: Sequence[str], folder: Path, **extra_env: str) -> None:
     """Run one installation step. Raises NotRun with the tool's error output."""
     tool = Path(arguments[0]).name
     try:
         done = subprocess.run(
             arguments,
             cwd=folder,
-            env={**os.environ, **further},
+            env={**os.environ, **extra_env},
             stdin=subprocess.DEVNULL,
             capture_output=True,
             text=True,
@@ -83,12 +83,12 @@ def _run(arguments: Sequence[str], folder: Path, **further: str) -> None:
     except subprocess.TimeoutExpired:
         raise NotRun(f"{tool} did not finish within {BUILD_SECONDS} s") from None
     if done.returncode:
-        said = (done.stderr + done.stdout).splitlines()
-        words = [line for line in said if "error" in line.lower()][:3] or said[-3:]
-        raise NotRun(f"{tool} failed: {' | '.join(words)[:500]}")
+        output = (done.stderr + done.stdout).splitlines()
+        error_lines = [line for line in output if "error" in line.lower()][:3] or output[-3:]
+        raise NotRun(f"{tool} failed: {' | '.join(error_lines)[:500]}")
 
 
-def _copied(folder: Path, environment: Path) -> Path:
+def _copy_sources(folder: Path, environment: Path) -> Path:
     """Copy the client's sources to the environment, because a build must not write to the installed package."""
     source = environment / "source"
     shutil.copytree(folder, source, ignore=shutil.ignore_patterns("target", "node_modules", "__pycache__"))
@@ -111,7 +111,7 @@ def _python(folder: Path, environment: Path, settings: Settings) -> None:
 
 
 def _go(folder: Path, environment: Path, settings: Settings) -> None:
-    source = _copied(folder, environment)
+    source = _copy_sources(folder, environment)
     for package in settings.get("packages", ["."]):
         name = settings.get("names", {}).get(package, "program" if package == "." else package.rsplit("/", 1)[-1])
         output = environment / "bin" / name
@@ -125,8 +125,8 @@ def _node(folder: Path, environment: Path, settings: Settings) -> None:
 
 
 def _rust(folder: Path, environment: Path, settings: Settings) -> None:
-    places = {"CARGO_TARGET_DIR": str(environment / "target"), **_protoc(environment)}
-    _run(["cargo", "build", "--locked", "--release", "--quiet"], _copied(folder, environment), **places)
+    build_env = {"CARGO_TARGET_DIR": str(environment / "target"), **_protoc(environment)}
+    _run(["cargo", "build", "--locked", "--release", "--quiet"], _copy_sources(folder, environment), **build_env)
     (environment / "bin").symlink_to(environment / "target" / "release")
 
 
@@ -142,7 +142,7 @@ def _protoc(environment: Path) -> dict[str, str]:
 
 def _maven(folder: Path, environment: Path, settings: Settings) -> None:
     """Build with Maven, and move the program's JAR and its dependencies to ``classpath/``."""
-    source = _copied(folder, environment)
+    source = _copy_sources(folder, environment)
     _run(["mvn", "--batch-mode", "--quiet", "package", "dependency:copy-dependencies"], source)
     (environment / "classpath").mkdir()
     for jar in [*(source / "target").glob("*.jar"), *(source / "target" / "dependency").glob("*.jar")]:

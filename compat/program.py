@@ -16,7 +16,7 @@ from .model import Line, NotRun, Target, Transcript
 
 LINE = re.compile(r"([a-z][a-z0-9-]*): (.*)")
 CANNOT_RUN = 77
-NOISE_SHOWN = 6
+MAX_UNPARSED_LINES = 6
 
 Mask = tuple[re.Pattern[str], str]
 
@@ -25,7 +25,7 @@ def run_program(
     command: Sequence[str], environment: Mapping[str, str], target: Target, masks: Sequence[Mask], seconds: float
 ) -> Transcript:
     """Run the program for at most ``seconds``. Raises NotRun if it cannot start or exits with status 77."""
-    begun = time.monotonic()
+    started_at = time.monotonic()
     errors = target.folder / "stderr"
     with errors.open("wb") as stderr:
         try:
@@ -43,7 +43,7 @@ def run_program(
         except OSError as error:
             raise NotRun(f"{command[0]} cannot be started: {error.strerror}") from None
     reader = _Reader(target, masks)
-    watchdog = threading.Timer(seconds, _end_group, [process.pid])
+    watchdog = threading.Timer(seconds, _kill_group, [process.pid])
     watchdog.start()
     try:
         reader.read(process)
@@ -51,15 +51,15 @@ def run_program(
     finally:
         late = not watchdog.is_alive()
         watchdog.cancel()
-        _end_group(process.pid)
-    noise = _noise(reader.noise, errors)
+        _kill_group(process.pid)
+    noise = _unparsed_output(reader.noise, errors)
     if status == CANNOT_RUN:
         raise NotRun(noise[-1] if noise else "the test program exited with status 77, so it cannot run on this machine")
     failure = f"timed out after {seconds:.0f} s" if late else _failure(status, noise)
-    return Transcript(tuple(reader.lines), failure, time.monotonic() - begun, reader.measures)
+    return Transcript(tuple(reader.lines), failure, time.monotonic() - started_at, reader.measures)
 
 
-def _environment(further: Mapping[str, str], target: Target) -> dict[str, str]:
+def _environment(extra_env: Mapping[str, str], target: Target) -> dict[str, str]:
     """Return the program's environment. etcd's variables are removed, so that no ETCDCTL_* setting leaks in."""
     plain = {name: value for name, value in os.environ.items() if not name.startswith(("ETCD", "PYTHONPATH"))}
     return {
@@ -70,7 +70,7 @@ def _environment(further: Mapping[str, str], target: Target) -> dict[str, str]:
         "COMPAT_SERVER": target.command,
         "COMPAT_TOOLS": str(target.tools),
         "PYTHONUNBUFFERED": "1",
-        **further,
+        **extra_env,
     }
 
 
@@ -96,10 +96,10 @@ class _Reader:
     def _take(self, text: str, stdin: IO[str]) -> None:
         if text == "!restart":
             self.target.restart()
-            _tell(stdin, "restarted\n")
+            _write_stdin(stdin, "restarted\n")
         elif text.startswith("!measure "):
-            name, _, figure = text.removeprefix("!measure ").rpartition(" ")
-            self.measures[name] = float(figure)
+            name, _, value = text.removeprefix("!measure ").rpartition(" ")
+            self.measures[name] = float(value)
         elif found := LINE.fullmatch(text):
             self.lines.append(Line(found[1], self._masked(found[2])))
         else:
@@ -111,7 +111,7 @@ class _Reader:
         return text
 
 
-def _tell(stdin: IO[str], text: str) -> None:
+def _write_stdin(stdin: IO[str], text: str) -> None:
     try:
         stdin.write(text)
         stdin.flush()
@@ -122,15 +122,15 @@ def _tell(stdin: IO[str], text: str) -> None:
 def _failure(status: int, noise: Sequence[str]) -> str:
     if status == 0:
         return ""
-    return " | ".join([f"exit status {status}", *noise[-NOISE_SHOWN:]])
+    return " | ".join([f"exit status {status}", *noise[-MAX_UNPARSED_LINES:]])
 
 
-def _noise(stdout: Sequence[str], errors: Path) -> list[str]:
-    said = errors.read_text(errors="replace").strip().splitlines()
-    return [line[:300] for line in [*stdout, *said] if line.strip()]
+def _unparsed_output(stdout: Sequence[str], errors: Path) -> list[str]:
+    output = errors.read_text(errors="replace").strip().splitlines()
+    return [line[:300] for line in [*stdout, *output] if line.strip()]
 
 
-def _end_group(pid: int) -> None:
+def _kill_group(pid: int) -> None:
     """Kill the program and all its children. The program is the leader of its own session."""
     try:
         os.killpg(pid, signal.SIGKILL)

@@ -25,37 +25,37 @@ class Commands:
 
 def run_client(client: Client, pair: Commands) -> Row:
     """Run a client and return its row. If it cannot be installed or started, its cells are marked as not run."""
-    begun = time.monotonic()
+    started_at = time.monotonic()
     try:
         client.prepare()
-        official, ours = _both(client, pair)
+        official, ours = _run_on_both(client, pair)
     except NotRun as reason:
         return Row(client.name, client.title, not_run(client, str(reason)))
-    figures = {
-        name: (figure, ours.measures[name]) for name, figure in official.measures.items() if name in ours.measures
+    measurements = {
+        name: (value, ours.measures[name]) for name, value in official.measures.items() if name in ours.measures
     }
-    return Row(client.name, client.title, judge(client, official, ours), figures, time.monotonic() - begun)
+    return Row(client.name, client.title, judge(client, official, ours), measurements, time.monotonic() - started_at)
 
 
 def not_run(client: Client, reason: str) -> tuple[Cell, ...]:
     return tuple(Cell(client.name, feature, note=reason, ran=False) for feature in client.features)
 
 
-def _both(client: Client, pair: Commands) -> tuple[Transcript, Transcript]:
+def _run_on_both(client: Client, pair: Commands) -> tuple[Transcript, Transcript]:
     """Run on both targets, concurrently unless the client takes measurements.
 
     Most time is spent waiting for leases and restarts.
     """
     jobs: list[Callable[[], Transcript]] = [
-        lambda: _one(client, pair, "official", pair.official),
-        lambda: _one(client, pair, "ours", pair.ours),
+        lambda: _run_on_server(client, pair, "official", pair.official),
+        lambda: _run_on_server(client, pair, "ours", pair.ours),
     ]
     with ThreadPoolExecutor(1 if client.measured else 2) as pool:
         futures = [pool.submit(job) for job in jobs]
         return futures[0].result(), futures[1].result()
 
 
-def _one(client: Client, pair: Commands, name: str, command: str) -> Transcript:
+def _run_on_server(client: Client, pair: Commands, name: str, command: str) -> Transcript:
     """Run a client on one server.
 
     If the server under test fails to start or restart, that counts as a failure and not as a client that did not run.

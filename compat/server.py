@@ -17,9 +17,9 @@ from .model import NotRun, Target
 @contextmanager
 def running(name: str, command: str, tools: Path, flags: Sequence[str] = ()) -> Iterator[Target]:
     """Run a new server for one program, and then remove its data and the scratch directory. Raises NotReady."""
-    with tempfile.TemporaryDirectory(prefix=f"compat-{name}-", ignore_cleanup_errors=True) as folder:
-        server = EtcdProcess(command, Path(folder), flags, advertised=LOCALHOST)
-        scratch = Path(folder) / "scratch"
+    with tempfile.TemporaryDirectory(prefix=f"compat-{name}-", ignore_cleanup_errors=True) as directory:
+        server = EtcdProcess(command, Path(directory), flags, advertised=LOCALHOST)
+        scratch = Path(directory) / "scratch"
         scratch.mkdir()
         try:
             server.start()
@@ -31,10 +31,10 @@ def running(name: str, command: str, tools: Path, flags: Sequence[str] = ()) -> 
 def version_of(command: str) -> str:
     """Return the version that a server command reports. Raises NotRun."""
     try:
-        said = subprocess.run([*words_of(command), "--version"], capture_output=True, text=True, timeout=60)
+        result = subprocess.run([*words_of(command), "--version"], capture_output=True, text=True, timeout=60)
     except (OSError, subprocess.TimeoutExpired) as error:
         raise NotRun(f"cannot run {command}: {error}") from None
-    first = said.stdout.partition("\n")[0]
+    first = result.stdout.partition("\n")[0]
     if not first.startswith("etcd Version: "):
         raise NotRun(f"{command} --version printed {first!r}; expected a line that starts with 'etcd Version:'")
     return first.removeprefix("etcd Version: ")

@@ -33,33 +33,33 @@ class Api:
     ) -> tuple[int, Json]:
         """Return the HTTP status and the decoded body, or ``NO_ANSWER`` and an empty body if the connection failed."""
         try:
-            answer = self._ask(self._connection(), method, _target(path, query), body, kind)
-            text = answer.read()
+            response = self._send(self._connection(), method, _target(path, query), body, kind)
+            text = response.read()
         except (OSError, http.client.HTTPException):
             self.forget()
             return NO_ANSWER, {}
-        return answer.status, _decoded(text)
+        return response.status, _decoded(text)
 
     def get(self, path: str, **query: str) -> Json:
         """Return the body of a read that must succeed.  Raises Refused."""
-        return self._sure("GET", path, None, **query)
+        return self._call_or_raise("GET", path, None, **query)
 
     def create(self, path: str, body: Json) -> Json:
-        return self._sure("POST", path, body)
+        return self._call_or_raise("POST", path, body)
 
-    def _sure(self, method: str, path: str, body: Json | None, **query: str) -> Json:
-        status, answer = self.call(method, path, body, **query)
+    def _call_or_raise(self, method: str, path: str, body: Json | None, **query: str) -> Json:
+        status, response = self.call(method, path, body, **query)
         if not 200 <= status < 300:
-            raise Refused(f"{method} {path} failed with status {status}: {answer.get('message', '')}")
-        return answer
+            raise Refused(f"{method} {path} failed with status {status}: {response.get('message', '')}")
+        return response
 
     def watch(self, path: str, seconds: int, **query: str) -> Iterator[Json]:
         """Yield events until the server ends the watch after ``seconds``, or until the connection fails."""
         query = {"watch": "true", "timeoutSeconds": str(seconds), "allowWatchBookmarks": "true", **query}
         connection = self._dial(seconds + 30.0)
         try:
-            answer = self._ask(connection, "GET", _target(path, query), None, "")
-            for line in answer:
+            response = self._send(connection, "GET", _target(path, query), None, "")
+            for line in response:
                 yield json.loads(line)
         except (OSError, http.client.HTTPException):
             return
@@ -81,7 +81,7 @@ class Api:
     def _dial(self, timeout: float) -> http.client.HTTPSConnection:
         return http.client.HTTPSConnection("127.0.0.1", self.port, timeout=timeout, context=self._context)
 
-    def _ask(
+    def _send(
         self, connection: http.client.HTTPSConnection, method: str, target: str, body: Json | None, kind: str
     ) -> http.client.HTTPResponse:
         headers = {"Authorization": f"Bearer {self.token}", "Accept": "application/json"}

@@ -39,12 +39,12 @@ def programs() -> Path:
 
     The first build takes half an hour on one core.
     """
-    folder = cache() / f"kubernetes-{version()}-{_digest('go.mod', 'go.sum')}"
-    with _once(folder) as todo:
+    directory = cache() / f"kubernetes-{version()}-{_digest('go.mod', 'go.sum')}"
+    with _once(directory) as todo:
         if todo:
             packages = [f"k8s.io/kubernetes/cmd/{name}" for name in PROGRAMS]
-            _go(MODULE, "build", "-mod=readonly", "-ldflags", _link_flags(), "-o", f"{folder}/", *packages)
-    return folder
+            _go(MODULE, "build", "-mod=readonly", "-ldflags", _link_flags(), "-o", f"{directory}/", *packages)
+    return directory
 
 
 def storage_tests() -> tuple[Path, Path]:
@@ -53,23 +53,25 @@ def storage_tests() -> tuple[Path, Path]:
     The module is copied, because Go cannot overlay or edit files in its module cache. Only the file that starts a
     server is replaced. The copy's own go.mod and go.sum pin the versions for which its tests were written.
     """
-    folder = cache() / f"kubernetes-storage-{version()}-{_digest('go.mod', 'go.sum', 'testserver/test_server.go')}"
-    source = folder / "apiserver"
-    with _once(folder) as todo:
+    directory = cache() / f"kubernetes-storage-{version()}-{_digest('go.mod', 'go.sum', 'testserver/test_server.go')}"
+    source = directory / "apiserver"
+    with _once(directory) as todo:
         if todo:
             _go(MODULE, "mod", "download", "k8s.io/apiserver")
             _copy(_module_folder("k8s.io/apiserver"), source)
             shutil.copyfile(MODULE / "testserver" / "test_server.go", source / DROP_IN)
             for name, package in TEST_PACKAGES.items():
-                _go(source, "test", "-mod=readonly", "-c", "-o", str(folder / f"{name}.test"), f"./{package}")
-    return folder, source
+                _go(source, "test", "-mod=readonly", "-c", "-o", str(directory / f"{name}.test"), f"./{package}")
+    return directory, source
 
 
 def _link_flags() -> str:
     """Return linker flags that set the version, as Kubernetes's build scripts do. Otherwise it is reported as 0.0.0."""
     major, minor = version().lstrip("v").split(".")[:2]
     stamps = {"gitVersion": version(), "gitMajor": major, "gitMinor": minor, "gitTreeState": "clean"}
-    return " ".join(["-s -w", *(f"-X k8s.io/component-base/version.{name}={said}" for name, said in stamps.items())])
+    return " ".join(
+        ["-s -w", *(f"-X k8s.io/component-base/version.{name}={result}" for name, result in stamps.items())]
+    )
 
 
 def _digest(*names: str) -> str:
@@ -93,17 +95,17 @@ def _once(folder: Path) -> Iterator[bool]:
 
 
 def _module_folder(module: str) -> Path:
-    said = subprocess.run(["go", "list", "-m", "-f", "{{.Dir}}", module], cwd=MODULE, capture_output=True, text=True)
-    if said.returncode:
-        raise NotRun(f"go list failed: {said.stderr.strip()[-300:]}")
-    return Path(said.stdout.strip())
+    result = subprocess.run(["go", "list", "-m", "-f", "{{.Dir}}", module], cwd=MODULE, capture_output=True, text=True)
+    if result.returncode:
+        raise NotRun(f"go list failed: {result.stderr.strip()[-300:]}")
+    return Path(result.stdout.strip())
 
 
 def _copy(module: Path, target: Path) -> None:
     """Copy a module and make its directories writable, because the module cache is read-only."""
     shutil.copytree(module, target, copy_function=shutil.copyfile)
-    for folder, _, _ in os.walk(target):
-        os.chmod(folder, 0o755)
+    for directory, _, _ in os.walk(target):
+        os.chmod(directory, 0o755)
 
 
 def _go(folder: Path, verb: str, *arguments: str) -> None:

@@ -9,7 +9,7 @@ from pathlib import Path
 ERROR = re.compile(r"^E\d{4} [\d:.]+\s+\d+ (\S+?):\d+\] (.*)$")
 """klog's header: severity, date, time, thread, file and line."""
 
-NOT_THE_STORE = (
+UNRELATED_ERRORS = (
     # A new API server requests its own lease and configuration while it is still creating their namespace. With etcd,
     # about half of all starts log this.
     'err="namespaces \\"kube-system\\" not found"',
@@ -32,7 +32,7 @@ def kinds(lines: Iterable[str]) -> set[str]:
     found = set()
     for line in lines:
         matched = ERROR.match(line.rstrip("\n"))
-        if matched and not any(words in line for words in NOT_THE_STORE):
+        if matched and not any(fragment in line for fragment in UNRELATED_ERRORS):
             text = matched[2]
             for pattern, by in VOLATILE:
                 text = pattern.sub(by, text)

@@ -11,8 +11,8 @@ from .objects import config_map, config_maps
 from .processes import wait_until
 from .run import Run, at_once
 
-EVENTS, DEPENDENTS, DOOMED = 40, 30, 200
-PATIENCE_SECONDS = 120.0
+EVENTS, DEPENDENTS, NAMESPACE_OBJECTS = 40, 30, 200
+TIMEOUT_SECONDS = 120.0
 
 
 def put_events(run: Run) -> int:
@@ -33,7 +33,7 @@ def events(run: Run) -> None:
     path = "/api/v1/namespaces/one/events"
     run.say("event-ttl", f"{put_events(run)} events")
     seconds = wait_until(
-        lambda: not run.api.get(path)["items"], "all events have expired", EVENT_SECONDS + PATIENCE_SECONDS
+        lambda: not run.api.get(path)["items"], "all events have expired", EVENT_SECONDS + TIMEOUT_SECONDS
     )
     run.say("event-ttl", f"all events expired, and not long before their TTL: {seconds > EVENT_SECONDS / 2}")
     run.measure("events gone after s", seconds)
@@ -43,33 +43,33 @@ def garbage(run: Run) -> None:
     """Delete owners, and wait for the controller manager to process their dependents by their owner references."""
     run.plane.manager.start()
     for policy, left in (("Background", 0), ("Foreground", 0), ("Orphan", DEPENDENTS)):
-        status, seconds = _collected(run, policy, left)
+        status, seconds = _delete_owner(run, policy, left)
         run.say("garbage-collection", f"{policy}: {status}, owner deleted, {left} dependents remain")
         run.measure(f"garbage collection {policy} s", seconds)
 
 
-def _collected(run: Run, policy: str, left: int) -> tuple[int, float]:
+def _delete_owner(run: Run, policy: str, left: int) -> tuple[int, float]:
     """Delete an owner, and return the response status and the seconds until ``left`` dependents remained.
 
     Raises Broken.
     """
     path, name, prefix = config_maps("four"), f"owner-{policy.lower()}", f"dependent-{policy.lower()}-"
     owner = run.api.create(path, config_map(name))
-    at_once(lambda n: run.api.create(path, _owned(f"{prefix}{n}", owner)), range(DEPENDENTS))
+    at_once(lambda n: run.api.create(path, _dependent(f"{prefix}{n}", owner)), range(DEPENDENTS))
     status = run.api.call("DELETE", f"{path}/{name}", {"propagationPolicy": policy})[0]
     what = f"garbage collection with the {policy} policy has finished"
-    return status, wait_until(lambda: _is_left(run.api, path, name, prefix, left), what, PATIENCE_SECONDS)
+    return status, wait_until(lambda: _is_collected(run.api, path, name, prefix, left), what, TIMEOUT_SECONDS)
 
 
-def _owned(name: str, owner: Json) -> Json:
+def _dependent(name: str, owner: Json) -> Json:
     metadata = owner["metadata"]
     reference = {"apiVersion": "v1", "kind": "ConfigMap", "name": metadata["name"], "uid": metadata["uid"]}
-    thing = config_map(name)
-    thing["metadata"]["ownerReferences"] = [{**reference, "blockOwnerDeletion": True}]
-    return thing
+    resource = config_map(name)
+    resource["metadata"]["ownerReferences"] = [{**reference, "blockOwnerDeletion": True}]
+    return resource
 
 
-def _is_left(api: Api, path: str, owner: str, prefix: str, left: int) -> bool:
+def _is_collected(api: Api, path: str, owner: str, prefix: str, left: int) -> bool:
     """Return whether the owner is deleted and exactly ``left`` dependents remain, none with an owner reference."""
     items = api.get(path)["items"]
     mine = [item for item in items if item["metadata"]["name"].startswith(prefix)]
@@ -80,9 +80,9 @@ def _is_left(api: Api, path: str, owner: str, prefix: str, left: int) -> bool:
 def namespace(run: Run) -> None:
     """Delete a namespace that contains objects. The namespace controller deletes the objects first."""
     run.plane.kubectl("create", "namespace", "doomed")
-    at_once(lambda n: run.api.create(config_maps("doomed"), config_map(f"d-{n}")), range(DOOMED))
-    said = run.plane.kubectl("delete", "namespace", "doomed", "--wait=true", "--timeout=120s").strip()
-    run.say("garbage-collection", f"{said}; then {run.api.call('GET', '/api/v1/namespaces/doomed')[0]}")
+    at_once(lambda n: run.api.create(config_maps("doomed"), config_map(f"d-{n}")), range(NAMESPACE_OBJECTS))
+    output = run.plane.kubectl("delete", "namespace", "doomed", "--wait=true", "--timeout=120s").strip()
+    run.say("garbage-collection", f"{output}; then {run.api.call('GET', '/api/v1/namespaces/doomed')[0]}")
     run.say("garbage-collection", f"{len(run.api.get(config_maps('doomed'))['items'])} objects remain")
 
 
@@ -92,11 +92,11 @@ def compaction(run: Run, old: str) -> None:
     wait_until(
         lambda: run.api.call("GET", config_maps("one"), **query)[0] == 410,
         "the API server has compacted the store",
-        3 * COMPACTION_SECONDS + PATIENCE_SECONDS,
+        3 * COMPACTION_SECONDS + TIMEOUT_SECONDS,
         1.0,
     )
-    status, answer = run.api.call("GET", config_maps("one"), **query)
-    run.say("compaction", f"a list at the compacted resourceVersion: {status} {answer['reason']}")
+    status, response = run.api.call("GET", config_maps("one"), **query)
+    run.say("compaction", f"a list at the compacted resourceVersion: {status} {response['reason']}")
     # The API server's cache may still have all events since then, depending on how full it is.
     watched = run.api.watch(config_maps("one"), 10, resourceVersion=old)
     codes = {event["object"].get("code") if event["type"] == "ERROR" else None for event in watched}
@@ -107,8 +107,8 @@ def calls(run: Run) -> None:
     """List the RPCs that the API server has used, including RangeStream, according to the store's metrics."""
     started: set[str] = set()
     for url in run.store.urls:
-        with urllib.request.urlopen(f"{url}/metrics", timeout=30) as answer:
-            text = str(answer.read(), "utf-8")
+        with urllib.request.urlopen(f"{url}/metrics", timeout=30) as response:
+            text = str(response.read(), "utf-8")
         counted = re.findall(r'^grpc_server_started_total\{grpc_method="(\w+)".*\} (\S+)$', text, re.MULTILINE)
         started |= {method for method, count in counted if float(count)}
     run.say("calls", " ".join(sorted(started)))

@@ -117,14 +117,16 @@ def store_killed(run: Run) -> None:
     killed = time.monotonic()
     run.store.kill_leader()
     run.measure("store healthy after kill -9 s", time.monotonic() - killed)
-    wait_until(lambda: any(moment > killed + 0.5 for moment in load.moments), "a write succeeds after kill -9", 120)
+    wait_until(
+        lambda: any(timestamp > killed + 0.5 for timestamp in load.moments), "a write succeeds after kill -9", 120
+    )
     run.measure("first write after kill -9 s", next(m for m in sorted(load.moments) if m > killed + 0.5) - killed)
     time.sleep(LOAD_SECONDS)
     load.stop()
-    _judge(run, load, follower)
+    _check_after_kill(run, load, follower)
 
 
-def _judge(run: Run, load: Load, follower: Follower) -> None:
+def _check_after_kill(run: Run, load: Load, follower: Follower) -> None:
     stored = {item["metadata"]["name"]: revision(item) for item in run.api.get(config_maps("five"))["items"]}
     kept = all(stored.get(name) == number for name, number in load.acknowledged.items())
     run.measure("acknowledged under kill -9", len(load.acknowledged))

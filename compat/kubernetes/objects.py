@@ -9,7 +9,7 @@ from .processes import wait_until
 from .run import Run, at_once
 
 NAMESPACES = ("one", "two", "three", "four", "five")
-CONFIG_MAPS, WIDGETS, INCREMENTS, RIVALRIES = 5000, 2000, 200, 50
+CONFIG_MAPS, WIDGETS, INCREMENTS, CONFLICTING_UPDATES = 5000, 2000, 200, 50
 WIDGET_PATH = "/apis/compat.example/v1/namespaces/one/widgets"
 WIDGET_CRD: Json = {
     "apiVersion": "apiextensions.k8s.io/v1",
@@ -52,8 +52,8 @@ def widget(name: str, size: int) -> Json:
     return {"apiVersion": "compat.example/v1", "kind": "Widget", "metadata": {"name": name}, "spec": {"size": size}}
 
 
-def revision(thing: Json) -> int:
-    return int(thing["metadata"]["resourceVersion"])
+def revision(resource: Json) -> int:
+    return int(resource["metadata"]["resourceVersion"])
 
 
 def namespaces(run: Run) -> None:
@@ -99,10 +99,10 @@ def custom_objects(run: Run) -> None:
         at_once(lambda n: run.api.create(WIDGET_PATH, widget(f"widget-{n:05}", n)), range(count))
     listed = run.api.get(WIDGET_PATH)["items"]
     run.say("custom-objects", f"{len(listed)} listed, sizes add up to {sum(item['spec']['size'] for item in listed)}")
-    status, answer = run.api.call("POST", WIDGET_PATH, widget("negative", -1))
-    run.say("custom-objects", f"{status} {answer['message']}")
-    status, answer = run.api.call("POST", WIDGET_PATH, widget("widget-00000", 1))
-    run.say("custom-objects", f"{status} {answer['message']}")
+    status, response = run.api.call("POST", WIDGET_PATH, widget("negative", -1))
+    run.say("custom-objects", f"{status} {response['message']}")
+    status, response = run.api.call("POST", WIDGET_PATH, widget("widget-00000", 1))
+    run.say("custom-objects", f"{status} {response['message']}")
     path = f"{WIDGET_PATH}/widget-00000"
     changed = run.api.call("PATCH", f"{path}/status", {"status": {"phase": "Done"}}, MERGE_PATCH)[1]
     run.say("custom-objects", f"generation {changed['metadata']['generation']} {changed['status']}")
@@ -112,7 +112,7 @@ def conflicts(run: Run) -> None:
     """Check that one of two concurrent updates wins, and that eight clients with retries lose no increment."""
     path = config_maps("one")
     outcomes: Counter[tuple[int, ...]] = Counter()
-    for number in range(min(RIVALRIES, run.sized(CONFIG_MAPS) // len(NAMESPACES))):
+    for number in range(min(CONFLICTING_UPDATES, run.sized(CONFIG_MAPS) // len(NAMESPACES))):
         read = run.api.get(f"{path}/map-{number * len(NAMESPACES):05}")
 
         def replace(who: str, read: Json = read) -> int:
@@ -123,20 +123,20 @@ def conflicts(run: Run) -> None:
     run.say("conflicts", f"status codes for two concurrent updates: {sorted(outcomes)}")
     run.api.create(path, config_map("counter", count="0"))
     with run.timed("counted", run.sized(INCREMENTS)):
-        rounds = at_once(lambda _: _count(run, f"{path}/counter"), range(run.sized(INCREMENTS)))
+        rounds = at_once(lambda _: _increment(run, f"{path}/counter"), range(run.sized(INCREMENTS)))
     run.say("conflicts", f"counted to {run.api.get(f'{path}/counter')['data']['count']}")
     run.measure("conflicts while counting", sum(rounds))
-    status, answer = run.api.call("DELETE", f"{path}/counter", {"preconditions": {"resourceVersion": "1"}})
-    run.say("conflicts", f"a delete that requires resourceVersion 1: {status} {answer['reason']}")
+    status, response = run.api.call("DELETE", f"{path}/counter", {"preconditions": {"resourceVersion": "1"}})
+    run.say("conflicts", f"a delete that requires resourceVersion 1: {status} {response['reason']}")
     before = revision(run.api.get(f"{path}/counter"))
-    _count(run, f"{path}/counter")
+    _increment(run, f"{path}/counter")
     after = revision(run.api.get(f"{path}/counter"))
     run.say("conflicts", f"an update gives a higher resourceVersion: {after > before}")
     same = run.api.call("PATCH", f"{path}/counter", {"metadata": {}}, MERGE_PATCH)[1]
     run.say("conflicts", f"a no-op update keeps the resourceVersion: {revision(same) == after}")
 
 
-def _count(run: Run, path: str) -> int:
+def _increment(run: Run, path: str) -> int:
     """Increment the counter, retrying after each conflict, and return the number of conflicts."""
     for tries in range(10_000):
         read = run.api.get(path)
@@ -154,8 +154,8 @@ def apply(run: Run) -> None:
 
     def patch(manager: str, force: str = "false", **data: str) -> str:
         body = config_map("applied", **data)
-        status, answer = run.api.call("PATCH", path, body, APPLY_PATCH, fieldManager=manager, force=force)
-        return f"{manager}: {status} {answer.get('data') or answer.get('message')}"
+        status, response = run.api.call("PATCH", path, body, APPLY_PATCH, fieldManager=manager, force=force)
+        return f"{manager}: {status} {response.get('data') or response.get('message')}"
 
     run.say("apply", patch("alice", color="red", size="1"))
     run.say("apply", patch("bob", color="blue"))

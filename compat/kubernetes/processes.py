@@ -19,12 +19,12 @@ class Broken(RuntimeError):
 
 def wait_until(holds: Callable[[], bool], what: str, seconds: float, pause: float = 0.1) -> float:
     """Wait until ``holds`` returns true, and return the elapsed seconds. Raises Broken after ``seconds``."""
-    begun = time.monotonic()
+    started_at = time.monotonic()
     while not holds():
-        if time.monotonic() - begun > seconds:
+        if time.monotonic() - started_at > seconds:
             raise Broken(f"timed out after {seconds:.0f} s waiting for this condition: {what}")
         time.sleep(pause)
-    return time.monotonic() - begun
+    return time.monotonic() - started_at
 
 
 class Process:

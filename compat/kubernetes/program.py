@@ -37,41 +37,41 @@ def main() -> int:
     except NotRun as reason:
         print(reason, file=sys.stderr)
         return CANNOT_RUN
-    folder = Path(tempfile.mkdtemp(prefix="kubernetes-"))
-    store = Store(os.environ["COMPAT_SERVER"], folder, options.members)
-    plane = ControlPlane(programs, ",".join(store.urls), folder)
+    directory = Path(tempfile.mkdtemp(prefix="kubernetes-"))
+    store = Store(os.environ["COMPAT_SERVER"], directory, options.members)
+    plane = ControlPlane(programs, ",".join(store.urls), directory)
     try:
         store.start()
         script(Run(store, plane, options.scale))
     finally:
         plane.stop()
         store.stop()
-        _keep_logs(folder)
-        shutil.rmtree(folder, ignore_errors=True)
+        _keep_logs(directory)
+        shutil.rmtree(directory, ignore_errors=True)
     return 0
 
 
 def script(run: Run) -> None:
-    begun = time.monotonic()
+    started_at = time.monotonic()
     run.measure("API server ready s", run.plane.start())
     log = Section(run.plane.server.log)
     prober = failures.Prober(run.api)
-    _quiet_steps(run)
+    _steps_without_faults(run)
     run.measure("/readyz ok %", prober.stop())
-    _say_errors(run, log, "errors-logged")
+    _print_errors(run, log, "errors-logged")
     run.measure("store CPU s", run.store.cpu_seconds())
     run.measure("API server CPU s", run.plane.server.cpu_seconds())
     failures.server_restart(run)
-    _say_errors(run, log, "errors-logged-restart")
+    _print_errors(run, log, "errors-logged-restart")
     failures.store_killed(run)
     run.measure("kinds of error lines around kill -9", len(log.kinds()))
     read_checks.inventory(run)
     read_checks.watch_list(run)
-    _say_errors(run, log, "errors-logged-after-kill")
-    run.measure("whole script s", time.monotonic() - begun)
+    _print_errors(run, log, "errors-logged-after-kill")
+    run.measure("whole script s", time.monotonic() - started_at)
 
 
-def _quiet_steps(run: Run) -> None:
+def _steps_without_faults(run: Run) -> None:
     """Run all steps that inject no faults."""
     objects.namespaces(run)
     objects.many_config_maps(run)
@@ -89,7 +89,7 @@ def _quiet_steps(run: Run) -> None:
     expiry_checks.calls(run)
 
 
-def _say_errors(run: Run, log: Section, feature: str) -> None:
+def _print_errors(run: Run, log: Section, feature: str) -> None:
     for kind in log.kinds():
         run.say(feature, kind)
     run.say(feature, "(end)")

@@ -24,22 +24,22 @@ def names(listed: Json) -> list[str]:
 def paged(api: Api, path: str, **query: str) -> tuple[list[str], int, set[str]]:
     """Return the names, the number of pages, and the resourceVersions of the pages."""
     found: list[str] = []
-    said: set[str] = set()
+    versions: set[str] = set()
     pages = 0
     while True:
         part = api.get(path, limit=str(PAGE), **query)
         found += names(part)
-        said.add(part["metadata"]["resourceVersion"])
+        versions.add(part["metadata"]["resourceVersion"])
         pages += 1
         if not (token := part["metadata"].get("continue")):
-            return found, pages, said
+            return found, pages, versions
         query["continue"] = token
 
 
 def lists(run: Run) -> None:
     """List the same objects in each supported way, and measure the median latency of a complete response."""
     path = "/api/v1/configmaps"
-    whole = names(run.api.get(path))
+    expected = names(run.api.get(path))
     ways: dict[str, Callable[[], list[str]]] = {
         "consistent LIST": lambda: names(run.api.get(path)),
         "cached LIST": lambda: names(run.api.get(path, resourceVersion="0")),
@@ -50,8 +50,8 @@ def lists(run: Run) -> None:
         found, seconds = _median(ask)
         run.measure(f"{name} ms", seconds * 1000)
         if name != "custom object LIST":
-            run.say("lists", f"{name}: the same objects in the same order: {found == whole}")
-    _pages_stand_still(run, path)
+            run.say("lists", f"{name}: the same objects in the same order: {found == expected}")
+    _check_pagination_snapshot(run, path)
     _old_revision(run)
     run.say("lists", run.plane.kubectl("get", "cm", "-A", "--chunk-size=500", "-o", "name").count("configmap/map-"))
     selected = run.api.get(path, labelSelector="no=such", fieldSelector="metadata.name=map-00001")
@@ -63,22 +63,24 @@ def lists(run: Run) -> None:
 def _median(ask: Callable[[], list[str]]) -> tuple[list[str], float]:
     seconds = []
     for _ in range(LISTS):
-        begun = time.monotonic()
+        started_at = time.monotonic()
         found = ask()
-        seconds.append(time.monotonic() - begun)
+        seconds.append(time.monotonic() - started_at)
     return found, statistics.median(seconds)
 
 
-def _pages_stand_still(run: Run, path: str) -> None:
+def _check_pagination_snapshot(run: Run, path: str) -> None:
     """Write between two pages, and check that the continue token keeps its revision."""
     before = names(run.api.get(path))
     first = run.api.get(path, limit=str(PAGE))
     run.api.create(config_maps("five"), config_map("between-pages"))
     found = names(first)
     if token := first["metadata"].get("continue"):
-        rest, pages, said = paged(run.api, path, **{"continue": token})
+        rest, pages, versions = paged(run.api, path, **{"continue": token})
         found += rest
-        run.say("lists", f"{pages + 1} pages, one resourceVersion: {said == {first['metadata']['resourceVersion']}}")
+        run.say(
+            "lists", f"{pages + 1} pages, one resourceVersion: {versions == {first['metadata']['resourceVersion']}}"
+        )
         run.say("lists", f"remaining after the first page: {first['metadata'].get('remainingItemCount')}")
     run.say("lists", f"an object created between two pages is in no page: {found == before}")
     run.say("lists", f"that object is in the next list: {'five/between-pages' in names(run.api.get(path))}")
@@ -92,23 +94,23 @@ def _old_revision(run: Run) -> None:
     exact = {"resourceVersion": before["metadata"]["resourceVersion"], "resourceVersionMatch": "Exact"}
     run.say("lists", f"a list at an earlier revision matches: {names(run.api.get(path, **exact)) == names(before)}")
     future = {"resourceVersion": str(revision(before) + 1_000_000), "resourceVersionMatch": "NotOlderThan"}
-    status, answer = run.api.call("GET", path, **future)
-    run.say("lists", f"a list at a future revision: {status} {answer.get('reason')}")
+    status, response = run.api.call("GET", path, **future)
+    run.say("lists", f"a list at a future revision: {status} {response.get('reason')}")
 
 
 def watch_list(run: Run) -> None:
     """Stream a list as a watch. Every object must arrive as an ADDED event, followed by the closing bookmark."""
-    whole = names(run.api.get("/api/v1/configmaps"))
+    expected = names(run.api.get("/api/v1/configmaps"))
     query = {"sendInitialEvents": "true", "resourceVersionMatch": "NotOlderThan"}
-    begun, found, closed = time.monotonic(), [], False
+    started_at, found, closed = time.monotonic(), [], False
     for event in run.api.watch("/api/v1/configmaps", 60, **query):
         metadata = event["object"]["metadata"]
         if event["type"] == "BOOKMARK" and metadata.get("annotations", {}).get(INITIAL_END) == "true":
             closed = True
             break
         found.append(f"{metadata['namespace']}/{metadata['name']}")
-    run.measure("WatchList ms", (time.monotonic() - begun) * 1000)
-    run.say("watch-list", f"the same objects: {sorted(found) == sorted(whole)}, closing bookmark: {closed}")
+    run.measure("WatchList ms", (time.monotonic() - started_at) * 1000)
+    run.say("watch-list", f"the same objects: {sorted(found) == sorted(expected)}, closing bookmark: {closed}")
 
 
 class Watcher:
@@ -146,7 +148,7 @@ def watches(run: Run) -> None:
     watchers = [Watcher(run.api, path, start) for _ in range(WATCHES)]
     count = run.sized(CHANGES)
     with run.timed("watched change", count):
-        at_once(lambda n: _come_and_go(run, n), range(count))
+        at_once(lambda n: _create_update_delete(run, n), range(count))
         wait_until(lambda: all(len(each.events) >= 3 * count for each in watchers), "every watch saw every change", 60)
     for watcher in watchers:
         watcher.join()
@@ -161,7 +163,7 @@ def watches(run: Run) -> None:
     run.say("watches", f"errors: {sorted({error for each in watchers for error in each.errors})}")
 
 
-def _come_and_go(run: Run, number: int) -> None:
+def _create_update_delete(run: Run, number: int) -> None:
     path = config_maps("three")
     run.api.create(path, config_map(f"passing-{number:04}"))
     run.api.call("PATCH", f"{path}/passing-{number:04}", {"data": {"a": "b"}}, MERGE_PATCH)

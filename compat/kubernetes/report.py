@@ -17,7 +17,7 @@ HIGHER_IS_BETTER = ("/s", "%")
 NEUTRAL = ("conflicts while counting", "acknowledged under kill -9", "kinds of error lines around kill -9")
 
 
-HOW = """
+METHOD = """
 ## Method
 
 `make kubernetes` builds Kubernetes from the Go modules that `compat/kubernetes/go/go.mod` pins, and runs all parts. The
@@ -45,7 +45,7 @@ class Facts:
 
 
 def page(rows: Sequence[Row], facts: Facts) -> str:
-    return "\n".join([*_head(facts), *(line for row in rows for line in _section(row)), HOW])
+    return "\n".join([*_head(facts), *(line for row in rows for line in _section(row)), METHOD])
 
 
 def _head(facts: Facts) -> Iterator[str]:
@@ -73,15 +73,15 @@ def _section(row: Row) -> Iterator[str]:
     yield "| Feature | Lines compared | Result |"
     yield "| --- | ---: | --- |"
     for cell in row.cells:
-        yield f"| {cell.feature} | {len(cell.ours)} | {_verdict_of(cell.verdict, cell.note)} |"
+        yield f"| {cell.feature} | {len(cell.ours)} | {_format_verdict(cell.verdict, cell.note)} |"
     yield from _differences(row)
     if row.client == STORAGE:
         yield from _outcomes(row)
     if row.measures:
-        yield from _figures(row)
+        yield from _measurements(row)
 
 
-def _verdict_of(verdict: Verdict, note: str) -> str:
+def _format_verdict(verdict: Verdict, note: str) -> str:
     return f"{verdict.value}{f': {note}' if note else ''}"
 
 
@@ -110,7 +110,7 @@ def _count(lines: Sequence[str]) -> str:
     return ", ".join(f"{count} {outcome}" for outcome, count in sorted(counts.items()))
 
 
-def _figures(row: Row) -> Iterator[str]:
+def _measurements(row: Row) -> Iterator[str]:
     yield "\n| Measurement | etcd | pyetcd | Ratio (above 1 favors pyetcd) |"
     yield "| --- | ---: | ---: | ---: |"
     for name, (official, ours) in row.measures.items():

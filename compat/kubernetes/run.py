@@ -35,9 +35,9 @@ class Run:
     def say(self, feature: str, text: object) -> None:
         print(f"{feature}: {' '.join(str(text).split())}", flush=True)
 
-    def measure(self, name: str, figure: float) -> None:
-        self.figures[name] = figure
-        print(f"!measure {name} {figure:.4g}", flush=True)
+    def measure(self, name: str, value: float) -> None:
+        self.figures[name] = value
+        print(f"!measure {name} {value:.4g}", flush=True)
 
     def sized(self, count: int) -> int:
         """Scale a number of objects, which makes a trial run smaller."""
@@ -46,9 +46,9 @@ class Run:
     @contextmanager
     def timed(self, name: str, count: int) -> Iterator[None]:
         """Measure the rate of ``count`` operations called ``name``, and the store's CPU time for each."""
-        begun, cpu = time.monotonic(), self.store.cpu_seconds()
+        started_at, cpu = time.monotonic(), self.store.cpu_seconds()
         yield
-        self.measure(f"{name}/s", count / (time.monotonic() - begun))
+        self.measure(f"{name}/s", count / (time.monotonic() - started_at))
         self.measure(f"store CPU ms per {name}", (self.store.cpu_seconds() - cpu) * 1000 / count)
 
 

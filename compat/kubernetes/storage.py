@@ -25,9 +25,9 @@ def run_tests(feature: str, command: str, only: str = "") -> Iterator[tuple[str,
 
     ``command`` is a server that accepts etcd's flags. ``only`` is a pattern for Go's ``-run``.
     """
-    folder, source = build.storage_tests()
+    directory, source = build.storage_tests()
     arguments = [
-        str(folder / f"{feature}.test"),
+        str(directory / f"{feature}.test"),
         "-test.v",
         "-test.timeout=30m",
         *([f"-test.run={only}"] if only else []),

@@ -18,7 +18,7 @@ from .processes import Broken, Process, wait_until
 HEALTHY_SECONDS = 120.0
 
 
-class Place(NamedTuple):
+class MemberAddress(NamedTuple):
     """The name, client URL and peer URL of a member."""
 
     name: str
@@ -31,9 +31,13 @@ class Store:
 
     def __init__(self, command: str, folder: Path, members: int = 1) -> None:
         ports = iter(free_port, 0)
-        places = [Place(f"store{n}", *(f"http://127.0.0.1:{next(ports)}" for _ in "cp")) for n in range(members)]
-        self.urls = [place.client for place in places]
-        self._members = [Member(place, [*words_of(command), *_flags(place, places)], folder) for place in places]
+        addresses = [
+            MemberAddress(f"store{n}", *(f"http://127.0.0.1:{next(ports)}" for _ in "cp")) for n in range(members)
+        ]
+        self.urls = [address.client for address in addresses]
+        self._members = [
+            Member(address, [*words_of(command), *_flags(address, addresses)], folder) for address in addresses
+        ]
 
     def start(self) -> None:
         """Start all members before waiting for any, because a cluster member cannot become healthy alone."""
@@ -60,7 +64,7 @@ class Store:
 class Member(Process):
     """One process of the store."""
 
-    def __init__(self, place: Place, command: Sequence[str], folder: Path) -> None:
+    def __init__(self, place: MemberAddress, command: Sequence[str], folder: Path) -> None:
         listening = [f"--listen-client-urls={place.client}", f"--listen-peer-urls={place.peer}"]
         super().__init__([*command, f"--data-dir={folder / place.name}", *listening], folder / f"{place.name}.log")
         self.url = place.client
@@ -70,8 +74,8 @@ class Member(Process):
         wait_until(self._healthy, f"{self.command[0]} is healthy", HEALTHY_SECONDS, 0.02)
 
     def leads(self) -> bool:
-        with urllib.request.urlopen(f"{self.url}/v3/maintenance/status", b"{}", timeout=30) as answer:
-            status = json.load(answer)
+        with urllib.request.urlopen(f"{self.url}/v3/maintenance/status", b"{}", timeout=30) as response:
+            status = json.load(response)
         return bool(status["leader"] == status["header"]["member_id"])
 
     def _healthy(self) -> bool:
@@ -80,22 +84,22 @@ class Member(Process):
                 f"{self.command[0]} exited before it was healthy: {self.log.read_text(errors='replace')[-400:]}"
             )
         try:
-            with urllib.request.urlopen(f"{self.url}/health", timeout=2) as answer:
-                return bool(answer.status == 200)
+            with urllib.request.urlopen(f"{self.url}/health", timeout=2) as response:
+                return bool(response.status == 200)
         except OSError:
             return False
 
 
-def _flags(place: Place, places: Sequence[Place]) -> list[str]:
+def _flags(place: MemberAddress, addresses: Sequence[MemberAddress]) -> list[str]:
     """Return the flags that identify a member.
 
     A single node always gets the same name and URLs, so that etcd and pyetcd have the same IDs.
     """
-    if len(places) == 1:
+    if len(addresses) == 1:
         return LOCALHOST.flags()
     return [
         f"--name={place.name}",
         f"--advertise-client-urls={place.client}",
         f"--initial-advertise-peer-urls={place.peer}",
-        f"--initial-cluster={','.join(f'{each.name}={each.peer}' for each in places)}",
+        f"--initial-cluster={','.join(f'{each.name}={each.peer}' for each in addresses)}",
     ]

@@ -25,8 +25,8 @@ def b64(text: str) -> str:
 
 def call(path: str, body: dict[str, Any]) -> Any:
     request = urllib.request.Request(f"http://{ENDPOINT}/v3/{path}", json.dumps(body).encode())
-    with urllib.request.urlopen(request, timeout=10) as answer:
-        return json.load(answer)
+    with urllib.request.urlopen(request, timeout=10) as response:
+        return json.load(response)
 
 
 def say(feature: str, *values: object) -> None:

@@ -81,13 +81,13 @@ class Etcdctl:
 
     def step(self, feature: str, step: Step) -> None:
         """Run a command, and print its arguments, its output, its errors and any nonzero exit status."""
-        words, given = step if isinstance(step, tuple) else (step, "")
+        arguments, stdin = step if isinstance(step, tuple) else (step, "")
         done = subprocess.run(
-            self.command(words), input=given.encode(), capture_output=True, env=self.environment, timeout=60
+            self.command(arguments), input=stdin.encode(), capture_output=True, env=self.environment, timeout=60
         )
         output, errors = done.stdout.decode("utf-8", "backslashreplace"), done.stderr.decode("utf-8", "replace")
-        self.names.learn(words, output)
-        self.say(feature, f"$ {words}")
+        self.names.learn(arguments, output)
+        self.say(feature, f"$ {arguments}")
         if feature == "cluster":  # the order of members depends on a new member's ID, which depends on the time
             output = "\n".join(sorted(",".join(sorted(re.split('[,"]', line))) for line in output.splitlines()))
         for line in [*output.splitlines(), *(error for error in errors.splitlines() if error.strip())]:
@@ -95,7 +95,7 @@ class Etcdctl:
         if done.returncode:
             self.say(feature, f"exit {done.returncode}")
 
-    def start(self, words: str, **further: str) -> subprocess.Popen[str]:
+    def start(self, words: str, **extra_env: str) -> subprocess.Popen[str]:
         return subprocess.Popen(
             self.command(words),
             stdin=subprocess.PIPE,
@@ -103,7 +103,7 @@ class Etcdctl:
             stderr=subprocess.STDOUT,
             text=True,
             bufsize=1,
-            env=self.environment | further,
+            env=self.environment | extra_env,
         )
 
     def quiet(self, words: str) -> str:
@@ -143,10 +143,10 @@ def until(condition: object, what: str) -> None:
 def watch(tool: Etcdctl) -> None:
     """Watch past revisions, which does not depend on timing. Then watch live changes in interactive mode."""
     start = int(re.findall(r'"Revision" : (\d+)', tool.quiet("get x -w fields"))[0]) + 1
-    for words in ("put w/1 one", "put w/2 two", "put w/1 three", "del w/2", "put v other"):
-        tool.quiet(words)
-    for words, lines in (("watch w/ --prefix --prev-kv", 16), ("watch w/1", 6), ("watch w/1 w/9", 12)):
-        process = tool.start(f"{words} --rev={start}")
+    for arguments in ("put w/1 one", "put w/2 two", "put w/1 three", "del w/2", "put v other"):
+        tool.quiet(arguments)
+    for arguments, lines in (("watch w/ --prefix --prev-kv", 16), ("watch w/1", 6), ("watch w/1 w/9", 12)):
+        process = tool.start(f"{arguments} --rev={start}")
         expect(tool, "watch", process, lines)
         process.kill()
     process = tool.start(f"watch --rev={start} w/1 -w json")

@@ -40,12 +40,12 @@ def describe(error: BaseException) -> str:
     seen: list[str] = []
     current: Any = error
     while current is not None and len(seen) < 4:
-        words = type(current).__name__
+        description = type(current).__name__
         if callable(getattr(current, "code", None)) and callable(getattr(current, "details", None)):
-            words += f" {current.code()} {current.details()}"
+            description += f" {current.code()} {current.details()}"
         elif text := getattr(current, "detail_text", None) or str(current):
-            words += f" {text[:200]}" if "RpcError" not in text and "terminated with" not in text else ""
-        seen.append(words)
+            description += f" {text[:200]}" if "RpcError" not in text and "terminated with" not in text else ""
+        seen.append(description)
         current = current.__cause__ or current.__context__
     return " < ".join(seen)
 

@@ -13,8 +13,8 @@ from say import HOST, PORT, describe, refused_async, restart, say
 WAIT_SECONDS = 20
 
 
-def client(**further: str) -> Any:
-    return aetcd.Client(host=HOST, port=int(PORT), timeout=20, **further)
+def client(**options: str) -> Any:
+    return aetcd.Client(host=HOST, port=int(PORT), timeout=20, **options)
 
 
 def shown(kv: Any) -> object:
@@ -55,13 +55,13 @@ async def kv(c: Any) -> None:
 async def txn(c: Any) -> None:
     t = c.transactions
     await c.put(b"t", b"1")
-    done, answers = await c.transaction(
+    done, responses = await c.transaction(
         compare=[t.value(b"t") == b"1", t.version(b"t") > 0, t.create(b"t") != 1, t.mod(b"t") < 1_000_000],
         success=[t.put(b"t", b"2"), t.get(b"t"), t.delete(b"a")],
         failure=[t.get(b"t")],
     )
-    say("txn", done, len(answers), [shown(one) for _, one in [(0, kv) for kv in await c.get_range(b"t", b"u")]])
-    done, answers = await c.transaction(compare=[t.value(b"t") == b"1"], success=[], failure=[t.put(b"t", b"3")])
+    say("txn", done, len(responses), [shown(one) for _, one in [(0, kv) for kv in await c.get_range(b"t", b"u")]])
+    done, responses = await c.transaction(compare=[t.value(b"t") == b"1"], success=[], failure=[t.put(b"t", b"3")])
     say("txn", done, shown(await c.get(b"t")))
     twice = [t.put(b"d", b"1"), t.put(b"d", b"2")]
     await refused_async("txn", "twice", c.transaction(compare=[], success=twice, failure=[]))

@@ -16,8 +16,8 @@ from say import HOST, PORT, refused, restart, say
 WAIT_SECONDS = 20
 
 
-def connect(**further: str) -> Any:
-    return etcd3.client(host=HOST, port=int(PORT), timeout=20, **further)
+def connect(**options: str) -> Any:
+    return etcd3.client(host=HOST, port=int(PORT), timeout=20, **options)
 
 
 def shown(pair: Any) -> object:
@@ -29,8 +29,15 @@ def shown(pair: Any) -> object:
 
 
 def kv(client: Any) -> None:
-    answer = client.put("a", "1")
-    say("kv", "put", answer.header.revision, answer.header.cluster_id, answer.header.member_id, answer.header.raft_term)
+    response = client.put("a", "1")
+    say(
+        "kv",
+        "put",
+        response.header.revision,
+        response.header.cluster_id,
+        response.header.member_id,
+        response.header.raft_term,
+    )
     say("kv", "previous", client.put("a", b"2\x00\xff", prev_kv=True).prev_kv.value)
     say("kv", "get", shown(client.get("a")), shown(client.get("missing")))
     say("kv", "serializable", shown(client.get("a", serializable=True)))
@@ -59,17 +66,19 @@ def txn(client: Any) -> None:
     t = client.transactions
     client.put("t", "1")
     compares = [t.value("t") == "1", t.version("t") > 0, t.create("t") != 1, t.mod("t") < 1_000_000]
-    done, answers = client.transaction(
+    done, responses = client.transaction(
         compare=compares, success=[t.put("t", "2"), t.get("t"), t.delete("a")], failure=[t.get("t")]
     )
     say(
         "txn",
         done,
-        [answer if not isinstance(answer, list) else [shown(pair) for pair in answer] for answer in answers][1],
+        [response if not isinstance(response, list) else [shown(pair) for pair in response] for response in responses][
+            1
+        ],
     )
-    done, answers = client.transaction(compare=[t.value("t") == "1"], success=[], failure=[t.get("t"), t.get("a")])
-    say("txn", done, [[shown(pair) for pair in answer] for answer in answers])
-    done, answers = client.transaction(
+    done, responses = client.transaction(compare=[t.value("t") == "1"], success=[], failure=[t.get("t"), t.get("a")])
+    say("txn", done, [[shown(pair) for pair in response] for response in responses])
+    done, responses = client.transaction(
         compare=[],
         success=[t.txn(compare=[t.value("t") == "2"], success=[t.put("nested", "yes")], failure=[])],
         failure=[],
@@ -87,7 +96,7 @@ def lease(client: Any) -> None:
     one = client.lease(100)
     client.put("leased", "1", lease=one)
     say("lease", one.granted_ttl, one.remaining_ttl in range(80, 101), one.keys)
-    say("lease", "refresh", [answer.TTL for answer in one.refresh()])
+    say("lease", "refresh", [response.TTL for response in one.refresh()])
     say("lease", "own id", client.lease(50, lease_id=4711).id)
     refused("lease", "same id", lambda: client.lease(50, lease_id=4711))
     one.revoke()
@@ -123,8 +132,8 @@ def watch(client: Any) -> None:
         say("watch", event(found), found.prev_value)
     cancel()
     responses, cancel = client.watch_response("w/b", start_revision=start)
-    answer = next(responses)
-    say("watch", "response", answer.header.revision, [event(found) for found in answer.events])
+    response = next(responses)
+    say("watch", "response", response.header.revision, [event(found) for found in response.events])
     cancel()
     timer = threading.Timer(0.5, lambda: client.put("w/once", "now"))
     timer.start()
@@ -142,7 +151,7 @@ def watch(client: Any) -> None:
 def lock(client: Any) -> None:
     first, second = client.lock("mutex", ttl=30), client.lock("mutex", ttl=30)
     say("lock", first.acquire(), first.is_acquired(), second.acquire(timeout=1))
-    say("lock", "refresh", [answer.TTL for answer in first.refresh()])
+    say("lock", "refresh", [response.TTL for response in first.refresh()])
     say("lock", first.release(), first.release(), second.acquire())
     say("lock", second.release())
     with client.lock("with", ttl=30) as held:
