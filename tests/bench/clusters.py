@@ -113,11 +113,11 @@ def measure_gap(cluster: Cluster, event: Callable[[Cluster, str], None], seconds
         eventually(lambda: int(cluster.status(leading)["header"]["revision"]) > before + 100)
         time.sleep(1)  # lets all clients start writing
         event(cluster, leading)
-        said = json.loads(writing.communicate()[0])
+        result = json.loads(writing.communicate()[0])
     if cluster.members[leading].process is None:
         cluster.members[leading].start()
     cluster.leader()
-    return {"gap": said["gap_ms"], "refused": said["refused"]}
+    return {"gap": result["gap_ms"], "refused": result["refused"]}
 
 
 # -- catch-up of a new learner -----------------------------------------------------------------------------------------
@@ -131,12 +131,12 @@ def measure_learner(cluster: Cluster, kind: str, keys: int) -> Sample:
     load(endpoint, f"fill --clients=10 --conns=4 --total={keys} --prefix=million/")
     command = ["taskset", "-c", str(LOAD_CPU), str(FOLDER / "load"), "pace", f"--endpoint={endpoint}", "--seconds=20"]
     with subprocess.Popen(command, stdout=subprocess.PIPE) as calling:
-        begun = time.monotonic()
+        started_at = time.monotonic()
         cluster.add("d", kind, learner=True)
         eventually(lambda: cluster.ask("d", "get", f"million/{keys - 1:08}", "--consistency=s"), 600)
-        took = time.monotonic() - begun
-        said = json.loads(calling.communicate()[0])
-    return {"seconds": took, "p99": said["p99_ms"]}
+        elapsed = time.monotonic() - started_at
+        result = json.loads(calling.communicate()[0])
+    return {"seconds": elapsed, "p99": result["p99_ms"]}
 
 
 # -- the report --------------------------------------------------------------------------------------------------------
@@ -211,20 +211,20 @@ def main() -> int:
     parser.add_argument("--keys", type=int, default=1_000_000, help="Number of keys in the learner test.")
     parser.add_argument("--quick", action="store_true", help="Do one short run, and do not update the docs.")
     parser.add_argument("--write", type=Path, default=ROOT / "docs" / "concepts/benchmarks.md")
-    chosen = parser.parse_args()
-    runs, scale = (1, 10) if chosen.quick else (chosen.runs, 1)
+    options = parser.parse_args()
+    runs, scale = (1, 10) if options.quick else (options.runs, 1)
     results: Results = {}
     for turn in range(runs):
         for side in sorted(KINDS, reverse=bool(turn % 2)):
-            with tempfile.TemporaryDirectory(dir=ROOT / "build") as folder:
-                run_once(results, side, Path(folder), scale)
+            with tempfile.TemporaryDirectory(dir=ROOT / "build") as directory:
+                run_once(results, side, Path(directory), scale)
     for side in KINDS:
-        with tempfile.TemporaryDirectory(dir=ROOT / "build") as folder:
-            run_learner(results, side, Path(folder), chosen.keys // scale)
-    text = report(results, runs, chosen.keys // scale)
+        with tempfile.TemporaryDirectory(dir=ROOT / "build") as directory:
+            run_learner(results, side, Path(directory), options.keys // scale)
+    text = report(results, runs, options.keys // scale)
     print(text)
-    if not chosen.quick:
-        rewrite(chosen.write, "make bench-cluster", table.without_goals(text))
+    if not options.quick:
+        rewrite(options.write, "make bench-cluster", table.without_goals(text))
     return 0
 
 

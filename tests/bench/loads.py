@@ -15,7 +15,7 @@ from dataclasses import dataclass
 
 from tests.bench import messages
 from tests.bench.tls import over_tls, with_tls
-from tests.bench.tools import Load, benchmark, beside, h2load, load
+from tests.bench.tools import Load, benchmark, h2load, in_background, load
 from tests.servers import Server, etcdctl
 
 HUNDRED = "--clients=100 --conns=10"
@@ -49,7 +49,7 @@ class Setting:
     """Called before the server starts, to set flags that depend on the server instance."""
 
 
-def of_tool(arguments: str, latency: bool = True) -> Callable[[Server, int], Load]:
+def etcd_benchmark(arguments: str, latency: bool = True) -> Callable[[Server, int], Load]:
     """Return a workload that runs etcd's benchmark tool.
 
     {total} in ``arguments`` is replaced by the operation count.
@@ -86,13 +86,13 @@ def watch_fan_out(server: Server, total: int) -> Load:
     return benchmark(server.endpoint, arguments, puts * FAN_OUT_WATCHERS, latency=False)
 
 
-def while_others_work(run: Callable[[Server, int], Load]) -> Callable[[Server, int], Load]:
+def with_busy_cpus(run: Callable[[Server, int], Load]) -> Callable[[Server, int], Load]:
     """Wrap a workload so that a busy loop runs on each CPU. The result then depends on the server's time per wakeup."""
 
     spin = [sys.executable, "-c", "while True: pass"]
 
     def beside_two(server: Server, total: int) -> Load:
-        with beside(spin, cpu=0, nice=0), beside(spin, cpu=1, nice=0):
+        with in_background(spin, cpu=0, nice=0), in_background(spin, cpu=1, nice=0):
             return run(server, total)
 
     return beside_two
@@ -114,25 +114,25 @@ WATCH_MANY = (
 SETTINGS: tuple[Setting, ...] = (
     Setting(
         "put-100",
-        (Row("put-100", "Put, 256 B, distinct keys, 100 clients on 10 connections", of_tool(f"{HUNDRED} {PUT}"),
+        (Row("put-100", "Put, 256 B, distinct keys, 100 clients on 10 connections", etcd_benchmark(f"{HUNDRED} {PUT}"),
              40000, 0.6, 1.2),),
     ),
     Setting(
         "put-100c",
         (Row("put-100c", "Put, 256 B, distinct keys, 100 clients on 100 connections",
-             of_tool(f"--clients=100 --conns=100 {PUT}"), 40000, 0.6, 1.2),),
+             etcd_benchmark(f"--clients=100 --conns=100 {PUT}"), 40000, 0.6, 1.2),),
     ),
     Setting(
         "put-1",
-        (Row("put-1", "Put, 1 client", of_tool(f"--clients=1 --conns=1 {PUT}"), 3000, 1.0, None, 1.1),),
+        (Row("put-1", "Put, 1 client", etcd_benchmark(f"--clients=1 --conns=1 {PUT}"), 3000, 1.0, None, 1.1),),
     ),
     Setting(
         "range",
         (
             Row("range-l", "Linearizable read of one key, 100 clients on 10 connections",
-                of_tool(f"{HUNDRED} range foo --consistency=l --total={{total}}"), 60000, 0.6, 1.2),
+                etcd_benchmark(f"{HUNDRED} range foo --consistency=l --total={{total}}"), 60000, 0.6, 1.2),
             Row("range-s", "Serializable read of one key, 100 clients on 10 connections",
-                of_tool(f"{HUNDRED} range foo --consistency=s --total={{total}}"), 60000, 0.6, 1.2),
+                etcd_benchmark(f"{HUNDRED} range foo --consistency=s --total={{total}}"), 60000, 0.6, 1.2),
         ),
         prepare=put_foo,
     ),
@@ -148,7 +148,7 @@ SETTINGS: tuple[Setting, ...] = (
             Row("tls-range-100c", "Linearizable read of one key over TLS, 100 clients on 100 connections",
                 over_tls("--clients=100 --conns=100 range foo --consistency=l --total={total}"), 60000, 0.6, 1.2),
             Row("plain-range-100c", "Linearizable read of one key without TLS, 100 clients on 100 connections",
-                of_tool("--clients=100 --conns=100 range foo --consistency=l --total={total}"), 60000, 0.6, 1.2),
+                etcd_benchmark("--clients=100 --conns=100 range foo --consistency=l --total={total}"), 60000, 0.6, 1.2),
         ),
         prepare=put_foo,
         configure=with_tls,
@@ -156,9 +156,9 @@ SETTINGS: tuple[Setting, ...] = (
     Setting(
         "lists",
         (
-            Row("list-1000", "Range of 1,000 keys", of_tool(
+            Row("list-1000", "Range of 1,000 keys", etcd_benchmark(
                 "--clients=10 --conns=2 range list1/ list10 --consistency=s --total={total}"), 2000, 0.4, 2.0),
-            Row("list-10000", "Range of 10,000 keys", of_tool(
+            Row("list-10000", "Range of 10,000 keys", etcd_benchmark(
                 "--clients=10 --conns=2 range list2/ list20 --consistency=s --total={total}"), 200, 0.4, 2.0),
         ),
         prepare=lists,
@@ -175,21 +175,21 @@ SETTINGS: tuple[Setting, ...] = (
     ),
     Setting(
         "many-keys",
-        (Row("watch-many-keys", "1,000 watchers of 1,000 keys", of_tool(WATCH_MANY, latency=False),
+        (Row("watch-many-keys", "1,000 watchers of 1,000 keys", etcd_benchmark(WATCH_MANY, latency=False),
              20000, 0.7, 1.0, unit="put"),),
     ),
     Setting(
         "busy",
         tuple(
             Row(f"busy-{writers}", f"Put, {writers} at a time, with a busy loop on each CPU",
-                while_others_work(of_tool(f"--clients={writers} --conns={writers} {PUT}")), 500 * writers, None, 1.1)
+                with_busy_cpus(etcd_benchmark(f"--clients={writers} --conns={writers} {PUT}")), 500 * writers, None, 1.1)
             for writers in (1, 2, 4, 8)
         ),
     ),
     Setting(
         "lease",
         (Row("lease-keep-alive", "Lease keep-alive (one stream per request), 100 clients on 10 connections",
-             of_tool(f"{HUNDRED} lease-keepalive --total={{total}}"), 40000, 0.7, 1.2),),
+             etcd_benchmark(f"{HUNDRED} lease-keepalive --total={{total}}"), 40000, 0.7, 1.2),),
     ),
     Setting(
         "h2load",
@@ -205,9 +205,9 @@ SETTINGS: tuple[Setting, ...] = (
 
 MILLION_ROWS = (
     Row("limit-500", "Range with `limit=500` over 1,000,000 keys",
-        of_tool("--clients=1 --conns=1 range million/ million0 --consistency=s --limit=500 --total={total}"),
+        etcd_benchmark("--clients=1 --conns=1 range million/ million0 --consistency=s --limit=500 --total={total}"),
         20, 0.1, adapt=True),
     Row("count-million", "Range with `count_only` over 1,000,000 keys",
-        of_tool("--clients=1 --conns=1 range million/ million0 --consistency=s --count-only --total={total}"),
+        etcd_benchmark("--clients=1 --conns=1 range million/ million0 --consistency=s --count-only --total={total}"),
         20, 0.01, adapt=True),
 )  # fmt: skip

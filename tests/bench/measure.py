@@ -72,18 +72,18 @@ def machine_cpu_seconds() -> float:
 
 def settle(pid: int, limit: float = 15.0) -> None:
     """Wait until deferred work such as a flush has finished, which means less than 5% CPU usage for 0.4 s."""
-    give_up = time.monotonic() + limit
-    while time.monotonic() < give_up:
+    deadline = time.monotonic() + limit
+    while time.monotonic() < deadline:
         before = cpu_seconds(pid)
         time.sleep(0.4)
         if cpu_seconds(pid) - before <= 0.02:
             return
 
 
-def wait_for_calm(limit: float, share: float = 0.2) -> None:
+def wait_for_idle_machine(limit: float, share: float = 0.2) -> None:
     """Wait at most ``limit`` seconds until the machine uses less than ``share`` of one CPU for a second."""
-    give_up = time.monotonic() + limit
-    while time.monotonic() < give_up:
+    deadline = time.monotonic() + limit
+    while time.monotonic() < deadline:
         before = machine_cpu_seconds()
         time.sleep(1)
         if machine_cpu_seconds() - before < share:

@@ -16,7 +16,7 @@ from pathlib import Path
 
 from tests.bench import measure, messages
 from tests.bench.loads import fill
-from tests.bench.tools import Load, LoadFailed, beside, h2load_command, load
+from tests.bench.tools import Load, LoadFailed, h2load_command, in_background, load
 from tests.servers import Server
 from tests.upstream_tools import FOLDER
 
@@ -37,9 +37,9 @@ class Size:
 
 
 def measure_size(server: Server, keys: int) -> Size:
-    begun = time.monotonic()
+    started_at = time.monotonic()
     fill("million/", keys)(server)
-    took = time.monotonic() - begun
+    elapsed = time.monotonic() - started_at
     measure.settle(server.pid)
     filled = measure.rss_bytes(server.pid)
     restarts = []
@@ -47,10 +47,10 @@ def measure_size(server: Server, keys: int) -> Size:
         server.stop()
         restarts.append(server.start(timeout=120))
     measure.settle(server.pid)
-    return Size(took, filled, measure.rss_bytes(server.pid), sorted(restarts)[RESTARTS // 2])
+    return Size(elapsed, filled, measure.rss_bytes(server.pid), sorted(restarts)[RESTARTS // 2])
 
 
-def nothing(server: Server, seconds: float, flags: str = "") -> Load:
+def measure_latency(server: Server, seconds: float, flags: str = "") -> Load:
     return load(server.endpoint, PACE.format(seconds=seconds) + flags)
 
 
@@ -59,17 +59,17 @@ def big_range(server: Server, seconds: float) -> Load:
         command = h2load_command(
             server.endpoint, messages.RANGE, messages.every_key(), Path(scratch), "-n 1000 -c 1 -m 1 -t 1"
         )
-        with beside(command):
-            return nothing(server, seconds)
+        with in_background(command):
+            return measure_latency(server, seconds)
 
 
 def compaction(server: Server, seconds: float) -> Load:
     """Measure latency during a compaction that removes one old revision of every key."""
     fields = [str(FOLDER / "etcdctl"), f"--endpoints={server.endpoint}"]
-    said = subprocess.run([*fields, "get", "x", "-w", "fields"], capture_output=True, text=True, check=True).stdout
-    revision = said.split('"Revision" : ')[1].split("\n")[0]
-    with beside([*fields, "compaction", revision]):
-        return nothing(server, seconds)
+    output = subprocess.run([*fields, "get", "x", "-w", "fields"], capture_output=True, text=True, check=True).stdout
+    revision = output.split('"Revision" : ')[1].split("\n")[0]
+    with in_background([*fields, "compaction", revision]):
+        return measure_latency(server, seconds)
 
 
 def delete(server: Server, seconds: float) -> Load:
@@ -78,9 +78,9 @@ def delete(server: Server, seconds: float) -> Load:
     This must be the last benchmark. It sends only reads, because writes always wait for the deletion.
     """
     etcdctl = f"{FOLDER / 'etcdctl'} --endpoints={server.endpoint} --command-timeout=60s"
-    with beside(["sh", "-c", f"sleep 1; {etcdctl} del '' --prefix; exec sleep 60"]):
+    with in_background(["sh", "-c", f"sleep 1; {etcdctl} del '' --prefix; exec sleep 60"]):
         try:
-            return nothing(server, seconds, " --reads")
+            return measure_latency(server, seconds, " --reads")
         except LoadFailed as error:
             if "request timed out" not in str(error):
                 raise
@@ -91,12 +91,12 @@ def flush(server: Server, seconds: float) -> Load:
     """Measure latency while 16 KiB values are written so quickly that the server flushes to disk several times."""
     command = [str(FOLDER / "benchmark"), f"--endpoints={server.endpoint}", "--clients=20", "--conns=2", "put"]
     sizes = ["--total=1000000", "--rate=1000", "--key-space-size=1000", "--val-size=16384", "--key-size=16"]
-    with beside([*command, *sizes, "--sequential-keys"]):
-        return nothing(server, seconds)
+    with in_background([*command, *sizes, "--sequential-keys"]):
+        return measure_latency(server, seconds)
 
 
 STALLS: tuple[tuple[str, str, Callable[[Server, float], Load]], ...] = (
-    ("quiet", "None", nothing),
+    ("quiet", "None", measure_latency),
     ("range", "Repeated ranges over a million keys", big_range),
     ("compaction", "Compaction of a million old revisions", compaction),
     ("flush", "1,000 puts of 16 KiB per second, with flushes to disk", flush),
@@ -104,12 +104,12 @@ STALLS: tuple[tuple[str, str, Callable[[Server, float], Load]], ...] = (
 )
 
 
-def measure_stalls(server: Server, keys: int, seconds: float, calm: float) -> dict[str, Load]:
+def measure_stalls(server: Server, keys: int, seconds: float, idle_timeout: float) -> dict[str, Load]:
     fill("million/", keys)(server)  # overwrites every key, so that each has an old revision
     measure.settle(server.pid)
     found = {}
     for name, _, during in STALLS:
-        measure.wait_for_calm(calm)
+        measure.wait_for_idle_machine(idle_timeout)
         found[name] = during(server, seconds)
         measure.settle(server.pid)
     return found

@@ -20,13 +20,13 @@ from statistics import median
 
 from tests.bench import table
 from tests.bench.loads import SETTINGS, Row
-from tests.bench.side_by_side import FOLDER_OF_RESULTS, Suite, sample
+from tests.bench.side_by_side import RESULTS_DIRECTORY, Suite, sample
 from tests.servers import Server, our_command
 
-WORST = 1.03
+MAX_CPU_RATIO = 1.03
 
 
-class AtOnce(Suite):
+class ConcurrentSuite(Suite):
     """Runs both servers concurrently. ``ratios`` has the new CPU time divided by the old, for each workload and run."""
 
     def __init__(self, commands: dict[str, tuple[str, ...]], runs: int, scratch: Path) -> None:
@@ -69,15 +69,17 @@ def options() -> argparse.Namespace:
 def main() -> int:
     """Return 1 if a workload failed, or if its median CPU ratio is above the limit."""
     chosen = options()
-    FOLDER_OF_RESULTS.mkdir(parents=True, exist_ok=True)
-    with tempfile.TemporaryDirectory(dir=FOLDER_OF_RESULTS) as scratch:
-        suite = AtOnce({"before": tuple(chosen.before), "ours": tuple(chosen.ours)}, chosen.runs, Path(scratch))
+    RESULTS_DIRECTORY.mkdir(parents=True, exist_ok=True)
+    with tempfile.TemporaryDirectory(dir=RESULTS_DIRECTORY) as scratch:
+        suite = ConcurrentSuite(
+            {"before": tuple(chosen.before), "ours": tuple(chosen.ours)}, chosen.runs, Path(scratch)
+        )
         for setting in (setting for setting in SETTINGS if setting.name in chosen.only):
             suite.run_setting(setting)
         if "million" in chosen.only:
             suite.run_million(stalls=False)
     print(table.grid(("Workload", "Median CPU ratio (new / old)", "Range"), list(suite.lines())))
-    return int(bool(suite.failures) or any(median(ratios) > WORST for ratios in suite.ratios.values()))
+    return int(bool(suite.failures) or any(median(ratios) > MAX_CPU_RATIO for ratios in suite.ratios.values()))
 
 
 if __name__ == "__main__":

@@ -25,7 +25,7 @@ from typing import Any
 
 from tests.bench import million_keys, table
 from tests.bench.loads import MILLION_ROWS, SETTINGS, Row, Setting
-from tests.bench.measure import Meter, machine, rss_bytes, wait_for_calm
+from tests.bench.measure import Meter, machine, rss_bytes, wait_for_idle_machine
 from tests.bench.tools import Load, LoadFailed, h2load_program
 from tests.doc_pages import rewrite
 from tests.servers import OFFICIAL, NotReady, Server, our_command
@@ -33,7 +33,7 @@ from tests.upstream_tools import FOLDER, ROOT
 from tools import compiled
 
 SERVER_CPU = 0
-FOLDER_OF_RESULTS = ROOT / "build" / "bench"
+RESULTS_DIRECTORY = ROOT / "build" / "bench"
 QUICK = 10
 """The divisor for the numbers of operations and keys with --quick, which is a smoke test and not a measurement."""
 
@@ -63,23 +63,23 @@ class Suite:
     """Runs groups of workloads and saves the results."""
 
     def __init__(
-        self, commands: dict[str, tuple[str, ...]], runs: int, quick: bool, calm: float, scratch: Path
+        self, commands: dict[str, tuple[str, ...]], runs: int, quick: bool, idle_timeout: float, scratch: Path
     ) -> None:
         self.commands = commands
-        self.calm = calm
+        self.calm = idle_timeout
         self.runs = 1 if quick else runs
         self.scale = QUICK if quick else 1
         self.scratch = scratch
         self.failures = 0
         # The results of --quick are kept separate from real measurements.
-        self.file = FOLDER_OF_RESULTS / ("quick.json" if quick else "results.json")
+        self.file = RESULTS_DIRECTORY / ("quick.json" if quick else "results.json")
         self.results: dict[str, Any] = {"rows": {}, "sizes": {}, "stalls": {}}
         if self.file.exists():
             self.results = json.loads(self.file.read_text())
 
     def server(self, side: str, setting: str, flags: tuple[str, ...]) -> Server:
-        folder = Path(tempfile.mkdtemp(prefix=f"{setting}-{side}-", dir=self.scratch))
-        return Server(self.commands[side], folder, flags, cpu=SERVER_CPU)
+        directory = Path(tempfile.mkdtemp(prefix=f"{setting}-{side}-", dir=self.scratch))
+        return Server(self.commands[side], directory, flags, cpu=SERVER_CPU)
 
     def run_setting(self, setting: Setting) -> None:
         servers = {side: self.server(side, setting.name, setting.flags) for side in self.commands}
@@ -106,10 +106,10 @@ class Suite:
             for side in sorted(servers, reverse=bool(turn % 2)):
                 if side in broken:
                     continue
-                wait_for_calm(self.calm)
+                wait_for_idle_machine(self.calm)
                 try:
                     samples[side].append(sample(servers[side], row, max(row.total // self.scale, 1)))
-                    print(f"  {row.name} {side} {shown(samples[side][-1])}", flush=True)
+                    print(f"  {row.name} {side} {format_sample(samples[side][-1])}", flush=True)
                 except (LoadFailed, subprocess.TimeoutExpired) as problem:
                     broken.add(side)
                     self.failed(row.name, side, problem)
@@ -161,17 +161,17 @@ def load_fields(load: Load) -> dict[str, float | None]:
     return {"p50": load.p50, "p99": load.p99, "worst": load.worst, "rate": load.rate}
 
 
-def shown(fields: dict[str, float | None]) -> str:
+def format_sample(fields: dict[str, float | None]) -> str:
     return " ".join(f"{name}={table.figure(value)}" for name, value in fields.items() if name != "rss")
 
 
 def version(side: str, command: tuple[str, ...]) -> str:
     """Describe a server's version. pyetcd's --version emulates etcd, so use its package version and commit."""
     try:
-        said = subprocess.run([*command, "--version"], capture_output=True, text=True, timeout=30).stdout
+        output = subprocess.run([*command, "--version"], capture_output=True, text=True, timeout=30).stdout
     except OSError:
         return f"{shlex.join(command)}: not found"
-    first = said.splitlines()[0] if said else "unknown version"
+    first = output.splitlines()[0] if output else "unknown version"
     if side == "official":
         return first.replace(" Version:", "")
     git = ["git", "rev-parse", "--short", "HEAD"]
@@ -198,7 +198,7 @@ def report(results: dict[str, Any], commands: dict[str, tuple[str, ...]], runs: 
     versions = "; ".join(version(side, commands[side]) for side in table.SIDES if side in commands)
     parts = [
         f"Versions: {versions}. Machine: {machine()}.\n",
-        METHOD.format(runs=runs, others=table.foreign_work(rows)),
+        METHOD.format(runs=runs, others=table.other_cpu_usage(rows)),
         table.work_table(rows),
     ]
     if results["sizes"]:
@@ -236,29 +236,29 @@ def main() -> int:
         type=Path,
         help="Write the tables to this page (default for a full run: docs/concepts/benchmarks.md).",
     )
-    chosen = parser.parse_args()
+    options = parser.parse_args()
     if not (FOLDER / "benchmark").exists():
         parser.error("etcd's benchmark tool is not built. Run `make peers`")
-    if {"h2load", "stalls"} & set(chosen.only):
+    if {"h2load", "stalls"} & set(options.only):
         try:
             h2load_program()
         except LoadFailed as problem:
             parser.error(str(problem))
 
-    FOLDER_OF_RESULTS.mkdir(parents=True, exist_ok=True)
-    commands = {side: tuple(shlex.split(getattr(chosen, side))) for side in chosen.sides}
-    with tempfile.TemporaryDirectory(dir=chosen.folder or FOLDER_OF_RESULTS) as scratch:
-        suite = Suite(commands, chosen.runs, chosen.quick, chosen.calm, Path(scratch))
+    RESULTS_DIRECTORY.mkdir(parents=True, exist_ok=True)
+    commands = {side: tuple(shlex.split(getattr(options, side))) for side in options.sides}
+    with tempfile.TemporaryDirectory(dir=options.folder or RESULTS_DIRECTORY) as scratch:
+        suite = Suite(commands, options.runs, options.quick, options.calm, Path(scratch))
         for setting in SETTINGS:
-            if setting.name in chosen.only:
+            if setting.name in options.only:
                 print(setting.name, flush=True)
                 suite.run_setting(setting)
-        if {"million", "stalls"} & set(chosen.only):
-            suite.run_million(stalls="stalls" in chosen.only)
+        if {"million", "stalls"} & set(options.only):
+            suite.run_million(stalls="stalls" in options.only)
     text = report(suite.results, commands, suite.runs)
     print(text)
-    whole = chosen.only == names and {*table.SIDES} <= {*commands} and not chosen.quick
-    if target := chosen.write or (ROOT / "docs" / "concepts/benchmarks.md" if whole else None):
+    is_full_run = options.only == names and {*table.SIDES} <= {*commands} and not options.quick
+    if target := options.write or (ROOT / "docs" / "concepts/benchmarks.md" if is_full_run else None):
         rewrite(target, "make bench", table.without_goals(text))
     return 1 if suite.failures else 0
 

@@ -18,7 +18,7 @@ MIB = 1 << 20
 CLIENTS = 20
 
 
-class Amount(NamedTuple):
+class DataSet(NamedTuple):
     """A data set: the number of keys, the size of each value, and the number of writes per key."""
 
     keys: int
@@ -26,7 +26,7 @@ class Amount(NamedTuple):
     writes: int = 1
 
 
-AMOUNTS = (Amount(100_000, 256), Amount(500_000, 256), Amount(100_000, 256, 10), Amount(100_000, 4096))
+DATA_SETS = (DataSet(100_000, 256), DataSet(500_000, 256), DataSet(100_000, 256, 10), DataSet(100_000, 4096))
 
 
 def main() -> None:
@@ -36,16 +36,16 @@ def main() -> None:
     print(
         "| Keys | Value size (bytes) | Writes per key | Memory | Data directory |\n| ---: | ---: | ---: | ---: | ---: |"
     )
-    for amount in AMOUNTS:
-        with tempfile.TemporaryDirectory() as folder:
-            memory, disk = taken(Server(command, Path(folder), ["--quota-backend-bytes=8589934592"]), amount)
+    for amount in DATA_SETS:
+        with tempfile.TemporaryDirectory() as directory:
+            memory, disk = measure_usage(Server(command, Path(directory), ["--quota-backend-bytes=8589934592"]), amount)
         print(
             f"| {amount.keys:,} | {amount.value_bytes:,} | {amount.writes} | {memory:.0f} MiB | {disk:.0f} MiB |",
             flush=True,
         )
 
 
-def taken(server: Server, amount: Amount) -> tuple[float, float]:
+def measure_usage(server: Server, amount: DataSet) -> tuple[float, float]:
     """Load a data set, wait until the server is idle, and return its memory and disk usage in MiB."""
     server.start()
     try:
@@ -55,12 +55,12 @@ def taken(server: Server, amount: Amount) -> tuple[float, float]:
             )
             load(server.endpoint, f"fill {options}")
         measure.settle(server.pid)
-        return measure.rss_bytes(server.pid) / MIB, of_files(server.data_dir) / MIB
+        return measure.rss_bytes(server.pid) / MIB, disk_usage(server.data_dir) / MIB
     finally:
         server.stop()
 
 
-def of_files(folder: Path) -> int:
+def disk_usage(folder: Path) -> int:
     return sum(each.stat().st_blocks * 512 for each in folder.rglob("*") if each.is_file())
 
 

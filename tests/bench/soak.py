@@ -37,7 +37,7 @@ LOADS = (
 
 
 @dataclass
-class Note:
+class ResourceUsage:
     """The server's resource usage after a cycle."""
 
     rss: int
@@ -47,8 +47,8 @@ class Note:
 
 def revision(server: Server) -> int:
     command = [str(FOLDER / "etcdctl"), f"--endpoints={server.endpoint}", "get", "x", "-w", "fields"]
-    said = subprocess.run(command, capture_output=True, text=True, check=True, timeout=60).stdout
-    return int(said.split('"Revision" : ')[1].split("\n")[0])
+    output = subprocess.run(command, capture_output=True, text=True, check=True, timeout=60).stdout
+    return int(output.split('"Revision" : ')[1].split("\n")[0])
 
 
 def compact(server: Server, at: int) -> None:
@@ -56,7 +56,7 @@ def compact(server: Server, at: int) -> None:
     subprocess.run(command, capture_output=True, check=True, timeout=120)
 
 
-def cycle(server: Server) -> Note:
+def cycle(server: Server) -> ResourceUsage:
     load(server.endpoint, "fill --clients=5 --conns=1 --total=2000 --prefix=/soak/")
     load(server.endpoint, "txn --clients=20 --conns=5 --total=5000 --keys=1000 --prefix=/soak/txn/")
     for arguments, operations in LOADS:
@@ -65,7 +65,7 @@ def cycle(server: Server) -> Note:
     measure.settle(server.pid)
     files = len(os.listdir(f"/proc/{server.pid}/fd"))
     disk = sum(path.stat().st_size for path in server.data_dir.rglob("*") if path.is_file())
-    return Note(measure.rss_bytes(server.pid), files, disk)
+    return ResourceUsage(measure.rss_bytes(server.pid), files, disk)
 
 
 def lost_by_a_kill(server: Server) -> int:
@@ -79,9 +79,9 @@ def lost_by_a_kill(server: Server) -> int:
     return before - revision(server)
 
 
-def grew(notes: list[Note], field: str) -> bool:
-    half = len(notes) // 2
-    first, second = (sorted(getattr(note, field) for note in part) for part in (notes[1:half], notes[half:]))
+def grew(samples: list[ResourceUsage], field: str) -> bool:
+    half = len(samples) // 2
+    first, second = (sorted(getattr(sample, field) for sample in part) for part in (samples[1:half], samples[half:]))
     return bool(first) and second[len(second) // 2] > GROWTH_MAX * first[len(first) // 2]
 
 
@@ -90,30 +90,30 @@ def main() -> int:
     parser.add_argument("--seconds", type=float, default=300)
     parser.add_argument("--server", default=shlex.join(our_command()))
     parser.add_argument("--kill", type=int, default=5, help="Kill and restart the server after this many cycles.")
-    chosen = parser.parse_args()
-    end = time.monotonic() + chosen.seconds
-    notes: list[Note] = []
-    faults: list[str] = []
+    options = parser.parse_args()
+    end = time.monotonic() + options.seconds
+    samples: list[ResourceUsage] = []
+    problems: list[str] = []
     (ROOT / "build").mkdir(exist_ok=True)
     with tempfile.TemporaryDirectory(dir=ROOT / "build") as scratch:
-        server = Server(tuple(shlex.split(chosen.server)), Path(scratch))
+        server = Server(tuple(shlex.split(options.server)), Path(scratch))
         server.start()
         try:
             while time.monotonic() < end:
-                notes.append(note := cycle(server))
-                sizes = f"RSS {note.rss >> 20} MiB, {note.files} files, {note.disk >> 20} MiB on disk"
-                print(f"cycle {len(notes)}: {sizes}", flush=True)
-                if len(notes) % chosen.kill == 0 and (lost := lost_by_a_kill(server)):
-                    faults.append(f"cycle {len(notes)}: kill -9 lost {lost} revisions")
+                samples.append(sample := cycle(server))
+                sizes = f"RSS {sample.rss >> 20} MiB, {sample.files} files, {sample.disk >> 20} MiB on disk"
+                print(f"cycle {len(samples)}: {sizes}", flush=True)
+                if len(samples) % options.kill == 0 and (lost := lost_by_a_kill(server)):
+                    problems.append(f"cycle {len(samples)}: kill -9 lost {lost} revisions")
         finally:
             server.stop()
-    faults += [
+    problems += [
         f"possible leak: {field} kept growing in the second half of the run"
         for field in ("rss", "files")
-        if grew(notes, field)
+        if grew(samples, field)
     ]
-    print("\n".join(faults) if faults else f"{len(notes)} cycles completed without data loss or leaks")
-    return 1 if faults else 0
+    print("\n".join(problems) if problems else f"{len(samples)} cycles completed without data loss or leaks")
+    return 1 if problems else 0
 
 
 if __name__ == "__main__":

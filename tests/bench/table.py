@@ -12,13 +12,13 @@ COMPILED = "compiled"  # the mypyc build of pyetcd
 Sample = Mapping[str, Any]
 
 
-def middle(samples: Sequence[Sample], field: str) -> float | None:
+def median_value(samples: Sequence[Sample], field: str) -> float | None:
     values = [sample[field] for sample in samples if sample[field] is not None]
     return median(values) if values else None
 
 
 def ratio(samples: Mapping[str, Sequence[Sample]], field: str, whose: str = SIDES[1]) -> float | None:
-    official, ours = (middle(samples.get(side, ()), field) for side in (SIDES[0], whose))
+    official, ours = (median_value(samples.get(side, ()), field) for side in (SIDES[0], whose))
     return ours / official if ours is not None and official else None
 
 
@@ -36,7 +36,7 @@ def figure(value: float | None) -> str:
 def pair(samples: Mapping[str, Sequence[Sample]], field: str, scale: float = 1) -> str:
     """Format the medians for etcd and pyetcd, followed by the median for the mypyc build if it was measured."""
     sides = (*SIDES, COMPILED) if COMPILED in samples else SIDES
-    values = [middle(samples.get(side, ()), field) for side in sides]
+    values = [median_value(samples.get(side, ()), field) for side in sides]
     return " / ".join(figure(None if value is None else value * scale) for value in values)
 
 
@@ -88,9 +88,9 @@ def work_table(rows: Mapping[str, Mapping[str, Any]]) -> str:
     return grid(head, lines)
 
 
-def foreign_work(rows: Mapping[str, Mapping[str, Any]]) -> str:
+def other_cpu_usage(rows: Mapping[str, Mapping[str, Any]]) -> str:
     """Return the highest number of CPUs that other processes used during any workload."""
-    found = (middle(samples, "others") for row in rows.values() for samples in row["samples"].values())
+    found = (median_value(samples, "others") for row in rows.values() for samples in row["samples"].values())
     return figure(max((value for value in found if value is not None), default=None))
 
 
@@ -121,7 +121,7 @@ def stall_table(titles: Mapping[str, str], stalls: Mapping[str, Mapping[str, Sam
     lines = []
     for name, title in titles.items():
         samples = {side: [found[name]] for side, found in stalls.items() if name in found}
-        ours = middle(samples.get("ours", ()), "p99")
+        ours = median_value(samples.get("ours", ()), "p99")
         p99 = f"{pair(samples, 'p99')}, {judged(ours, goal_ms)}"
         lines.append((title, pair(samples, "p50"), p99, pair(samples, "worst")))
     return grid(("Concurrent operation", "p50 (ms)", "p99 (ms)", "Maximum (ms)"), lines)

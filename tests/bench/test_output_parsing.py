@@ -12,7 +12,7 @@ import pytest
 from tests.bench import measure, table
 from tests.bench.tools import LoadFailed, read_benchmark
 
-SAID = """
+BENCHMARK_OUTPUT = """
 Summary:
   Total:	0.3198 secs.
   Slowest:	0.0054 secs.
@@ -36,17 +36,17 @@ Latency distribution:
 
 
 def test_last_summary_is_used_and_p99_falls_back_to_maximum() -> None:
-    load = read_benchmark(SAID, 20000)
+    load = read_benchmark(BENCHMARK_OUTPUT, 20000)
     assert (load.ops, load.rate) == (20000, 167486.0)
     assert (load.p50, load.p99, load.worst) == pytest.approx((0.001, 0.025, 0.025))
 
 
 def test_percentiles_are_converted_to_milliseconds() -> None:
-    load = read_benchmark(SAID[: SAID.index("20000 / 20000")], 2000)
+    load = read_benchmark(BENCHMARK_OUTPUT[: BENCHMARK_OUTPUT.index("20000 / 20000")], 2000)
     assert (load.p50, load.p99, load.worst) == pytest.approx((1.4, 4.3, 5.4))
 
 
-@pytest.mark.parametrize("said", ["", SAID + "\nError distribution:\n  [3] context deadline exceeded\n"])
+@pytest.mark.parametrize("said", ["", BENCHMARK_OUTPUT + "\nError distribution:\n  [3] context deadline exceeded\n"])
 def test_empty_output_or_errors_raise_load_failed(said: str) -> None:
     with pytest.raises(LoadFailed):
         read_benchmark(said, 1)
@@ -81,7 +81,7 @@ def test_cpu_time_includes_descendant_processes() -> None:
 
 def test_settle_returns_when_process_is_idle() -> None:
     process = subprocess.Popen([sys.executable, "-c", "input()"], stdin=subprocess.PIPE)
-    begun = time.monotonic()
+    started_at = time.monotonic()
     measure.settle(process.pid, limit=600)
-    assert time.monotonic() - begun < 600
+    assert time.monotonic() - started_at < 600
     process.communicate(b"\n")

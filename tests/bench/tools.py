@@ -44,7 +44,7 @@ def pinned(command: list[str], timeout: float = 900, nice: int = 0) -> str:
 
 
 @contextmanager
-def beside(command: list[str], cpu: int = LOAD_CPU, nice: int = 10) -> Iterator[None]:
+def in_background(command: list[str], cpu: int = LOAD_CPU, nice: int = 10) -> Iterator[None]:
     """Run ``command`` in the background during the block.
 
     By default, it has low priority on the load generator's CPU.
@@ -86,8 +86,8 @@ def _milliseconds(text: str, pattern: str) -> float | None:
 def load(endpoint: str, arguments: str) -> Load:
     """Run the generator in load/, which has workloads for Kubernetes transactions, bulk loading and paced requests."""
     command = [str(FOLDER / "load"), *arguments.split()]
-    said = json.loads(pinned([*command[:2], f"--endpoint={endpoint}", *command[2:]]))
-    return Load(said["ops"], said["ops"] / said["seconds"], said["p50_ms"], said["p99_ms"], said["max_ms"])
+    result = json.loads(pinned([*command[:2], f"--endpoint={endpoint}", *command[2:]]))
+    return Load(result["ops"], result["ops"] / result["seconds"], result["p50_ms"], result["p99_ms"], result["max_ms"])
 
 
 def h2load_program() -> str:
@@ -108,8 +108,8 @@ def h2load_command(endpoint: str, method: str, message: bytes, scratch: Path, ar
 
 
 def h2load(endpoint: str, method: str, message: bytes, arguments: str) -> Load:
-    with tempfile.TemporaryDirectory() as folder:
-        scratch = Path(folder)
+    with tempfile.TemporaryDirectory() as directory:
+        scratch = Path(directory)
         log = scratch / "log"
         command = h2load_command(endpoint, method, message, scratch, arguments)
         text = pinned([*command[:-1], f"--log-file={log}", command[-1]])

@@ -19,7 +19,7 @@ CASES = (
 """Fast cases that cover the behavior that ``--compat-release`` emulates."""
 
 
-UNREACHED = "failed to connect to all addresses"
+CONNECT_ERROR = "failed to connect to all addresses"
 """The error of a gRPC client whose handshake timed out on an overloaded machine. Such a case is run again."""
 
 
@@ -29,7 +29,7 @@ def differences(server: str, tries: int = 5) -> str:
     wanted = list(CASES)
     for _ in range(tries):
         found |= _differences(server, wanted)
-        wanted = [name for name in wanted if UNREACHED in found[name]]
+        wanted = [name for name in wanted if CONNECT_ERROR in found[name]]
         if not wanted:
             break
     return "".join(found[name] for name in sorted(found))
@@ -37,9 +37,9 @@ def differences(server: str, tries: int = 5) -> str:
 
 def _differences(server: str, names: list[str]) -> dict[str, str]:
     """Return the differences by case."""
-    only = [word for name in names for word in ("--only", name)]
-    judge = [sys.executable, "-m", "pyetcd.conformance.cli", "run", "--server", server, "--any-release"]
-    done = subprocess.run([*judge, *only, "--json", "-"], capture_output=True, text=True)
+    only = [argument for name in names for argument in ("--only", name)]
+    command = [sys.executable, "-m", "pyetcd.conformance.cli", "run", "--server", server, "--any-release"]
+    done = subprocess.run([*command, *only, "--json", "-"], capture_output=True, text=True)
     if not done.stdout:
         raise RuntimeError(done.stderr)
     return {case["name"]: "".join(_of_case(case)) for case in json.loads(done.stdout)["cases"]}

@@ -36,7 +36,7 @@ class Program:
         return run_program([sys.executable, "-c", self.text], {}, target, [], self.seconds)
 
 
-def seen(folder: Path, text: str, seconds: float = 20, restart: Callable[[], None] = lambda: None) -> Transcript:
+def run_script(folder: Path, text: str, seconds: float = 20, restart: Callable[[], None] = lambda: None) -> Transcript:
     return Program(text, seconds).run(Target("ours", "127.0.0.1:4711", restart, folder))
 
 
@@ -45,26 +45,26 @@ def test_output_lines_are_parsed_and_masked_and_measurements_extracted(tmp_path:
         "import os\nprint('kv: at', os.environ['COMPAT_ENDPOINT'])\nprint('noise')\n"
         "print('kv: in', os.getcwd())\nprint('!measure puts/s 12.5')"
     )
-    found = seen(tmp_path, text)
+    found = run_script(tmp_path, text)
     assert found.of("kv") == ("at SERVER", "in FOLDER")
     assert (found.failure, found.measures) == ("", {"puts/s": 12.5})
 
 
 def test_client_program_can_request_a_server_restart(tmp_path: Path) -> None:
     restarts: list[None] = []
-    found = seen(
+    found = run_script(
         tmp_path, "print('!restart', flush=True)\nprint('kv:', input())", restart=lambda: restarts.append(None)
     )
     assert (found.of("kv"), len(restarts)) == (("restarted",), 1)
 
 
 def test_failing_hanging_and_skipped_programs_are_reported(tmp_path: Path) -> None:
-    assert seen(tmp_path, "print('kv: 1'); raise SystemExit('broken')").failure == "exit status 1 | broken"
-    assert seen(tmp_path, "import time; print('kv: 1', flush=True); time.sleep(60)", seconds=1).failure.startswith(
-        "timed out after 1 s"
-    )
+    assert run_script(tmp_path, "print('kv: 1'); raise SystemExit('broken')").failure == "exit status 1 | broken"
+    assert run_script(
+        tmp_path, "import time; print('kv: 1', flush=True); time.sleep(60)", seconds=1
+    ).failure.startswith("timed out after 1 s")
     with pytest.raises(NotRun, match="no compiler"):
-        seen(tmp_path, "import sys; print('no compiler', file=sys.stderr); sys.exit(77)")
+        run_script(tmp_path, "import sys; print('no compiler', file=sys.stderr); sys.exit(77)")
 
 
 def lines(*texts: str, failure: str = "") -> Transcript:

@@ -71,14 +71,14 @@ class _Node:
 
 def _linked(history: list[Operation]) -> _Node:
     """Link all calls and returns in time order. At equal times, calls come first, which allows the most orders."""
-    moments: list[tuple[float, int, int]] = []
+    timestamps: list[tuple[float, int, int]] = []
     for number, operation in enumerate(history):
-        moments.append((operation.start, 0, number))
-        moments.append((operation.end, 1, number))
-    moments.sort()
+        timestamps.append((operation.start, 0, number))
+        timestamps.append((operation.end, 1, number))
+    timestamps.sort()
     head = last = _Node(-1, False)
     calls: dict[int, _Node] = {}
-    for _, returns, number in moments:
+    for _, returns, number in timestamps:
         node = _Node(number, bool(returns), before=last)
         last.after = node
         last = node

@@ -12,7 +12,7 @@ from tests.clusters.cluster import Cluster, eventually
 LISTS = ("member list", "user list", "role list", "alarm list", "lease list", "get --from-key ! --keys-only")
 
 
-class Living(Cluster):
+class ExternalCluster(Cluster):
     """A cluster with one member for each letter of ``kinds``: ``p`` is pyetcd and ``o`` is upstream etcd.
 
     The ``tls`` attribute has the flags that a client needs to connect.
@@ -34,7 +34,7 @@ class Living(Cluster):
             listen = (f"--listen-client-urls={url}", f"--advertise-client-urls={url}")
             member.flags += (*flags, *listen, "--client-cert-auth")
 
-    def __enter__(self) -> Living:
+    def __enter__(self) -> ExternalCluster:
         """Start the members, and wait until all report a storage version. A new cluster sets that version late."""
         super().__enter__()
         eventually(lambda: all(self.status(name).get("storageVersion", "").startswith("3.7") for name in self.members))
@@ -53,15 +53,15 @@ class Living(Cluster):
         """Run an etcdctl command that must succeed, and return its output."""
         return self.ask("a", *self.tls, *words)
 
-    def guard(self) -> tuple[str, ...]:
+    def enable_auth(self) -> tuple[str, ...]:
         """Enable authentication with root and an unrelated user, and return the flags that authenticate as root."""
-        for words in ("user add root:word", "user grant-role root root", "role add app", "user add bystander:b"):
-            self.ctl(*words.split())
+        for arguments in ("user add root:word", "user grant-role root root", "role add app", "user add bystander:b"):
+            self.ctl(*arguments.split())
         self.ctl("role", "grant-permission", "app", "readwrite", "app/", "app0")
         self.ctl("user", "grant-role", "bystander", "app")
         self.ctl("auth", "enable")
         return ("--user=root:word",)
 
-    def standing(self, *login: str) -> list[str]:
+    def read_state(self, *login: str) -> list[str]:
         """Return the state that a test run must not change: members, users, roles, alarms, leases and keys."""
-        return [self.ctl(*login, *words.split()) for words in LISTS]
+        return [self.ctl(*login, *arguments.split()) for arguments in LISTS]

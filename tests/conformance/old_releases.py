@@ -36,10 +36,10 @@ class Bug(NamedTuple):
     words: str = ""
     load: str = ""
 
-    def witness(self, played: Round) -> str:
-        if (self.fault and played.faults != (self.fault,)) or self.load not in ("", played.plan.load):
+    def witness(self, test_round: Round) -> str:
+        if (self.fault and test_round.faults != (self.fault,)) or self.load not in ("", test_round.plan.load):
             return ""
-        return next((text for name, text in played.broken if name in self.guarantees and self.words in text), "")
+        return next((text for name, text in test_round.broken if name in self.guarantees and self.words in text), "")
 
 
 BUGS = {  # by release and number of members
@@ -72,30 +72,30 @@ BUGS = {  # by release and number of members
 
 def hunt(site: Site, plan: Plan, bugs: list[Bug], end: float) -> list[Bug]:
     """Return the bugs that were not found in time."""
-    began = time.monotonic()
-    with closing(RoundExecutor(site)) as stage:
-        rounds = stage.fit(plan)[0].rounds()
+    started_at = time.monotonic()
+    with closing(RoundExecutor(site)) as executor:
+        rounds = executor.fit(plan)[0].rounds()
         while bugs and time.monotonic() < end:
-            played = stage.play(next(rounds))
-            _say(played, bugs, time.monotonic() - began)
-            bugs = [bug for bug in bugs if not bug.witness(played)]
+            test_round = executor.play(next(rounds))
+            _print_round(test_round, bugs, time.monotonic() - started_at)
+            bugs = [bug for bug in bugs if not bug.witness(test_round)]
     return bugs
 
 
-def _say(played: Round, bugs: list[Bug], seconds: float) -> None:
-    print(f"{seconds:5.0f} s  {played.describe()}", flush=True)
+def _print_round(test_round: Round, bugs: list[Bug], seconds: float) -> None:
+    print(f"{seconds:5.0f} s  {test_round.describe()}", flush=True)
     for bug in bugs:
-        if sentence := bug.witness(played):
-            print(f"FOUND etcd-io/etcd#{bug.number} after {seconds:.0f} s: {sentence}", flush=True)
+        if message := bug.witness(test_round):
+            print(f"FOUND etcd-io/etcd#{bug.number} after {seconds:.0f} s: {message}", flush=True)
 
 
 def hunt_release(site: Site, release: str, seconds: float, seed: int) -> list[Bug]:
     """Test one version, dividing the time among its cluster sizes. Return the bugs that were not found."""
-    began, missed = time.monotonic(), []
+    started_at, missed = time.monotonic(), []
     for turn, (members, bugs) in enumerate(BUGS[release].items(), 1):
         plan = Plan((shlex.quote(str(FOLDER / f"etcd-{release}")),), members, seed=seed)
         print(plan.command(), flush=True)
-        missed += hunt(site, plan, bugs, began + seconds * turn / len(BUGS[release]))
+        missed += hunt(site, plan, bugs, started_at + seconds * turn / len(BUGS[release]))
     return missed
 
 

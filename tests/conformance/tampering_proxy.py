@@ -14,7 +14,7 @@ Change = Callable[[bytes], bytes]
 PATHS = {rpc.path: rpc for rpc in RPCS.values()}
 
 
-class Doctor(grpc.GenericRpcHandler):  # type: ignore[misc]
+class TamperingHandler(grpc.GenericRpcHandler):  # type: ignore[misc]
     """Forwards requests to ``address``.
 
     ``changes`` maps a method name such as ``KV.Range`` to a function that modifies each response. ``texts`` maps error
@@ -70,12 +70,12 @@ class Doctor(grpc.GenericRpcHandler):  # type: ignore[misc]
 
 
 @contextmanager
-def doctored(
+def tampering_proxy(
     address: str, changes: dict[str, Change] | None = None, texts: dict[str, str] | None = None
 ) -> Iterator[str]:
     """Run a tampering proxy in front of ``address``, and yield its URL."""
     server = grpc.server(ThreadPoolExecutor(16), options=[("grpc.max_receive_message_length", -1)])
-    server.add_generic_rpc_handlers((Doctor(address, changes or {}, texts or {}),))
+    server.add_generic_rpc_handlers((TamperingHandler(address, changes or {}, texts or {}),))
     port = server.add_insecure_port("127.0.0.1:0")
     server.start()
     try:

@@ -20,15 +20,15 @@ def outcome(*messages: object, status: Status | None = None) -> Outcome:
     return Outcome(tuple(Answer(body, len(body)) for body in bodies), status)
 
 
-def places(
+def differing_fields(
     left: Outcome, right: Outcome, kind: type = rpc_pb2.RangeResponse, numbers: NumberMapping | None = None
 ) -> list[str]:
     return [item.where for item in compare(left, right, kind, numbers or NumberMapping(), False).differences]
 
 
 def test_identical_responses_have_no_differences() -> None:
-    answer = rpc_pb2.RangeResponse(header=HEADER, count=3)
-    assert places(outcome(answer), outcome(answer)) == []
+    response = rpc_pb2.RangeResponse(header=HEADER, count=3)
+    assert differing_fields(outcome(response), outcome(response)) == []
 
 
 @pytest.mark.parametrize(
@@ -46,27 +46,27 @@ def test_identical_responses_have_no_differences() -> None:
     ],
 )
 def test_a_field_that_differs_is_named(other: rpc_pb2.RangeResponse, where: list[str] | None) -> None:
-    found = places(outcome(rpc_pb2.RangeResponse(header=HEADER, count=3)), outcome(other))
+    found = differing_fields(outcome(rpc_pb2.RangeResponse(header=HEADER, count=3)), outcome(other))
     assert found == (where or ["header.cluster_id", "header.revision"])
 
 
 def test_same_message_with_different_encoding_is_a_difference() -> None:
-    answer = rpc_pb2.RangeResponse(header=HEADER, count=3)
+    response = rpc_pb2.RangeResponse(header=HEADER, count=3)
     other = (
         rpc_pb2.RangeResponse(count=3).SerializeToString() + rpc_pb2.RangeResponse(header=HEADER).SerializeToString()
     )
-    assert places(outcome(answer), outcome(other)) == ["encoding"]
+    assert differing_fields(outcome(response), outcome(other)) == ["encoding"]
 
 
 def test_unknown_field_is_a_difference() -> None:
-    answer = rpc_pb2.RangeResponse(header=HEADER)
-    assert "encoding" in places(outcome(answer), outcome(answer.SerializeToString() + b"\x78\x01"))
+    response = rpc_pb2.RangeResponse(header=HEADER)
+    assert "encoding" in differing_fields(outcome(response), outcome(response.SerializeToString() + b"\x78\x01"))
 
 
 def test_missing_or_extra_message_is_a_difference() -> None:
-    answer = rpc_pb2.RangeResponse(header=HEADER)
-    assert places(outcome(answer), outcome()) == ["messages"]
-    assert places(outcome(), outcome(answer)) == ["messages"]
+    response = rpc_pb2.RangeResponse(header=HEADER)
+    assert differing_fields(outcome(response), outcome()) == ["messages"]
+    assert differing_fields(outcome(), outcome(response)) == ["messages"]
 
 
 @pytest.mark.parametrize(
@@ -74,15 +74,15 @@ def test_missing_or_extra_message_is_a_difference() -> None:
 )
 def test_status_code_and_message_must_match_exactly(status: Status | None) -> None:
     recorded = outcome(status=Status("InvalidArgument", "etcdserver: x"))
-    assert places(recorded, outcome(status=status)) == ["status"]
-    assert places(recorded, recorded) == []
+    assert differing_fields(recorded, outcome(status=status)) == ["status"]
+    assert differing_fields(recorded, recorded) == []
 
 
 def test_large_messages_are_compared_by_digest() -> None:
     body = rpc_pb2.RangeResponse(header=HEADER, kvs=[{"value": b"x" * 9000}]).SerializeToString()
     recorded = Outcome((Answer(None, len(body), digest(body)),))
-    assert places(recorded, outcome(body)) == []
-    assert places(recorded, outcome(body + b"\x20\x01")) == ["bytes"]
+    assert differing_fields(recorded, outcome(body)) == []
+    assert differing_fields(recorded, outcome(body + b"\x20\x01")) == ["bytes"]
 
 
 def test_shifted_ids_and_revisions_are_mapped_before_comparison() -> None:
@@ -94,8 +94,8 @@ def test_shifted_ids_and_revisions_are_mapped_before_comparison() -> None:
     here = rpc_pb2.RangeResponse(
         header=HEADER, kvs=[{"key": b"a", "create_revision": 3, "mod_revision": 4, "version": 2}]
     )
-    assert places(outcome(here), outcome(there), numbers=shifted) == []
-    assert places(outcome(here), outcome(there)) != []
+    assert differing_fields(outcome(here), outcome(there), numbers=shifted) == []
+    assert differing_fields(outcome(here), outcome(there)) != []
     request = shifted.request(rpc_pb2.RangeRequest(revision=4, min_mod_revision=0, max_mod_revision=-1))
     assert request == rpc_pb2.RangeRequest(revision=104, max_mod_revision=-1)
 
@@ -104,10 +104,10 @@ def test_captured_values_are_substituted_in_every_field() -> None:
     numbers = NumberMapping(variables={"L": Variable(recorded=0x1234567890, actual=0x9876543210)})
     here = lock_pb2.LockResponse(key=b"name/1234567890")
     there = lock_pb2.LockResponse(key=b"name/9876543210")
-    assert places(outcome(here), outcome(there), lock_pb2.LockResponse, numbers) == []
-    kept = rpc_pb2.LeaseLeasesResponse(leases=[{"ID": 0x1234567890}, {"ID": 3}])
-    given = rpc_pb2.LeaseLeasesResponse(leases=[{"ID": 0x9876543210}, {"ID": 3}])
-    assert places(outcome(kept), outcome(given), rpc_pb2.LeaseLeasesResponse, numbers) == []
+    assert differing_fields(outcome(here), outcome(there), lock_pb2.LockResponse, numbers) == []
+    recorded = rpc_pb2.LeaseLeasesResponse(leases=[{"ID": 0x1234567890}, {"ID": 3}])
+    actual = rpc_pb2.LeaseLeasesResponse(leases=[{"ID": 0x9876543210}, {"ID": 3}])
+    assert differing_fields(outcome(recorded), outcome(actual), rpc_pb2.LeaseLeasesResponse, numbers) == []
 
 
 def test_declared_fields_may_differ_and_are_counted() -> None:
@@ -116,34 +116,34 @@ def test_declared_fields_may_differ_and_are_counted() -> None:
     found = compare(outcome(left), outcome(right), rpc_pb2.StatusResponse, NumberMapping(), False)
     assert (found.same, found.declared) == (True, ["etcdserverpb.StatusResponse.dbSize"])
     right.raftIndex = 5
-    assert places(outcome(left), outcome(right), rpc_pb2.StatusResponse) == ["raftIndex"]
+    assert differing_fields(outcome(left), outcome(right), rpc_pb2.StatusResponse) == ["raftIndex"]
 
 
 @pytest.mark.parametrize(
     ("applied", "differs"), [(7, []), (6, []), (5, ["raftAppliedIndex"]), (8, ["raftAppliedIndex"])]
 )
 def test_applied_index_may_lag_by_one_entry(applied: int, differs: list[str]) -> None:
-    recorded, answer = (
+    recorded, response = (
         rpc_pb2.StatusResponse(header=HEADER, raftIndex=7, raftAppliedIndex=each) for each in (7, applied)
     )
-    assert places(outcome(recorded), outcome(answer), rpc_pb2.StatusResponse) == differs
+    assert differing_fields(outcome(recorded), outcome(response), rpc_pb2.StatusResponse) == differs
 
 
 def test_order_is_ignored_only_for_declared_fields() -> None:
     def keys(*names: bytes) -> Outcome:
         return outcome(rpc_pb2.LeaseTimeToLiveResponse(header=HEADER, keys=names))
 
-    assert places(keys(b"a", b"b"), keys(b"b", b"a"), rpc_pb2.LeaseTimeToLiveResponse) == []
-    assert places(keys(b"a", b"b"), keys(b"b", b"b"), rpc_pb2.LeaseTimeToLiveResponse) == ["keys[0]"]
+    assert differing_fields(keys(b"a", b"b"), keys(b"b", b"a"), rpc_pb2.LeaseTimeToLiveResponse) == []
+    assert differing_fields(keys(b"a", b"b"), keys(b"b", b"b"), rpc_pb2.LeaseTimeToLiveResponse) == ["keys[0]"]
     left, right = (rpc_pb2.LeaseLeasesResponse(leases=[{"ID": n} for n in ids]) for ids in ((1, 2), (2, 1)))
-    assert len(places(outcome(left), outcome(right), rpc_pb2.LeaseLeasesResponse)) == 2
+    assert len(differing_fields(outcome(left), outcome(right), rpc_pb2.LeaseLeasesResponse)) == 2
 
 
 def test_watch_responses_are_sorted_by_watch_id() -> None:
     one, two = (rpc_pb2.WatchResponse(header=HEADER, watch_id=number) for number in (1, 2))
     found = compare(outcome(one, two), outcome(two, one), rpc_pb2.WatchResponse, NumberMapping(), True)
     assert found.same
-    assert places(outcome(one, two), outcome(two, one), rpc_pb2.WatchResponse) != []
+    assert differing_fields(outcome(one, two), outcome(two, one), rpc_pb2.WatchResponse) != []
 
 
 def test_comparison_tables_name_existing_fields() -> None:

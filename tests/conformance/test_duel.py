@@ -17,7 +17,7 @@ from pyetcd.conformance.duel.side_by_side import parse_lines
 
 from pyetcd.launch.etcd_process import LOCALHOST, EtcdProcess
 from pyetcd.pb import rpc_pb2
-from tests.conformance.tampering_proxy import doctored
+from tests.conformance.tampering_proxy import tampering_proxy
 from tests.upstream_tools import need
 
 
@@ -68,13 +68,13 @@ def test_rare_difference_is_found_and_minimized(two: tuple[str, str], tmp_path: 
     """The proxy changes version 2 to 3, which is visible only when a key is written twice and then read."""
 
     def wrong(body: bytes) -> bytes:
-        answer = rpc_pb2.RangeResponse.FromString(body)
-        for pair in answer.kvs:
+        response = rpc_pb2.RangeResponse.FromString(body)
+        for pair in response.kvs:
             pair.version += pair.version == 2
-        return answer.SerializeToString()
+        return response.SerializeToString()
 
     reference, endpoint = two
-    with doctored(endpoint, {"KV.Range": wrong}) as url:
+    with tampering_proxy(endpoint, {"KV.Range": wrong}) as url:
         arguments = ["--reference", f"http://{reference}", "--endpoint", url, "--only", "kv", "--only", "lease"]
         assert main(["duel", *arguments, "--steps", "2000", "--shrink", "150", "--save", str(tmp_path)]) == 1
     (case,) = load_all(tmp_path)

@@ -21,7 +21,7 @@ from pyetcd.pb import rpc_pb2 as rpc
 from tests.conformance.server_commands import pyetcd_command
 from tests.servers import our_command
 
-PATIENCE = 120.0
+TIMEOUT = 120.0
 
 
 @pytest.fixture
@@ -30,7 +30,7 @@ def server() -> Iterator[EtcdProcess]:
         yield server
 
 
-def standing(server: EtcdProcess) -> tuple[Any, ...]:
+def server_state(server: EtcdProcess) -> tuple[Any, ...]:
     """Return everything that a run could leave behind."""
     everything = rpc.RangeRequest(key=b"\0", range_end=b"\0", count_only=True)
     with connect(server.endpoint) as channel:
@@ -47,7 +47,7 @@ def standing(server: EtcdProcess) -> tuple[Any, ...]:
         )
 
 
-def is_guarded(server: EtcdProcess) -> bool:
+def is_auth_enabled(server: EtcdProcess) -> bool:
     with connect(server.endpoint) as channel:
         return ask(channel, "Auth/AuthStatus", rpc.AuthStatusRequest(), rpc.AuthStatusResponse).enabled
 
@@ -57,12 +57,12 @@ def test_cases_pass_on_existing_server_and_leave_it_unchanged(
     one_in: int, server: EtcdProcess, capsys: pytest.CaptureFixture[str]
 ) -> None:
     """Revisions and IDs are shifted here. test_pyetcd.py runs all cases on new members."""
-    before = standing(server)
-    only = [word for case in load_all()[::one_in] for word in ("--only", case.name)]
+    before = server_state(server)
+    only = [argument for case in load_all()[::one_in] for argument in ("--only", case.name)]
     assert main(["run", "--endpoint", f"http://{server.endpoint}", *only]) == 0, capsys.readouterr().err
-    said = capsys.readouterr().err
-    assert "(100.00%)" in said and "could not run" not in said
-    assert standing(server) == before
+    output = capsys.readouterr().err
+    assert "(100.00%)" in output and "could not run" not in output
+    assert server_state(server) == before
 
 
 @pytest.mark.all
@@ -73,19 +73,19 @@ def test_an_interrupted_run_leaves_the_server_as_it_was(
     server: EtcdProcess, number: signal.Signals, times: int
 ) -> None:
     """This holds however often the user presses Ctrl-C."""
-    before = standing(server)
-    words = [*our_command(), "conformance", "run", "--endpoint", f"http://{server.endpoint}", "--only", "auth"]
-    running = subprocess.Popen(words, stderr=subprocess.PIPE, text=True)
-    give_up = time.monotonic() + PATIENCE
-    while not is_guarded(server):
-        assert running.poll() is None and time.monotonic() < give_up
+    before = server_state(server)
+    arguments = [*our_command(), "conformance", "run", "--endpoint", f"http://{server.endpoint}", "--only", "auth"]
+    running = subprocess.Popen(arguments, stderr=subprocess.PIPE, text=True)
+    deadline = time.monotonic() + TIMEOUT
+    while not is_auth_enabled(server):
+        assert running.poll() is None and time.monotonic() < deadline
     for _ in range(times):
         running.send_signal(number)
         time.sleep(0.01)  # signals that arrive together would be merged
-    _, said = running.communicate(timeout=PATIENCE)
-    assert standing(server) == before and "alarms are unchanged" in said, said
+    _, output = running.communicate(timeout=TIMEOUT)
+    assert server_state(server) == before and "alarms are unchanged" in output, output
     if times == 1:  # a later signal can arrive after the cleanup and terminate the process
-        assert running.returncode == 2 and said.endswith("interrupted before the test finished\n"), said
+        assert running.returncode == 2 and output.endswith("interrupted before the test finished\n"), output
 
 
 @pytest.mark.parametrize(
@@ -95,15 +95,15 @@ def test_ctrl_c_during_store_cleanup_leaves_no_keys(
     emptying: int, server: EtcdProcess, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
     def interrupted(channel: Any, path: str, *more: Any, **named: Any) -> Any:
-        answer = ask(channel, path, *more, **named)
+        response = ask(channel, path, *more, **named)
         if path == "KV/Put" and next(puts) == emptying:
             raise KeyboardInterrupt
-        return answer
+        return response
 
-    before, puts = standing(server), itertools.count()
+    before, puts = server_state(server), itertools.count()
     monkeypatch.setattr(cleanup, "ask", interrupted)
     assert main(["run", "--endpoint", f"http://{server.endpoint}", "--only", "kv"]) == 2
     assert capsys.readouterr().err.endswith(
         "store is empty\npyetcd conformance: interrupted before the test finished\n"
     )
-    assert standing(server) == before
+    assert server_state(server) == before

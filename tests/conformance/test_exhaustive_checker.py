@@ -36,10 +36,10 @@ def test_what_happened_is_linearizable(history: list[Operation]) -> None:
 @given(histories(5), st.data())
 def test_it_agrees_with_trying_every_order(history: list[Operation], data: st.DataObject) -> None:
     """The responses are shuffled at random, which makes most histories invalid."""
-    answers = data.draw(st.permutations([operation.seen for operation in history]))
+    responses = data.draw(st.permutations([operation.seen for operation in history]))
     mixed = [
         Operation(o.client, o.start, o.end, o.kind, o.key, o.value, o.expected, seen)
-        for o, seen in zip(history, answers, strict=True)
+        for o, seen in zip(history, responses, strict=True)
     ]
     assert check(mixed, State(1)).good == by_every_order(mixed)
 

@@ -24,7 +24,7 @@ from pyetcd.conformance.wire.probe import CannotJudge, InUse, ask
 
 from pyetcd.pb import rpc_pb2 as rpc
 from tests.clusters.conftest import programs
-from tests.conformance.external_cluster import Living
+from tests.conformance.external_cluster import ExternalCluster
 from tests.servers import our_command
 from tests.upstream_tools import need_engine
 
@@ -32,32 +32,32 @@ __all__ = ["programs"]
 
 CASE = Case(Path("any"), "any", "", {}, [], [])
 
-RELIES_ON_REFUSALS = ("traps/25_error_texts", "traps/24_headers", "auth/order_of_checks", "maintenance/move_leader")
+EXPECT_REJECTIONS = ("traps/25_error_texts", "traps/24_headers", "auth/order_of_checks", "maintenance/move_leader")
 """Cases that remove members, add voters or transfer leadership, and expect a single node to reject those requests."""
 
 
 def only(*names: str) -> list[str]:
-    return [word for name in names for word in ("--only", name)]
+    return [argument for name in names for argument in ("--only", name)]
 
 
 @pytest.fixture(scope="module", params=[pytest.param("ooo", marks=pytest.mark.all), "ppp"])
-def three(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Living]:
+def three(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Iterator[ExternalCluster]:
     need_engine()
-    with Living(request.param, tmp_path_factory.mktemp("three")) as cluster:
+    with ExternalCluster(request.param, tmp_path_factory.mktemp("three")) as cluster:
         yield cluster
 
 
 def test_run_removes_no_member_of_three_member_cluster(
-    three: Living, tmp_path: Path, capsys: pytest.CaptureFixture[str]
+    three: ExternalCluster, tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    before, found, xml = three.standing(), tmp_path / "result.json", tmp_path / "units.xml"
+    before, found, xml = three.read_state(), tmp_path / "result.json", tmp_path / "units.xml"
     reports = ["--json", str(found), "--junit", str(xml)]
-    code = main(["run", "--endpoint", three.url, *only(*RELIES_ON_REFUSALS), *reports])
-    said = capsys.readouterr().err
-    assert code == 0, said
-    assert three.standing() == before
-    assert "members, users, roles and alarms are unchanged, and the store is empty" in said
-    assert "skipped because the request would change the cluster's membership: " in said
+    code = main(["run", "--endpoint", three.url, *only(*EXPECT_REJECTIONS), *reports])
+    output = capsys.readouterr().err
+    assert code == 0, output
+    assert three.read_state() == before
+    assert "members, users, roles and alarms are unchanged, and the store is empty" in output
+    assert "skipped because the request would change the cluster's membership: " in output
     cases = {case["name"]: case for case in json.loads(found.read_text())["cases"]}
     assert "lock out other clients" in cases["auth/order_of_checks"]["skipped"]
     assert cases["traps/25_error_texts"]["left_out"]["the request would change the cluster's membership"] == 2
@@ -67,39 +67,41 @@ def test_run_removes_no_member_of_three_member_cluster(
 
 @pytest.mark.all
 def test_duel_leaves_existing_clusters_unchanged(
-    three: Living, tmp_path: Path, capsys: pytest.CaptureFixture[str]
+    three: ExternalCluster, tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
     """The selected groups would remove members, start downgrades and enable authentication."""
-    before = three.standing()
+    before = three.read_state()
     groups = only("cluster", "maintenance", "auth", "kv", "lease")
-    with Living("o", tmp_path) as alone:
+    with ExternalCluster("o", tmp_path) as alone:
         sides = ["--reference", alone.url, "--endpoint", three.url]
         assert main(["duel", *sides, *groups, "--steps", "400", "--shrink", "0"]) == 0, capsys.readouterr().err
         assert "skipped because the request would change the cluster's membership" in capsys.readouterr().err
         assert main(["duel", *sides, "--cases", "cluster/*", "--cases", "kv/put*"]) == 0, capsys.readouterr().err
-    assert three.standing() == before
+    assert three.read_state() == before
 
 
-def test_stress_on_all_members_leaves_cluster_unchanged(three: Living, capsys: pytest.CaptureFixture[str]) -> None:
-    before = three.standing()
+def test_stress_on_all_members_leaves_cluster_unchanged(
+    three: ExternalCluster, capsys: pytest.CaptureFixture[str]
+) -> None:
+    before = three.read_state()
     urls = ", ".join(f"http://{member.endpoint}" for member in three.members.values())
     assert main(["stress", "--endpoint", urls, "--seconds", "1", "--clients", "3"]) == 0, capsys.readouterr().err
-    assert three.standing() == before
+    assert three.read_state() == before
 
 
 @pytest.fixture
-def alone(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[Living]:
+def alone(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[ExternalCluster]:
     """A single-node cluster. It runs upstream etcd unless the test is parametrized with another kind."""
-    with Living(getattr(request, "param", "o"), tmp_path / "alone") as cluster:
+    with ExternalCluster(getattr(request, "param", "o"), tmp_path / "alone") as cluster:
         yield cluster
 
 
 def test_run_keeps_membership_without_strict_reconfig_check(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     """Without --strict-reconfig-check, a single member accepts its own removal and voters that do not exist."""
-    with Living("o", tmp_path, "--strict-reconfig-check=false") as cluster:
-        before = cluster.standing()
-        assert main(["run", "--endpoint", cluster.url, *only(*RELIES_ON_REFUSALS)]) == 0, capsys.readouterr().err
-        assert cluster.standing() == before
+    with ExternalCluster("o", tmp_path, "--strict-reconfig-check=false") as cluster:
+        before = cluster.read_state()
+        assert main(["run", "--endpoint", cluster.url, *only(*EXPECT_REJECTIONS)]) == 0, capsys.readouterr().err
+        assert cluster.read_state() == before
 
 
 @pytest.mark.parametrize("kinds", [pytest.param("ooo", marks=pytest.mark.all), "p"])
@@ -107,23 +109,23 @@ def test_cluster_with_auth_is_tested_as_root_and_left_unchanged(
     kinds: str, tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
     """Root authenticates by password or certificate. The users remain, and authentication stays enabled."""
-    with Living(kinds, tmp_path, tls=True) as cluster:
-        root = cluster.guard()
-        before = cluster.standing(*root)
-        run = ["run", "--endpoint", cluster.url, *only(*RELIES_ON_REFUSALS, "kv/put*", "watch/progress*")]
+    with ExternalCluster(kinds, tmp_path, tls=True) as cluster:
+        root = cluster.enable_auth()
+        before = cluster.read_state(*root)
+        run = ["run", "--endpoint", cluster.url, *only(*EXPECT_REJECTIONS, "kv/put*", "watch/progress*")]
         assert main([*run, *cluster.tls]) == 0, capsys.readouterr().err
-        said = capsys.readouterr().err
-        assert "TLS, authenticated as root" in said
-        assert "the cluster has existing users or roles" in said
-        assert cluster.standing(*root) == before
+        output = capsys.readouterr().err
+        assert "TLS, authenticated as root" in output
+        assert "the cluster has existing users or roles" in output
+        assert cluster.read_state(*root) == before
 
 
 @pytest.mark.all
 def test_run_requires_root_credentials_when_auth_is_enabled(
-    alone: Living, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
+    alone: ExternalCluster, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    root = alone.guard()
-    before = alone.standing(*root)
+    root = alone.enable_auth()
+    before = alone.read_state(*root)
     run = ["run", "--endpoint", alone.url, *only("traps/01*", "traps/02*")]
     assert main(run) == 2
     assert "authentication is enabled" in capsys.readouterr().err
@@ -139,44 +141,46 @@ def test_run_requires_root_credentials_when_auth_is_enabled(
     monkeypatch.setattr("sys.stdin", SimpleNamespace(isatty=lambda: True))
     monkeypatch.setattr("pyetcd.command_line.passwords.getpass", {"Password of root (--user): ": "word"}.__getitem__)
     assert main(run) == 0, capsys.readouterr().err
-    assert alone.standing(*root) == before
+    assert alone.read_state(*root) == before
 
 
-def test_allow_dirty_keeps_users_and_roles(alone: Living, capsys: pytest.CaptureFixture[str]) -> None:
-    for words in ("role add app", "user add bystander:b", "user grant-role bystander app"):
-        alone.ctl(*words.split())
-    before = alone.standing()
+def test_allow_dirty_keeps_users_and_roles(alone: ExternalCluster, capsys: pytest.CaptureFixture[str]) -> None:
+    for arguments in ("role add app", "user add bystander:b", "user grant-role bystander app"):
+        alone.ctl(*arguments.split())
+    before = alone.read_state()
     alone.ctl("put", "old", "1")
     run = ["run", "--endpoint", alone.url, *only("traps/01*", "traps/02*", "auth/users", "auth/tokens")]
     assert main(run) == 2
     assert "not empty (1 key)" in capsys.readouterr().err
     assert alone.ctl("get", "old").split() == ["old", "1"]
     assert main([*run, "--allow-dirty"]) == 0, capsys.readouterr().err
-    assert alone.standing() == before
+    assert alone.read_state() == before
 
 
-def test_run_rejects_cluster_with_alarm_and_keeps_the_alarm(alone: Living, capsys: pytest.CaptureFixture[str]) -> None:
+def test_run_rejects_cluster_with_alarm_and_keeps_the_alarm(
+    alone: ExternalCluster, capsys: pytest.CaptureFixture[str]
+) -> None:
     id = alone.id_of("a")
     with connect(alone.members["a"].endpoint) as channel:
         alarm = rpc.AlarmRequest(action=rpc.AlarmRequest.ACTIVATE, memberID=int(id, 16), alarm=rpc.NOSPACE)
         ask(channel, "Maintenance/Alarm", alarm, rpc.AlarmResponse)
-    before = alone.standing()
+    before = alone.read_state()
     assert main(["run", "--endpoint", alone.url, "--allow-dirty", *only("traps/01*")]) == 2
     assert "has an active alarm" in capsys.readouterr().err
-    assert alone.standing() == before
+    assert alone.read_state() == before
 
 
 # -- changes to the cluster during a run ----------------------------------------------------------------------------
 
 
 @pytest.fixture
-def target(alone: Living) -> RemoteTarget:
+def target(alone: ExternalCluster) -> RemoteTarget:
     target = RemoteTarget(alone.url.removeprefix("http://"))
     target.check(allow_dirty=False)
     return target
 
 
-def test_keys_written_by_other_clients_are_not_deleted(alone: Living, target: RemoteTarget) -> None:
+def test_keys_written_by_other_clients_are_not_deleted(alone: ExternalCluster, target: RemoteTarget) -> None:
     """The keys are kept both during a case and between two cases."""
     session = target.session(CASE)
     session.before(parse_step('KV.Put key: "a"'), "a")
@@ -191,7 +195,7 @@ def test_keys_written_by_other_clients_are_not_deleted(alone: Living, target: Re
 
 
 @pytest.mark.all
-def test_cleanup_succeeds_after_server_restart(alone: Living, target: RemoteTarget) -> None:
+def test_cleanup_succeeds_after_server_restart(alone: ExternalCluster, target: RemoteTarget) -> None:
     session = target.session(CASE)
     session.before(parse_step('KV.Put key: "a"'), "a")
     alone.ctl("put", "a", "ours")
@@ -205,7 +209,7 @@ def test_cleanup_succeeds_after_server_restart(alone: Living, target: RemoteTarg
     assert alone.ctl("get", "--from-key", "!", "--keys-only") == ""
 
 
-def test_cleanup_reports_unexpected_cluster_change(alone: Living, target: RemoteTarget) -> None:
+def test_cleanup_reports_unexpected_cluster_change(alone: ExternalCluster, target: RemoteTarget) -> None:
     target.session(CASE).close()
     alone.ctl("role", "add", "surprise")
     assert target.borrowed is not None
@@ -230,21 +234,21 @@ def test_unsafe_steps_are_blocked_before_they_are_sent(target: RemoteTarget) -> 
                 session.before(parse_step(line), "a")
 
 
-def test_printed_recovery_command_disables_auth_after_run_is_killed(alone: Living) -> None:
+def test_printed_recovery_command_disables_auth_after_run_is_killed(alone: ExternalCluster) -> None:
     """The run prints this command before it enables authentication."""
-    words = [*our_command(), "conformance", "run", "--endpoint", alone.url, *only("auth")]
-    with subprocess.Popen(words, stderr=subprocess.PIPE, text=True) as running:
+    arguments = [*our_command(), "conformance", "run", "--endpoint", alone.url, *only("auth")]
+    with subprocess.Popen(arguments, stderr=subprocess.PIPE, text=True) as running:
         assert running.stderr is not None
-        while not is_guarded(alone):
+        while not is_auth_enabled(alone):
             assert running.poll() is None
         running.kill()
         (advice,) = [line for line in running.stderr if "If this process is killed" in line][-1:]
     _, *call = shlex.split(advice.partition("undo the step with: ")[2])
     alone.ask("a", *call)
-    assert not is_guarded(alone)
+    assert not is_auth_enabled(alone)
 
 
-def is_guarded(cluster: Living) -> bool:
+def is_auth_enabled(cluster: ExternalCluster) -> bool:
     with connect(cluster.members["a"].endpoint) as channel:
         return ask(channel, "Auth/AuthStatus", rpc.AuthStatusRequest(), rpc.AuthStatusResponse).enabled
 
@@ -258,16 +262,16 @@ def test_every_rpc_has_a_safety_classification() -> None:
 
 
 @pytest.fixture(scope="module")
-def with_tls(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Living]:
-    with Living("o", tmp_path_factory.mktemp("secure"), "--strict-reconfig-check=false", tls=True) as cluster:
+def with_tls(tmp_path_factory: pytest.TempPathFactory) -> Iterator[ExternalCluster]:
+    with ExternalCluster("o", tmp_path_factory.mktemp("secure"), "--strict-reconfig-check=false", tls=True) as cluster:
         yield cluster
 
 
 def test_cases_that_root_certificate_makes_unsafe_are_skipped(
-    with_tls: Living, capsys: pytest.CaptureFixture[str]
+    with_tls: ExternalCluster, capsys: pytest.CaptureFixture[str]
 ) -> None:
     """When a case enables authentication, requests that should be denied would succeed with a root certificate."""
-    before = with_tls.standing()
+    before = with_tls.read_state()
     run = [
         "run",
         "--endpoint",
@@ -277,10 +281,12 @@ def test_cases_that_root_certificate_makes_unsafe_are_skipped(
     ]
     assert main(run) == 0, capsys.readouterr().err
     assert "which could lock out other clients: 2 cases" in capsys.readouterr().err
-    assert with_tls.standing() == before
+    assert with_tls.read_state() == before
 
 
-def test_endpoints_are_parsed_as_etcdctl_parses_them(with_tls: Living, capsys: pytest.CaptureFixture[str]) -> None:
+def test_endpoints_are_parsed_as_etcdctl_parses_them(
+    with_tls: ExternalCluster, capsys: pytest.CaptureFixture[str]
+) -> None:
     """``HTTPS://`` works, as does HOST:PORT with --cacert. A certificate without its key gives a clear error."""
     (a,) = with_tls.members.values()
     ca, certificate, _ = with_tls.tls
@@ -292,7 +298,7 @@ def test_endpoints_are_parsed_as_etcdctl_parses_them(with_tls: Living, capsys: p
 
 
 def test_run_works_over_unix_socket(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
-    cluster, path = Living("o", tmp_path), tmp_path / "client"
+    cluster, path = ExternalCluster("o", tmp_path), tmp_path / "client"
     (a,) = cluster.members.values()
     a.flags += (f"--listen-client-urls=http://{a.endpoint},unix://{path}",)
     with cluster:

@@ -35,8 +35,8 @@ def power_cuts(tmp_path: Path) -> None:
 
 def hunt(*words: str, server: str = "", folder: Path | None = None) -> subprocess.CompletedProcess[str]:
     command = [*HUNT, "--server", server or shlex.join(our_command()), "--seconds=1", "--load=never", *words]
-    around = {**os.environ, "TMPDIR": str(folder)} if folder else None
-    return subprocess.run(command, env=around, capture_output=True, text=True, timeout=600)
+    environment = {**os.environ, "TMPDIR": str(folder)} if folder else None
+    return subprocess.run(command, env=environment, capture_output=True, text=True, timeout=600)
 
 
 @pytest.mark.all
@@ -44,10 +44,15 @@ def test_hunt_detects_writes_lost_without_fsync(power_cuts: None) -> None:
     forgetful = f"{shlex.join(our_command())} --unsafe-no-fsync"
     done = hunt("--only=power_cut", "--again=0", "--json=-", server=forgetful)
     assert done.returncode == 1, done.stderr
-    finds = json.loads(done.stdout)
+    violations = json.loads(done.stdout)
     # The server may lose its WAL and fail to start. Otherwise, the violation depends on the first write after restart.
-    assert {find["guarantee"] for find in finds} & {"starts", "durable", "linearizable", "reliable"}, done.stderr
-    assert all(find["faults"] == ["power_cut"] and find["command"].endswith("--only power_cut") for find in finds)
+    assert {violation["guarantee"] for violation in violations} & {"starts", "durable", "linearizable", "reliable"}, (
+        done.stderr
+    )
+    assert all(
+        violation["faults"] == ["power_cut"] and violation["command"].endswith("--only power_cut")
+        for violation in violations
+    )
 
 
 @pytest.mark.all
@@ -61,8 +66,13 @@ def test_hunt_passes_server_that_syncs_and_leaves_no_files(power_cuts: None, tmp
 def test_hunt_detects_inconsistency_bug_of_etcd_3_6(tmp_path: Path) -> None:
     only = ["--members=3", "--only=compacted_read_in_transaction", "--clients=2", "--keys=2"]
     done = hunt(*only, "--again=1", "--json=-", f"--keep={tmp_path}", server=str(need("etcd-3.6")))
-    (find,) = json.loads(done.stdout)
-    assert (done.returncode, find["guarantee"], find["again"], find["rounds"]) == (1, "consistent", 1, 1), done.stderr
+    (violation,) = json.loads(done.stdout)
+    assert (done.returncode, violation["guarantee"], violation["again"], violation["rounds"]) == (
+        1,
+        "consistent",
+        1,
+        1,
+    ), done.stderr
     assert sorted(path.name for path in tmp_path.glob("consistent-*/*.log")) == ["a.log", "b.log", "c.log"]
 
 
@@ -77,11 +87,11 @@ def test_hunt_kills_wrapper_script_together_with_its_child() -> None:
 @pytest.mark.all
 def test_hunt_reports_and_cleans_up_on_sigterm(tmp_path: Path) -> None:
     command = [*HUNT, "--server", shlex.join(our_command()), "--only=none", "--load=always", "--seconds=600"]
-    with subprocess.Popen(command, env={**os.environ, "TMPDIR": str(tmp_path)}, stderr=subprocess.PIPE) as hunting:
-        assert hunting.stderr is not None and any(b": none" in line for line in hunting.stderr)
-        hunting.terminate()
-        assert b"no violations" in hunting.communicate(timeout=300)[1]
-    assert (hunting.returncode, list(tmp_path.glob("hunt-*"))) == (0, [])
+    with subprocess.Popen(command, env={**os.environ, "TMPDIR": str(tmp_path)}, stderr=subprocess.PIPE) as process:
+        assert process.stderr is not None and any(b": none" in line for line in process.stderr)
+        process.terminate()
+        assert b"no violations" in process.communicate(timeout=300)[1]
+    assert (process.returncode, list(tmp_path.glob("hunt-*"))) == (0, [])
 
 
 @pytest.mark.parametrize(

@@ -39,8 +39,10 @@ def test_stall_blocks_syncs_and_does_not_outlive_the_hunt(ending: signal.Signals
     if not (shutil.which("strace") and possible(network=False)):
         pytest.skip("stalling a disk requires strace and namespaces")
     command = [sys.executable, "-m", __name__, str(tmp_path / "file")]
-    around, pipe = {**os.environ, "PYTHONPATH": str(ROOT)}, subprocess.PIPE
-    with subprocess.Popen(command, env=around, stdin=pipe, stdout=pipe, stderr=subprocess.STDOUT, text=True) as hunt:
+    environment, pipe = {**os.environ, "PYTHONPATH": str(ROOT)}, subprocess.PIPE
+    with subprocess.Popen(
+        command, env=environment, stdin=pipe, stdout=pipe, stderr=subprocess.STDOUT, text=True
+    ) as hunt:
         assert hunt.stdout is not None
         assert hunt.stdout.readline() == "stalled\n"
         if ending is not None:

@@ -35,7 +35,7 @@ PLAN = Plan(("my etcd",), 3, ("kill", "mute", "pause"), load="always")
 SMALL = Plan(("etcd",), 1, ("kill",), "never", clients=2, keys=2)
 
 
-class Scripted(RoundExecutor):
+class ScriptedExecutor(RoundExecutor):
     """A round executor without servers. ``breaks`` decides each outcome, and round 31 raises KeyboardInterrupt."""
 
     def __init__(self, breaks: Callable[[Plan], bool]) -> None:
@@ -45,16 +45,16 @@ class Scripted(RoundExecutor):
         self._rounds += 1
         if self._rounds > 30:
             raise KeyboardInterrupt
-        played = Round(plan, Cluster([], []), self._rounds)
-        played.blows = [InjectedFault(fault, False, False, 0.0) for fault in plan.faults]
-        played.broken = [Broken("durable", "revision 7 is <gone>\0")] * self._breaks(plan)
-        return played
+        test_round = Round(plan, Cluster([], []), self._rounds)
+        test_round.blows = [InjectedFault(fault, False, False, 0.0) for fault in plan.faults]
+        test_round.broken = [Broken("durable", "revision 7 is <gone>\0")] * self._breaks(plan)
+        return test_round
 
 
-def hunted(plan: Plan, breaks: Callable[[Plan], bool], known: str = "") -> Verdict:
+def run_hunt(plan: Plan, breaks: Callable[[Plan], bool], known: str = "") -> Verdict:
     verdict = Verdict("etcd")
     with pytest.raises(KeyboardInterrupt):
-        Hunter(Scripted(breaks), verdict, KnownViolations(known), again=10).hunt(plan, float("inf"))
+        Hunter(ScriptedExecutor(breaks), verdict, KnownViolations(known), again=10).hunt(plan, float("inf"))
     return verdict
 
 
@@ -81,18 +81,18 @@ def test_minimized_command_keeps_only_flags_needed_to_reproduce(shows: Callable[
 
 def test_reproduction_rate_excludes_the_first_failing_round() -> None:
     outcomes = iter([True] * 4)
-    verdict = hunted(SMALL, lambda plan: "kill" in plan.faults and next(outcomes, False))
+    verdict = run_hunt(SMALL, lambda plan: "kill" in plan.faults and next(outcomes, False))
     assert verdict.finds["durable"].certainty() == "a matter of chance: reproduced in 3 of 10 attempts"
 
 
 def test_violation_is_reported_once_and_lists_its_other_faults(capsys: pytest.CaptureFixture[str]) -> None:
-    find = hunted(PLAN, lambda plan: bool({"kill", "pause"} & set(plan.faults))).finds["durable"]
-    assert sorted([*find.faults, *find.also]) == ["kill", "pause"]
+    violation = run_hunt(PLAN, lambda plan: bool({"kill", "pause"} & set(plan.faults))).finds["durable"]
+    assert sorted([*violation.faults, *violation.also]) == ["kill", "pause"]
     assert capsys.readouterr().err.count("VIOLATED") == 1
 
 
 def test_every_report_format_has_the_violation_and_its_command() -> None:
-    verdict = hunted(SMALL, lambda plan: "kill" in plan.faults)
+    verdict = run_hunt(SMALL, lambda plan: "kill" in plan.faults)
     assert json.loads(as_json(verdict))[0]["command"] == SMALL.command()
     suite = ElementTree.fromstring(as_junit(verdict))
     assert suite.get("failures") == "1" and SMALL.command() in suite.findtext("*[@name='durable']/failure", "")
@@ -101,14 +101,14 @@ def test_every_report_format_has_the_violation_and_its_command() -> None:
 
 def test_known_violation_is_reported_but_does_not_fail(tmp_path: Path) -> None:
     (tmp_path / "known").write_text("durable kill")
-    verdict = hunted(SMALL, lambda plan: True, str(tmp_path / "known"))
+    verdict = run_hunt(SMALL, lambda plan: True, str(tmp_path / "known"))
     assert verdict.summary() == "no violations in 30 rounds, apart from known violations (durable)"
     assert ElementTree.fromstring(as_junit(verdict)).get("skipped") == "1"
 
 
 def test_summary_and_reports_name_the_faults_that_were_not_tried() -> None:
     verdict = Verdict("etcd", left_out={"power_cut": "root is required"})
-    Hunter(Scripted(lambda plan: False), verdict, KnownViolations(""), again=0).hunt(PLAN, seconds=0)
+    Hunter(ScriptedExecutor(lambda plan: False), verdict, KnownViolations(""), again=0).hunt(PLAN, seconds=0)
     assert verdict.summary() == "no violations in 1 round; no time to try 2 faults: kill, pause"
     summary = json.loads(as_json_summary(verdict))
     assert (summary["faults_injected"], summary["faults_not_tried"]) == ({"mute": 1}, ["kill", "pause"])
@@ -119,7 +119,7 @@ def test_summary_and_reports_name_the_faults_that_were_not_tried() -> None:
 
 
 def test_lease_guarantees_are_reported_as_not_checked_without_the_lease_workload() -> None:
-    verdict = hunted(replace(SMALL, leases=False), lambda plan: False)
+    verdict = run_hunt(replace(SMALL, leases=False), lambda plan: False)
     states = json.loads(as_json_summary(verdict))["guarantees"]
     assert (states["durable"], states["lease_ttl"], states["mutual_exclusion"]) == ("held", *["not checked"] * 2)
 

@@ -35,11 +35,11 @@ class Limited(grpc.GenericRpcHandler):  # type: ignore[misc]
     def _answer(self, name: str, request: bytes, context: grpc.ServicerContext) -> bytes:
         if name not in CALLS:
             context.abort(grpc.StatusCode.UNKNOWN, f"{name} is not supported")
-        answer = rpc_for(name).response.FromString(self._channel.unary_unary(rpc_for(name).path)(request))
-        for holder, field, value in leaves(answer):
+        response = rpc_for(name).response.FromString(self._channel.unary_unary(rpc_for(name).path)(request))
+        for holder, field, value in leaves(response):
             if field.name in self.dropped and isinstance(value, int):
                 holder.ClearField(field.name)
-        return answer.SerializeToString()
+        return response.SerializeToString()
 
 
 @pytest.fixture
@@ -55,9 +55,9 @@ def limited() -> Iterator[Limited]:
 
 def test_fields_that_kubernetes_does_not_read_are_ignored(limited: Limited, capsys: pytest.CaptureFixture[str]) -> None:
     status = main(["run", "--endpoint", limited.url, "--only=txn", "--only=kubernetes/list_pages"])
-    said = capsys.readouterr().err
-    assert status == 0 and "the store is empty" in said, said
-    assert "skipped because Kubernetes does not send these requests" in said
+    output = capsys.readouterr().err
+    assert status == 0 and "the store is empty" in output, output
+    assert "skipped because Kubernetes does not send these requests" in output
 
 
 def test_report_shows_effect_of_difference_and_command_to_reproduce(limited: Limited, tmp_path: Path) -> None:

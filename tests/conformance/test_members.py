@@ -21,7 +21,7 @@ def engine() -> None:
     need_engine()
 
 
-def against_official(*arguments: str) -> int:
+def duel_against_etcd(*arguments: str) -> int:
     official = f"{need('etcd')} --log-level=error --unsafe-no-fsync"
     return main(["duel", "--reference", official, "--endpoint", pyetcd_command(), "--members", "3", *arguments])
 
@@ -43,7 +43,7 @@ def test_requests_served_from_local_state_are_recognized(line: str, alone: bool)
 
 @pytest.mark.all  # test_pyetcd.py runs random requests on a single node.
 def test_random_requests_match_etcd_on_three_members(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
-    code = against_official("--seed", "1", "--steps", "500", "--shrink", "10", "--save", str(tmp_path))
+    code = duel_against_etcd("--seed", "1", "--steps", "500", "--shrink", "10", "--save", str(tmp_path))
     assert code == 0, "\n".join([capsys.readouterr().err, *(each.read_text() for each in tmp_path.iterdir())])
 
 
@@ -56,7 +56,7 @@ def test_random_requests_match_etcd_on_three_members(tmp_path: Path, capsys: pyt
 )
 def test_recorded_cases_match_etcd_on_random_members(names: str, capsys: pytest.CaptureFixture[str]) -> None:
     """These are some of the single-node cases. ``make duel`` runs all of them."""
-    code = against_official(*(word for name in names.split() for word in ("--cases", name)))
+    code = duel_against_etcd(*(argument for name in names.split() for argument in ("--cases", name)))
     assert code == 0, capsys.readouterr().err
 
 

@@ -12,7 +12,7 @@ from pyetcd.conformance.case_format.schema import rpc_for
 from pyetcd.conformance.case_format.text import parse
 from pyetcd.conformance.case_format.write import describe, render
 
-STORY = """\
+EXAMPLE_CASE = """\
 # A title
 rule: kv#revisions, kv#put
 server: --max-txn-ops=3
@@ -48,7 +48,7 @@ def read(text: str) -> list[str]:
 
 
 def test_every_kind_of_step_is_parsed() -> None:
-    case = parse_case(STORY, Path("x.txt"), "kv/x")
+    case = parse_case(EXAMPLE_CASE, Path("x.txt"), "kv/x")
     put, refused, opened, expect, quiet, cancel, end, fill, http, sleep, restart = case.steps
     assert (case.title, case.group, case.flags) == ("A title", "kv", ["--max-txn-ops=3"])
     assert case.rules == ["kv#revisions", "kv#put"]
@@ -109,8 +109,8 @@ def test_decoded_text_encodes_to_the_recorded_bytes() -> None:
     for case in load_all(only=["kv"]):
         for step in case.steps:
             opened[step.name] = step.method or opened.get(step.name, "")
-            for answer in step.outcome.answers if step.outcome else ():
+            for response in step.outcome.answers if step.outcome else ():
                 kind = rpc_for(step.method or opened[step.name]).response
-                if answer.body is not None:
-                    text = describe(answer.body, kind).replace("\n", " ")
-                    assert parse(text, kind).SerializeToString() == answer.body
+                if response.body is not None:
+                    text = describe(response.body, kind).replace("\n", " ")
+                    assert parse(text, kind).SerializeToString() == response.body

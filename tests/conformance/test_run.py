@@ -13,7 +13,7 @@ from pyetcd.conformance.cli import main
 
 from pyetcd.launch.etcd_process import LOCALHOST, EtcdProcess
 from pyetcd.pb import rpc_pb2
-from tests.conformance.tampering_proxy import doctored
+from tests.conformance.tampering_proxy import tampering_proxy
 from tests.upstream_tools import need
 
 
@@ -50,31 +50,31 @@ def test_existing_server_passes_with_shifted_numbers(
 
 
 def more_count(body: bytes) -> bytes:
-    answer = rpc_pb2.RangeResponse.FromString(body)
-    answer.count += bool(answer.kvs)
-    return answer.SerializeToString()
+    response = rpc_pb2.RangeResponse.FromString(body)
+    response.count += bool(response.kvs)
+    return response.SerializeToString()
 
 
 def reordered(body: bytes) -> bytes:
     """Return the same message with its fields in another order."""
-    answer = rpc_pb2.RangeResponse.FromString(body)
+    response = rpc_pb2.RangeResponse.FromString(body)
     rest = rpc_pb2.RangeResponse.FromString(body)
     rest.ClearField("header")
-    return rest.SerializeToString() + rpc_pb2.RangeResponse(header=answer.header).SerializeToString()
+    return rest.SerializeToString() + rpc_pb2.RangeResponse(header=response.header).SerializeToString()
 
 
 def no_header(body: bytes) -> bytes:
-    answer = rpc_pb2.PutResponse.FromString(body)
-    answer.ClearField("header")
-    return answer.SerializeToString()
+    response = rpc_pb2.PutResponse.FromString(body)
+    response.ClearField("header")
+    return response.SerializeToString()
 
 
 def bare_deletes(body: bytes) -> bytes:
-    answer = rpc_pb2.WatchResponse.FromString(body)
-    for event in answer.events:
+    response = rpc_pb2.WatchResponse.FromString(body)
+    for event in response.events:
         event.kv.version = 0
         event.ClearField("prev_kv")
-    return answer.SerializeToString()
+    return response.SerializeToString()
 
 
 @pytest.mark.parametrize(
@@ -91,7 +91,7 @@ def test_injected_difference_is_detected(
     official: EtcdProcess, tmp_path: Path, method: str, change: Callable[[bytes], bytes], case: str, path: str
 ) -> None:
     found = tmp_path / "result.json"
-    with doctored(official.endpoint, {method: change}) as url:
+    with tampering_proxy(official.endpoint, {method: change}) as url:
         assert main(["run", "--endpoint", url, "--only", case, "--json", str(found)]) == 1
     differences = [item for one in json.loads(found.read_text())["cases"] for item in one["differences"]]
     assert {item["method"] for item in differences} == {method}
@@ -100,7 +100,7 @@ def test_injected_difference_is_detected(
 
 def test_one_letter_difference_in_error_message_is_detected(official: EtcdProcess, tmp_path: Path) -> None:
     found = tmp_path / "result.json"
-    with doctored(
+    with tampering_proxy(
         official.endpoint, texts={"etcdserver: key is not provided": "etcdserver: key is not provide"}
     ) as url:
         assert main(["run", "--endpoint", url, "--only", "traps/25_error_texts", "--json", str(found)]) == 1
@@ -110,7 +110,7 @@ def test_one_letter_difference_in_error_message_is_detected(official: EtcdProces
 
 def test_html_and_junit_reports_show_the_difference(official: EtcdProcess, tmp_path: Path) -> None:
     page, xml = tmp_path / "page.html", tmp_path / "units.xml"
-    with doctored(official.endpoint, {"KV.Range": more_count}) as url:
+    with tampering_proxy(official.endpoint, {"KV.Range": more_count}) as url:
         assert main(["run", "--endpoint", url, "--only", "traps/0*", "--html", str(page), "--junit", str(xml)]) == 1
     text = page.read_text()
     assert "<mark>" in text and "traps/02_count_and_more" in text and "src=" not in text
@@ -123,7 +123,7 @@ def test_html_and_junit_reports_show_the_difference(official: EtcdProcess, tmp_p
 # -- servers that cannot be tested: exit status 2, a one-line error, and no writes ----------------------------------
 
 
-def sentence(capsys: pytest.CaptureFixture[str]) -> str:
+def error_line(capsys: pytest.CaptureFixture[str]) -> str:
     lines = capsys.readouterr().err.strip().splitlines()
     assert len(lines) == 1
     return lines[0]
@@ -131,18 +131,18 @@ def sentence(capsys: pytest.CaptureFixture[str]) -> str:
 
 def test_run_fails_when_endpoint_is_unreachable(capsys: pytest.CaptureFixture[str]) -> None:
     assert main(["run", "--endpoint", "http://127.0.0.1:9"]) == 2
-    assert "cannot be reached" in sentence(capsys)
+    assert "cannot be reached" in error_line(capsys)
 
 
 @pytest.mark.parametrize("url", ["nowhere", "ftp://127.0.0.1:2379", "http://nowhere"])
 def test_run_rejects_invalid_endpoint_url(url: str, capsys: pytest.CaptureFixture[str]) -> None:
     assert main(["run", "--endpoint", url]) == 2
-    assert "cannot use the endpoint URL" in sentence(capsys)
+    assert "cannot use the endpoint URL" in error_line(capsys)
 
 
 def test_https_url_for_plaintext_port_suggests_http(official: EtcdProcess, capsys: pytest.CaptureFixture[str]) -> None:
     assert main(["run", "--endpoint", f"https://{official.endpoint}"]) == 2
-    assert sentence(capsys).endswith(". The server does not use TLS, so use an http:// URL")
+    assert error_line(capsys).endswith(". The server does not use TLS, so use an http:// URL")
 
 
 def test_nonempty_store_is_rejected_and_left_unchanged(
@@ -155,12 +155,12 @@ def test_nonempty_store_is_rejected_and_left_unchanged(
         everything = rpc_pb2.RangeRequest(key=b"\0", range_end=b"\0").SerializeToString()
         before = read(everything, timeout=10)
         assert main(["run", "--endpoint", f"http://{official.endpoint}"]) == 2
-        assert "not empty (1 key)" in sentence(capsys)
+        assert "not empty (1 key)" in error_line(capsys)
         assert (
             main(["duel", "--reference", f"http://{official.endpoint}", "--endpoint", f"http://{official.endpoint}"])
             == 2
         )
-        assert "not empty" in sentence(capsys)
+        assert "not empty" in error_line(capsys)
         assert read(everything, timeout=10) == before
         assert main(["run", "--endpoint", f"http://{official.endpoint}", "--allow-dirty", "--only", "traps/01*"]) == 0
 
@@ -169,23 +169,23 @@ def test_other_etcd_version_requires_any_release_flag(
     official: EtcdProcess, capsys: pytest.CaptureFixture[str]
 ) -> None:
     def older(body: bytes) -> bytes:
-        answer = rpc_pb2.StatusResponse.FromString(body)
-        answer.version = "3.4.30"
-        return answer.SerializeToString()
+        response = rpc_pb2.StatusResponse.FromString(body)
+        response.version = "3.4.30"
+        return response.SerializeToString()
 
-    with doctored(official.endpoint, {"Maintenance.Status": older}) as url:
+    with tampering_proxy(official.endpoint, {"Maintenance.Status": older}) as url:
         assert main(["run", "--endpoint", url]) == 2
-        assert "version 3.4.30" in sentence(capsys)
+        assert "version 3.4.30" in error_line(capsys)
         assert main(["run", "--endpoint", url, "--only", "traps/01*", "--any-release"]) == 0
 
 
 def test_record_fails_when_server_binary_is_missing(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     assert main(["record", "--server", "/no/such/program"]) == 2
-    assert "cannot be started" in sentence(capsys)
+    assert "cannot be started" in error_line(capsys)
 
 
 def test_empty_case_selection_is_rejected(capsys: pytest.CaptureFixture[str]) -> None:
     assert main(["run", "--endpoint", "http://127.0.0.1:9", "--only", "nothing/*"]) == 2
-    assert "no case or group matches nothing/*" in sentence(capsys)
+    assert "no case or group matches nothing/*" in error_line(capsys)
     assert main(["run", "--endpoint", "http://127.0.0.1:9", "--cases", "/no/such/folder"]) == 2
-    assert "/no/such/folder is not a directory" in sentence(capsys)
+    assert "/no/such/folder is not a directory" in error_line(capsys)

@@ -10,7 +10,7 @@ from pyetcd.conformance.cli import main
 
 from pyetcd.launch.etcd_process import LOCALHOST, EtcdProcess
 from pyetcd.pb import rpc_pb2
-from tests.conformance.tampering_proxy import doctored
+from tests.conformance.tampering_proxy import tampering_proxy
 from tests.upstream_tools import need
 
 
@@ -23,8 +23,8 @@ def official() -> Iterator[EtcdProcess]:
 @pytest.mark.all
 def test_stress_finds_no_violation_in_etcd(official: EtcdProcess, capsys: pytest.CaptureFixture[str]) -> None:
     assert main(["stress", "--endpoint", f"http://{official.endpoint}", "--seconds", "3", "--clients", "6"]) == 0
-    said = capsys.readouterr().err
-    assert "linearizable: yes" in said and "prev_kv: yes" in said
+    output = capsys.readouterr().err
+    assert "linearizable: yes" in output and "prev_kv: yes" in output
     for thread in threading.enumerate():  # leaking one thread per stream would overload the machine
         if thread.name == "progress":
             thread.join(10)
@@ -43,7 +43,7 @@ def test_stress_detects_stale_reads(official: EtcdProcess, capsys: pytest.Captur
             kept.append(body)
             return kept.pop(0) if len(kept) > 3 else body
 
-    with doctored(official.endpoint, {"KV.Range": stale}) as url:
+    with tampering_proxy(official.endpoint, {"KV.Range": stale}) as url:
         assert main(["stress", "--endpoint", url, "--seconds", "1.5", "--clients", "4"]) == 1
     assert "linearizable: NO" in capsys.readouterr().err
 
@@ -53,12 +53,12 @@ def test_stress_detects_lost_events(official: EtcdProcess, capsys: pytest.Captur
     """The proxy replaces the events of every response whose revision ends in 7."""
 
     def lossy(body: bytes) -> bytes:
-        answer = rpc_pb2.WatchResponse.FromString(body)
-        if answer.header.revision % 10 == 7 and answer.events:
-            del answer.events[:]
-            answer.events.add(kv={"key": b"stress/0", "mod_revision": answer.header.revision}, type="DELETE")
-        return answer.SerializeToString()
+        response = rpc_pb2.WatchResponse.FromString(body)
+        if response.header.revision % 10 == 7 and response.events:
+            del response.events[:]
+            response.events.add(kv={"key": b"stress/0", "mod_revision": response.header.revision}, type="DELETE")
+        return response.SerializeToString()
 
-    with doctored(official.endpoint, {"Watch.Watch": lossy}) as url:
+    with tampering_proxy(official.endpoint, {"Watch.Watch": lossy}) as url:
         assert main(["stress", "--endpoint", url, "--seconds", "1.5", "--clients", "4"]) == 1
     assert "NO: " in capsys.readouterr().err

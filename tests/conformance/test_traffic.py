@@ -29,7 +29,7 @@ class Stream:
         self._answers = iter(())
 
 
-class Played(Members):
+class ScriptedMembers(Members):
     """A fake store that serves each new watch from the next of ``streams``."""
 
     def __init__(self, *streams: Iterable[bytes]) -> None:
@@ -43,7 +43,7 @@ class Played(Members):
     def close(self) -> None: ...
 
 
-def answer(revision: int, *keys: bytes, created: bool = False) -> bytes:
+def watch_response(revision: int, *keys: bytes, created: bool = False) -> bytes:
     """Return a watch response with a put of each key at ``revision``. Without keys, it is a progress response."""
     events = [{"kv": {"key": key, "mod_revision": revision, "create_revision": revision, "version": 1}} for key in keys]
     return rpc_pb2.WatchResponse(header={"revision": revision}, created=created, events=events).SerializeToString()
@@ -52,21 +52,33 @@ def answer(revision: int, *keys: bytes, created: bool = False) -> bytes:
 def test_progress_before_watch_creation_is_ignored() -> None:
     """Upstream etcd delays the events of a new watch, but not the progress notifications of its stream."""
     watched = Watched("everything", LOAD.prefix, LOAD.end, 5, prev_kv=False)
-    answers = [answer(7), answer(7, created=True), answer(6, LOAD.prefix + b"1"), answer(7)]
+    responses = [
+        watch_response(7),
+        watch_response(7, created=True),
+        watch_response(6, LOAD.prefix + b"1"),
+        watch_response(7),
+    ]
     stop = threading.Event()
     stop.set()
-    Watcher(watched, Played(answers), 0, restless=False).run(stop, [7])
+    Watcher(watched, ScriptedMembers(responses), 0, restless=False).run(stop, [7])
     assert watched.complete
     assert [report.revision for report in watched.reports] == [6, 7]
-    log = read_log(Played([answer(6, LOAD.prefix + b"1"), answer(MARK, LOAD.mark)]), LOAD, 5, MARK)
+    log = read_log(
+        ScriptedMembers([watch_response(6, LOAD.prefix + b"1"), watch_response(MARK, LOAD.mark)]), LOAD, 5, MARK
+    )
     assert judge(watched, log, 7) == {}
 
 
 def test_events_after_premature_progress_count_as_late_not_lost(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("pyetcd.conformance.stress.traffic.OWED_SECONDS", float("inf"))
-    watched, put = Watched("everything", LOAD.prefix, LOAD.end, 5, prev_kv=False), answer(6, LOAD.prefix + b"1")
-    log, stop = read_log(Played([put, answer(MARK, LOAD.mark)]), LOAD, 5, MARK), threading.Event()
-    watcher = Watcher(watched, Played([answer(7, created=True), answer(7), put, answer(7)]), 0, restless=False)
+    watched, put = Watched("everything", LOAD.prefix, LOAD.end, 5, prev_kv=False), watch_response(6, LOAD.prefix + b"1")
+    log, stop = read_log(ScriptedMembers([put, watch_response(MARK, LOAD.mark)]), LOAD, 5, MARK), threading.Event()
+    watcher = Watcher(
+        watched,
+        ScriptedMembers([watch_response(7, created=True), watch_response(7), put, watch_response(7)]),
+        0,
+        restless=False,
+    )
     watcher.expect(log)
     stop.set()
     watcher.run(stop, [7])
@@ -82,6 +94,11 @@ def test_unacknowledged_write_after_end_marker_is_not_a_violation() -> None:
 
 def test_history_is_read_to_end_marker_regardless_of_progress() -> None:
     keys = [LOAD.prefix + b"%d" % number for number in (5, 6, 7)]
-    first = [answer(MARK), answer(5, keys[0]), answer(MARK)]
-    second = [answer(MARK), answer(6, keys[1]), answer(7, keys[2]), answer(MARK, LOAD.mark)]
-    assert sorted(read_log(Played(first, second), LOAD, 5, MARK)) == [5, 6, 7]
+    first = [watch_response(MARK), watch_response(5, keys[0]), watch_response(MARK)]
+    second = [
+        watch_response(MARK),
+        watch_response(6, keys[1]),
+        watch_response(7, keys[2]),
+        watch_response(MARK, LOAD.mark),
+    ]
+    assert sorted(read_log(ScriptedMembers(first, second), LOAD, 5, MARK)) == [5, 6, 7]

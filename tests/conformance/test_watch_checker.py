@@ -27,14 +27,14 @@ def watcher(reports: list[WatchReport], **changes: object) -> Watched:
     return watched
 
 
-def truth() -> list[WatchReport]:
+def correct_stream() -> list[WatchReport]:
     """Return a correct stream with one response per revision, and a progress response after the third."""
     reports = [WatchReport(revision, LOG[revision]) for revision in (2, 3, 4, 5)]
     return [*reports[:3], WatchReport(4), reports[3]]
 
 
 def test_correct_event_stream_has_no_violations() -> None:
-    assert judge(watcher(truth()), LOG, 6) == {}
+    assert judge(watcher(correct_stream()), LOG, 6) == {}
     caught_up = [WatchReport(5, LOG[2] + LOG[3] + LOG[4] + LOG[5])]
     assert judge(watcher(caught_up), LOG, 6) == {}
 
@@ -42,13 +42,16 @@ def test_correct_event_stream_has_no_violations() -> None:
 def test_filtered_events_and_unrequested_prev_kv_may_be_absent() -> None:
     puts = [WatchReport(revision, LOG[revision]) for revision in (2, 3, 5)]
     assert judge(watcher(puts, deletes=False), LOG, 6) == {}
-    bare = [WatchReport(one.revision, tuple(replace(event, before=None) for event in one.events)) for one in truth()]
+    bare = [
+        WatchReport(one.revision, tuple(replace(event, before=None) for event in one.events))
+        for one in correct_stream()
+    ]
     assert judge(watcher(bare, prev_kv=False), LOG, 6) == {}
 
 
-Lie = Callable[[list[WatchReport]], list[WatchReport]]
+Corruption = Callable[[list[WatchReport]], list[WatchReport]]
 
-LIES: list[tuple[str, Lie]] = [
+STREAM_ERRORS: list[tuple[str, Corruption]] = [
     ("ordered", lambda r: [r[1], r[0], *r[2:]]),
     ("unique", lambda r: [*r, r[-1]]),
     ("atomic", lambda r: [r[0], WatchReport(3, LOG[3][:1]), *r[2:]]),
@@ -63,13 +66,13 @@ LIES: list[tuple[str, Lie]] = [
 ]
 
 
-@pytest.mark.parametrize(("guarantee", "lie"), LIES)
-def test_each_stream_error_violates_its_guarantee(guarantee: str, lie: Lie) -> None:
-    assert guarantee in judge(watcher(lie(truth())), LOG, 6)
+@pytest.mark.parametrize(("guarantee", "lie"), STREAM_ERRORS)
+def test_each_stream_error_violates_its_guarantee(guarantee: str, lie: Corruption) -> None:
+    assert guarantee in judge(watcher(lie(correct_stream())), LOG, 6)
 
 
 def test_gap_after_resume_violates_resumable() -> None:
-    assert set(judge(watcher([truth()[0], *truth()[2:]], resumed=1), LOG, 6)) == {"resumable"}
+    assert set(judge(watcher([correct_stream()[0], *correct_stream()[2:]], resumed=1), LOG, 6)) == {"resumable"}
 
 
 def test_create_event_for_existing_key_violates_is_create() -> None:
@@ -79,7 +82,7 @@ def test_create_event_for_existing_key_violates_is_create() -> None:
 
 
 def test_every_watch_guarantee_is_tested() -> None:
-    assert {name for name, _ in LIES} | {"resumable", "is_create"} == set(GUARANTEES)
+    assert {name for name, _ in STREAM_ERRORS} | {"resumable", "is_create"} == set(GUARANTEES)
 
 
 def test_replay_detects_inconsistent_event_log() -> None:

@@ -21,16 +21,16 @@ from tests.docs.shell import run_on_free_ports
 from tests.migrate.workload import Client, until
 from tests.upstream_tools import need
 
-SHOWN = "10:31:05"
-PATIENT = {"ETCDCTL_DIAL_TIMEOUT": "60s", "ETCDCTL_COMMAND_TIMEOUT": "60s"}
+EXAMPLE_TIME = "10:31:05"
+LONG_TIMEOUTS = {"ETCDCTL_DIAL_TIMEOUT": "60s", "ETCDCTL_COMMAND_TIMEOUT": "60s"}
 
 
-class Typed(Program):
+class GuideCommand(Program):
     """A command from a guide. The command counts as ready when it has printed ``awaited``."""
 
     def __init__(self, line: str, folder: Path, awaited: str = "") -> None:
-        name, *words = shlex.split(line.removesuffix("&"))
-        super().__init__(PYETCD if name == "pyetcd" else [str(need(name))], None, words, PATIENT)
+        name, *arguments = shlex.split(line.removesuffix("&"))
+        super().__init__(PYETCD if name == "pyetcd" else [str(need(name))], None, arguments, LONG_TIMEOUTS)
         self.cwd, self.awaited = folder, awaited
 
     def arguments(self) -> list[str]:
@@ -62,14 +62,14 @@ def test_deleted_keys_are_recovered_and_the_whole_cluster_is_restored(tmp_path: 
         client = Client(etcd.endpoint)
         client.put(b"/shop/apples", b"7")
         before = client.get_all().kvs
-        with Typed(run, tmp_path, "safe until"):
+        with GuideCommand(run, tmp_path, "safe until"):
             second = wait_for_restorable_second(tmp_path / "etcd-backup")
-            Typed(f"etcdctl --endpoints {etcd.endpoint} del --prefix /shop/", tmp_path).run()
+            GuideCommand(f"etcdctl --endpoints {etcd.endpoint} del --prefix /shop/", tmp_path).run()
             assert not client.get_all().kvs
-            with Typed(serve.replace(SHOWN, second), tmp_path, "serves"), Typed(copy, tmp_path):
+            with GuideCommand(serve.replace(EXAMPLE_TIME, second), tmp_path, "serves"), GuideCommand(copy, tmp_path):
                 assert until(lambda: [kv.value for kv in client.get_all().kvs] == [b"7"])
-    Typed(restore.replace(SHOWN, second), tmp_path).run()
-    Typed(unpack, tmp_path).run()
+    GuideCommand(restore.replace(EXAMPLE_TIME, second), tmp_path).run()
+    GuideCommand(unpack, tmp_path).run()
     with EtcdProcess(str(need("etcd")), flags=[f"--data-dir={tmp_path / 'before.etcd'}"]) as restored:
         assert Client(restored.endpoint).get_all().kvs == before
 

@@ -26,8 +26,8 @@ PAGE = "guides/deployment.md"
 def test_prometheus_target_serves_metrics() -> None:
     (scrape,) = yaml.safe_load(blocks("guides/monitoring.md", "yaml")[0])["scrape_configs"]
     (target,) = scrape["static_configs"][0]["targets"]
-    with Etcd() as etcd, urlopen(f"http://{target.replace('127.0.0.1:2379', etcd.endpoint)}/metrics") as answer:
-        assert b"\netcd_server_has_leader 1" in answer.read()
+    with Etcd() as etcd, urlopen(f"http://{target.replace('127.0.0.1:2379', etcd.endpoint)}/metrics") as response:
+        assert b"\netcd_server_has_leader 1" in response.read()
 
 
 def unit(page: str = PAGE) -> str:
@@ -39,8 +39,8 @@ def reports_ready(command: list[str], folder: Path) -> bool:
     with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as supervisor:
         supervisor.bind(str(folder / "notify"))
         supervisor.settimeout(TIMEOUT)
-        around = {"PATH": PATH, "NOTIFY_SOCKET": str(folder / "notify")}
-        server = subprocess.Popen(command, cwd=folder, env=around, stderr=subprocess.DEVNULL)
+        environment = {"PATH": PATH, "NOTIFY_SOCKET": str(folder / "notify")}
+        server = subprocess.Popen(command, cwd=folder, env=environment, stderr=subprocess.DEVNULL)
         try:
             return b"READY=1" in supervisor.recv(1000)
         finally:

@@ -42,10 +42,10 @@ def test_job_for_other_languages_starts_a_healthy_server(tmp_path: Path) -> None
     flags = f"--listen-client-urls=http://127.0.0.1:{port} --advertise-client-urls=http://127.0.0.1:{port}"
     script = start["run"].replace("--unsafe", f"{flags} --listen-peer-urls=http://127.0.0.1:{free_port()} --unsafe")
     address = test["env"]["ETCD_ENDPOINTS"]
-    said = run(
+    output = run(
         f"RUNNER_TEMP={tmp_path}\n{script}\ncurl --silent {address}/version\n{log['run']}".replace(
             ":2379/", f":{port}/"
         ),
         tmp_path,
     )
-    assert '"health":"true"' in said and '"etcdserver":"3.7.1"' in said and "ready to serve" in said
+    assert '"health":"true"' in output and '"etcdserver":"3.7.1"' in output and "ready to serve" in output

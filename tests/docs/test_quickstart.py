@@ -41,8 +41,8 @@ def printed_by(side: Side, arguments: list[str], expected: str) -> str:
         return done.stdout + "".join(line for line in done.stderr.splitlines(True) if line.startswith("Error:"))
     # A terminal shows the typed input between the prompts.
     typed, found, _ = expected.partition("SUCCESS\n")
-    answers = "".join(line for line in typed.splitlines(True) if line.strip() not in PROMPTS)
-    return typed + found + side.run(*arguments, stdin=answers).stdout.partition(found)[2]
+    responses = "".join(line for line in typed.splitlines(True) if line.strip() not in PROMPTS)
+    return typed + found + side.run(*arguments, stdin=responses).stdout.partition(found)[2]
 
 
 def test_etcdctl_session_prints_the_documented_output(tmp_path: Path) -> None:

@@ -8,9 +8,9 @@ from collections.abc import Iterator
 from tests.repository.test_tracked_files import ROOT, tracked
 
 TARGETS = re.compile(r"^([\w. -]+):(?!=)", re.MULTILINE)
-MADE = re.compile(r"(?:`|^    |^ *\$ )make ([a-z][\w-]*)", re.MULTILINE)
+MAKE_COMMAND = re.compile(r"(?:`|^    |^ *\$ )make ([a-z][\w-]*)", re.MULTILINE)
 FILE = re.compile(r"`((?:tests|pyetcd|conformance|compat|migrate|tools|protos|raftcore|docs|peers)/[\w./-]+)`")
-OF_ETCD = {"tests/common", "tests/e2e", "tests/integration", "tests/robustness"}
+UPSTREAM_DIRECTORIES = {"tests/common", "tests/e2e", "tests/integration", "tests/robustness"}
 """Directories in the upstream etcd repository."""
 
 
@@ -26,14 +26,14 @@ def test_every_target_of_make_exists() -> None:
         path.read_text() for path in tracked() if path.exists() and (path.name == "Makefile" or path.suffix == ".mk")
     ]
     targets = {name for text in files for names in TARGETS.findall(text) for name in names.split()}
-    named = [(page, name) for page, text in pages() for name in MADE.findall(text)]
+    named = [(page, name) for page, text in pages() for name in MAKE_COMMAND.findall(text)]
     assert len(named) > 30
     assert not [f"{page}: make {name}" for page, name in named if name not in targets]
 
 
 def test_every_file_exists() -> None:
     """Pages mention conformance cases without the file extension."""
-    named = [(page, name) for page, text in pages() for name in FILE.findall(text) if name not in OF_ETCD]
+    named = [(page, name) for page, text in pages() for name in FILE.findall(text) if name not in UPSTREAM_DIRECTORIES]
     assert len(named) > 30
     assert not [
         f"{page}: {name}" for page, name in named if not any((ROOT / f"{name}{end}").exists() for end in ("", ".txt"))

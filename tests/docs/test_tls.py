@@ -34,9 +34,9 @@ def test_client_with_certificate_connects_and_others_get_the_documented_errors(t
         f"--listen-client-urls https://127.0.0.1:{port}",
         f"--listen-client-urls https://127.0.0.1:{port},https://127.0.0.2:{port}",
     )
-    said = run(text + OTHERS.replace("PORT", port), tmp_path)
-    stored, none, authority, address = re.split(r"^== .*\n", said, flags=re.MULTILINE)
+    output = run(text + OTHERS.replace("PORT", port), tmp_path)
+    stored, none, authority, address = re.split(r"^== .*\n", output, flags=re.MULTILINE)
     assert stored.endswith("OK\n")
-    complaints = re.findall(r"^\| `(.*?)`", section("guides/troubleshooting.md", "TLS errors"), re.MULTILINE)
-    for heard, told in zip((none, authority, address), complaints, strict=True):
-        assert all(part in heard for part in told.split("…")), (told, heard)
+    documented_errors = re.findall(r"^\| `(.*?)`", section("guides/troubleshooting.md", "TLS errors"), re.MULTILINE)
+    for actual, documented in zip((none, authority, address), documented_errors, strict=True):
+        assert all(part in actual for part in documented.split("…")), (documented, actual)

@@ -35,8 +35,8 @@ def _text(node: ast.expr) -> str:
 def is_in_source(message: str) -> bool:
     """Return whether one string literal contains all fixed parts of the message, in order."""
     pattern = re.compile(".*".join(re.escape(part) for part in message.strip(f"{VARIABLE} ").split(VARIABLE)))
-    words = re.findall(r"\w+", message)
-    candidates = [path for path, text in sources().items() if all(word in text for word in words)]
+    arguments = re.findall(r"\w+", message)
+    candidates = [path for path, text in sources().items() if all(argument in text for argument in arguments)]
     return any(pattern.search(literal) for path in candidates for literal in string_literals(path))
 
 

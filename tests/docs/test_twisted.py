@@ -34,9 +34,13 @@ def flags(folder: Path, port: int) -> list[str]:
 def serve_and_stop(arguments: list[str], folder: Path, port: int) -> str:
     """Start twistd, write and read a key, stop twistd, and return its output."""
     path = folder / "said"
-    around = {**os.environ, "PYTHONPATH": str(DOCS.parent), "PYTHONUNBUFFERED": "1"}  # twistd finds the plugin here
-    with path.open("w") as said:
-        process = subprocess.Popen([TWISTD, *arguments], cwd=folder, env=around, stdout=said, stderr=said)
+    environment = {
+        **os.environ,
+        "PYTHONPATH": str(DOCS.parent),
+        "PYTHONUNBUFFERED": "1",
+    }  # twistd finds the plugin here
+    with path.open("w") as output:
+        process = subprocess.Popen([TWISTD, *arguments], cwd=folder, env=environment, stdout=output, stderr=output)
     try:
         eventually(lambda: messages.SERVING_INSECURELY in path.read_text() or process.poll() is not None)
         with Client(f"127.0.0.1:{port}") as client:
@@ -55,9 +59,9 @@ def test_service_in_an_application_serves_clients_and_stops_cleanly(reactor: lis
     port = free_port()
     (program,) = blocks(PAGE, "python")
     (tmp_path / "app.py").write_text(program.replace('["--data-dir=/var/lib/app"]', repr(flags(tmp_path, port))))
-    said = serve_and_stop([*reactor, "-n", "--pidfile=", "-y", "app.py"], tmp_path, port)
-    assert f"etcd serves 127.0.0.1:{port}" in said
-    assert "Server Shut Down" in said and "Traceback" not in said
+    output = serve_and_stop([*reactor, "-n", "--pidfile=", "-y", "app.py"], tmp_path, port)
+    assert f"etcd serves 127.0.0.1:{port}" in output
+    assert "Server Shut Down" in output and "Traceback" not in output
 
 
 @REACTORS
@@ -66,11 +70,11 @@ def test_twistd_plugin_serves_clients_and_stops_cleanly(reactor: list[str], tmp_
     (command,) = blocks(PAGE, "sh")
     name, nodaemon, plugin, *rest = command.split()
     assert (name, nodaemon, plugin, len(rest)) == ("twistd", "-n", "pyetcd", 2)
-    said = serve_and_stop([*reactor, "-n", "--pidfile=", plugin, *flags(tmp_path, port)], tmp_path, port)
-    assert "Server Shut Down" in said and "Traceback" not in said
+    output = serve_and_stop([*reactor, "-n", "--pidfile=", plugin, *flags(tmp_path, port)], tmp_path, port)
+    assert "Server Shut Down" in output and "Traceback" not in output
 
 
 def test_twistd_plugin_rejects_an_unknown_flag() -> None:
-    around = {**os.environ, "PYTHONPATH": str(DOCS.parent)}
-    done = subprocess.run([TWISTD, "pyetcd", "--nonsense"], env=around, capture_output=True, text=True, timeout=60)
+    environment = {**os.environ, "PYTHONPATH": str(DOCS.parent)}
+    done = subprocess.run([TWISTD, "pyetcd", "--nonsense"], env=environment, capture_output=True, text=True, timeout=60)
     assert done.returncode == 1 and "flag provided but not defined: -nonsense" in done.stdout + done.stderr

@@ -22,21 +22,21 @@ def main() -> int:
     parser.add_argument("--one", help=argparse.SUPPRESS)
     arguments = parser.parse_args()
     if arguments.one:
-        return hunt(arguments.one, arguments.seconds)
+        return fuzz(arguments.one, arguments.seconds)
     from tests.fuzz.targets import TARGETS
 
-    failed = [name for name in arguments.target or TARGETS if not _apart(name, arguments.seconds)]
+    failed = [name for name in arguments.target or TARGETS if not _fuzz_in_subprocess(name, arguments.seconds)]
     print(f"{len(failed)} failed: {', '.join(failed)}" if failed else "no failures found")
     return 1 if failed else 0
 
 
-def _apart(name: str, seconds: int) -> bool:
+def _fuzz_in_subprocess(name: str, seconds: int) -> bool:
     print(f"== {name}", flush=True)
     command = [sys.executable, "-m", "tests.fuzz", "--one", name, "--seconds", str(seconds)]
     return subprocess.run(command, check=False).returncode == 0
 
 
-def hunt(name: str, seconds: int) -> int:
+def fuzz(name: str, seconds: int) -> int:
     """Fuzz one target. atheris exits the process at the time limit or at the first failure."""
     import atheris
 

@@ -29,8 +29,8 @@ _RECORDS = 2048
 @contextmanager
 def _file(name: str, data: bytes) -> Iterator[Path]:
     """Write ``data`` to the only file in a temporary directory, and yield the file's path."""
-    with tempfile.TemporaryDirectory(prefix="pyetcd-fuzz-", dir=_IN_MEMORY) as folder:
-        path = Path(folder, name)
+    with tempfile.TemporaryDirectory(prefix="pyetcd-fuzz-", dir=_IN_MEMORY) as directory:
+        path = Path(directory, name)
         path.write_bytes(data)
         yield path
 
@@ -59,14 +59,14 @@ def records(data: bytes) -> None:
 
 
 def snap(data: bytes) -> None:
-    for file in (data, _checked(data)):
+    for file in (data, _with_checksum(data)):
         try:
             decode_snap(file, "some.snap")
         except CorruptWal as problem:
             assert "some.snap" in str(problem)
 
 
-def _checked(body: bytes) -> bytes:
+def _with_checksum(body: bytes) -> bytes:
     """Wrap ``body`` in the envelope of a .snap file, with the correct checksum."""
     crc = extend(0, body)
     parts = bytearray(b"\x08")

@@ -29,7 +29,7 @@ class Members:
 
     def world(self) -> AuthWorld:
         if self._world is None or self._made % CALLS_PER_MEMBER == 0:
-            self._world = _watched(AuthWorld())
+            self._world = _with_slow_apply_logging(AuthWorld())
             for number in range(3):
                 request = rpc.PutRequest(key=b"k%d" % number, value=b"v")
                 self._world.call("KV/Put", request)
@@ -37,7 +37,7 @@ class Members:
         return self._world
 
 
-def _watched(world: AuthWorld) -> AuthWorld:
+def _with_slow_apply_logging(world: AuthWorld) -> AuthWorld:
     """Log every applied entry as slow, so that an error in formatting a log line also fails the target."""
     durations = world.member.durations
     lines = ApplyLines(Logger(LogOutput([])), durations)

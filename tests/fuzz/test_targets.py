@@ -15,7 +15,7 @@ from tests.fuzz.targets import TARGETS
 
 
 @st.composite
-def bent(draw: st.DrawFn, target: Target) -> bytes:
+def mutated_seed(draw: st.DrawFn, target: Target) -> bytes:
     """Generate a seed input in which a few byte ranges are overwritten, deleted, duplicated or inserted."""
     data = bytearray(draw(st.sampled_from(target.seeds)))
     for _ in range(draw(st.integers(0, 4))):
@@ -44,7 +44,7 @@ def test_anything(name: str) -> None:
     target = TARGETS[name]
 
     @settings(max_examples=examples(300))
-    @given(bent(target) | st.binary(max_size=200))
+    @given(mutated_seed(target) | st.binary(max_size=200))
     def run(data: bytes) -> None:
         target.run(data)
 

@@ -24,7 +24,7 @@ SKIPPED = "skipped by upstream itself"
 
 def main() -> int:
     options = arguments()
-    return {"run": judge, "survey": survey, "robustness": survive}[options.what](options)
+    return {"run": run_selected, "survey": survey, "robustness": run_robustness}[options.what](options)
 
 
 def arguments() -> argparse.Namespace:
@@ -40,7 +40,7 @@ def arguments() -> argparse.Namespace:
     return parser.parse_args()
 
 
-def judge(options: argparse.Namespace) -> int:
+def run_selected(options: argparse.Namespace) -> int:
     """Run the selected cases. Return 0 if every case passes or has a reason in reasons.txt."""
     selected = [line for line in lists.read(lists.SELECTED) if options.only in line.test]
     reasons = lists.read(lists.REASONS)
@@ -58,14 +58,14 @@ def all_verdicts(selected: list[Line], options: argparse.Namespace) -> dict[tupl
     by_name = {suite.name: suite for suite in suites()}
 
     def of_one_test(lines: list[Line]) -> dict[tuple[str, str], str]:
-        found = verdicts_of(by_name[lines[0].suite], lines[0].test, [line.case for line in lines], options)
+        found = run_with_retries(by_name[lines[0].suite], lines[0].test, [line.case for line in lines], options)
         return {(line.suite, line.case): found.get(line.case, "fail") for line in lines}
 
     with ThreadPoolExecutor(options.jobs if own_network() else 1) as pool:
         return dict(ChainMap(*pool.map(of_one_test, lists.by_test(selected).values())))
 
 
-def verdicts_of(suite: Suite, test: str, wanted: list[str], options: argparse.Namespace) -> dict[str, str]:
+def run_with_retries(suite: Suite, test: str, wanted: list[str], options: argparse.Namespace) -> dict[str, str]:
     """Return the results of the ``wanted`` cases.
 
     Failed cases are retried, because the suites assume an idle machine.
@@ -75,17 +75,17 @@ def verdicts_of(suite: Suite, test: str, wanted: list[str], options: argparse.Na
     for _ in range(options.tries):
         missing = [case for case in wanted if found.get(case) != "pass"]
         if missing:
-            found |= timed(suite, test, server, missing, limit=options.limit).verdicts
+            found |= run_test(suite, test, server, missing, limit=options.limit).verdicts
     return found
 
 
-def timed(suite: Suite, test: str, server: list[str], cases: list[str], *, limit: float) -> Outcome:
+def run_test(suite: Suite, test: str, server: list[str], cases: list[str], *, limit: float) -> Outcome:
     """Run one top-level test and print a summary line. The log of a failed test is saved in build/upstream."""
-    begun = time.monotonic()
+    started_at = time.monotonic()
     outcome = run(suite, test, server, cases=cases, limit=limit)
     keep_log(outcome, f"{suite.name}.{test}")
     found = report.summary({(suite.name, case): verdict for case, verdict in outcome.verdicts.items()})
-    print(f"{suite.name} {test}: {found}, {time.monotonic() - begun:.0f} s", flush=True)
+    print(f"{suite.name} {test}: {found}, {time.monotonic() - started_at:.0f} s", flush=True)
     return outcome
 
 
@@ -96,7 +96,7 @@ def keep_log(outcome: Outcome, name: str) -> None:
         (LOGS / f"{name}.log").write_text(outcome.log)
 
 
-def survive(options: argparse.Namespace) -> int:
+def run_robustness(options: argparse.Namespace) -> int:
     """Run the scenarios of the robustness tests. Return 0 if all of them pass."""
     verdicts: dict[str, str] = {}
     for scenario in (scenario for scenario in robustness.SCENARIOS if options.only in scenario):
@@ -114,14 +114,14 @@ def survey(options: argparse.Namespace) -> int:
     asked: set[tuple[str, str]] = set()
     for suite in suites():
         for test in (test for test in suite.tests() if options.only in test):
-            outcome = timed(suite, test, list(OFFICIAL), [], limit=options.limit)
+            outcome = run_test(suite, test, list(OFFICIAL), [], limit=options.limit)
             found += [Line(suite.name, case, verdict) for case, verdict in outcome.verdicts.items()]
             asked.add((suite.name, test))
     known = [line for line in lists.read(lists.SELECTED) if (line.suite, line.test) not in asked]
     absent = [line for line in lists.read(lists.LEFT_OUT) if (line.suite, line.test) not in asked]
-    lists.write(lists.SELECTED, lists.ASKED, known + [line for line in found if line.says != "skip"])
+    lists.write(lists.SELECTED, lists.SELECTED_TITLE, known + [line for line in found if line.says != "skip"])
     skipped = [replace(line, says=SKIPPED) for line in found if line.says == "skip"]
-    lists.write(lists.LEFT_OUT, lists.NOT_ASKED, absent + skipped)
+    lists.write(lists.LEFT_OUT, lists.LEFT_OUT_TITLE, absent + skipped)
     return 0
 
 

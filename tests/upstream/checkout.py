@@ -47,26 +47,26 @@ def cache() -> Path:
 
 def suites() -> list[Suite]:
     """Return the suites that selected.txt covers, and build them if necessary."""
-    return [built(name) for name in SUITES]
+    return [build_suite(name) for name in SUITES]
 
 
 def fetch(tree: Path) -> None:
     """Copy the module's files to ``tree``, and make its go.mod use released modules instead of sibling directories."""
-    answer = json.loads(go("mod", "download", "-json", f"{MODULE}@{RELEASE}", cwd=Path("/")))
-    if answer["Sum"] != CHECKSUM:
-        raise LookupError(f"checksum mismatch for {MODULE} {RELEASE}: expected {CHECKSUM}, got {answer['Sum']}")
+    response = json.loads(go("mod", "download", "-json", f"{MODULE}@{RELEASE}", cwd=Path("/")))
+    if response["Sum"] != CHECKSUM:
+        raise LookupError(f"checksum mismatch for {MODULE} {RELEASE}: expected {CHECKSUM}, got {response['Sum']}")
     fresh = tree.with_name("tests.fresh")
     shutil.rmtree(fresh, ignore_errors=True)
-    shutil.copytree(answer["Dir"], fresh)
+    shutil.copytree(response["Dir"], fresh)
     for path in [fresh, *fresh.rglob("*")]:
         path.chmod(path.stat().st_mode | stat.S_IWUSR)  # the module cache is read-only
     for sibling in SIBLINGS:
         go("mod", "edit", f"-dropreplace=go.etcd.io/etcd/{sibling}/v3", cwd=fresh)
-    keep_proxies_going(fresh / PROXY)
+    patch_proxy(fresh / PROXY)
     fresh.rename(tree)
 
 
-def keep_proxies_going(source: Path) -> None:
+def patch_proxy(source: Path) -> None:
     """Patch the suite's peer proxy so that it discards connection errors.
 
     The proxy blocks permanently after 16 failed connections, because nothing reads their errors. A pyetcd member needs
@@ -79,7 +79,7 @@ def keep_proxies_going(source: Path) -> None:
     source.write_text(text.replace(PROXY_READY, PROXY_READY + DRAIN))
 
 
-def built(name: str) -> Suite:
+def build_suite(name: str) -> Suite:
     """Return the suite in the directory ``name``, and build it if necessary."""
     tree = cache() / "tests"
     if not tree.exists():
@@ -95,8 +95,8 @@ def sample(tree: Path) -> Path:
     """Return the path of the sample configuration file, which is downloaded from another upstream module."""
     path = tree / "etcd.conf.yml.sample"
     if not path.exists():
-        answer = go("mod", "download", "-json", f"go.etcd.io/etcd/v3@{RELEASE}", cwd=Path("/"))
-        shutil.copyfile(Path(json.loads(answer)["Dir"]) / path.name, path)
+        response = go("mod", "download", "-json", f"go.etcd.io/etcd/v3@{RELEASE}", cwd=Path("/"))
+        shutil.copyfile(Path(json.loads(response)["Dir"]) / path.name, path)
     return path
 
 

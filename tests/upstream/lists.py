@@ -13,8 +13,10 @@ from pathlib import Path
 
 HERE = Path(__file__).resolve().parent
 SELECTED, LEFT_OUT, REASONS = HERE / "selected.txt", HERE / "left_out.txt", HERE / "reasons.txt"
-ASKED = "The selected cases, each with its result on upstream etcd. 'unasked' means that it was not run on etcd."
-NOT_ASKED = "The cases that are not run, each with the reason."
+SELECTED_TITLE = (
+    "The selected cases, each with its result on upstream etcd. 'unasked' means that it was not run on etcd."
+)
+LEFT_OUT_TITLE = "The cases that are not run, each with the reason."
 
 
 @dataclass(frozen=True, slots=True)

@@ -13,7 +13,7 @@ import sys
 from pathlib import Path
 
 from tests.upstream import fail_points
-from tests.upstream.checkout import built
+from tests.upstream.checkout import build_suite
 from tests.upstream.run import Outcome, run
 
 EXPLORATORY, REGRESSION = "TestRobustnessExploratory", "TestRobustnessRegression"
@@ -30,4 +30,4 @@ def play(scenario: str, server: list[str], limit: float) -> Outcome:
     """Run one scenario. No member runs the previous etcd version, which cannot read a pyetcd data directory."""
     below = (sys.executable, str(Path(fail_points.__file__)))
     test, flags = scenario.partition("/")[0], ["-bin-last-release=none"]
-    return run(built("robustness"), test, server, cases=[scenario], limit=limit, below=below, flags=flags)
+    return run(build_suite("robustness"), test, server, cases=[scenario], limit=limit, below=below, flags=flags)

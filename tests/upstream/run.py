@@ -47,17 +47,19 @@ def run(
     additional flags for the test binary.
     """
     with tempfile.TemporaryDirectory(prefix="upstream-", ignore_cleanup_errors=True) as name:
-        folder = Path(name)
-        programs = lay_out(folder / "bin", server)
+        directory = Path(name)
+        programs = lay_out(directory / "bin", server)
         command = [*below, str(suite.program), "-test.v=test2json", f"-test.run={pattern(test, cases)}"]
         command += [f"-test.timeout={limit:.0f}s", f"-bin-dir={programs}", *flags]
-        environment = {**os.environ, "TMPDIR": str(folder), "RESULTS_DIR": str(folder / "results")}
-        place = working_folder(suite, folder)
-        log = bounded([*own_network(), *command], place, environment, folder / "log", limit + GRACE)
+        environment = {**os.environ, "TMPDIR": str(directory), "RESULTS_DIR": str(directory / "results")}
+        working_directory = create_working_directory(suite, directory)
+        log = run_with_timeout(
+            [*own_network(), *command], working_directory, environment, directory / "log", limit + GRACE
+        )
         return Outcome(verdicts(log), log)
 
 
-def working_folder(suite: Suite, folder: Path) -> Path:
+def create_working_directory(suite: Suite, folder: Path) -> Path:
     """Create an empty working directory from which the suite's relative paths resolve.
 
     The tests cannot run in the cache, because servers write data to their working directory.
@@ -68,7 +70,7 @@ def working_folder(suite: Suite, folder: Path) -> Path:
     return folder / "tests" / suite.name
 
 
-def bounded(command: list[str], cwd: Path, environment: dict[str, str], log: Path, limit: float) -> str:
+def run_with_timeout(command: list[str], cwd: Path, environment: dict[str, str], log: Path, limit: float) -> str:
     """Run a command in a new session, and return its output. Kill the entire session after ``limit`` seconds."""
     with log.open("wb") as sink:
         running = subprocess.Popen(
@@ -79,11 +81,11 @@ def bounded(command: list[str], cwd: Path, environment: dict[str, str], log: Pat
             with contextlib.suppress(subprocess.TimeoutExpired):
                 running.wait(limit)
         finally:
-            end_session(running)
+            kill_session(running)
     return log.read_bytes().decode("utf-8", "replace")
 
 
-def end_session(leader: subprocess.Popen[bytes]) -> None:
+def kill_session(leader: subprocess.Popen[bytes]) -> None:
     """Kill the test's remaining processes. This ends its PID namespace, including any servers that it left running."""
     with contextlib.suppress(ProcessLookupError):
         os.killpg(leader.pid, signal.SIGKILL)
