@@ -26,7 +26,8 @@ def main(argv: Sequence[str]) -> int:
     arguments = build_parser().parse_args(list(argv), argparse.Namespace(words=list(argv)))
     with suppress(ValueError):  # Only the main thread can install signal handlers.
         _treat_signals_as_interrupts()
-    from .commands import BadCertificate, CannotJudge, CaseError
+    from .commands import BadCertificate, CaseError
+    from .wire.probe import CannotJudge
 
     handler: Callable[[argparse.Namespace], int] = arguments.handler
     try:

@@ -33,7 +33,7 @@ from .wire.probe import ONLY_KUBERNETES, CannotJudge, probe, serves_only_kuberne
 MAX_UNRESPONSIVE_CASES = 3
 """A run is aborted after this many consecutive cases without any response."""
 
-__all__ = ["BadCertificate", "CannotJudge", "CaseError", "duel", "hunt", "record", "run", "stress"]
+__all__ = ["BadCertificate", "CaseError", "duel", "hunt", "record", "run", "stress"]
 
 
 def run(arguments: argparse.Namespace) -> int:

@@ -13,7 +13,6 @@ from pyetcd.launch.program import NotReady
 from rich.console import Console
 from rich.progress import BarColumn, MofNCompleteColumn, Progress, TextColumn, TimeElapsedColumn
 
-from ..case_format.case import Step
 from ..case_format.parse import CaseError
 from ..case_format.text import TextError
 from ..case_format.write import render_outcome
@@ -180,6 +179,3 @@ def story(seed: int, blocks: Blocks, divergence: Divergence) -> str:
     return (
         "\n".join(line for entry in lines for line in entry.split("\n" if not entry.startswith("#") else "\0")) + "\n"
     )
-
-
-__all__ = ["ServerPair", "Step", "duel", "fight", "reduce", "replay", "story"]

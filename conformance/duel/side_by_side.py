@@ -9,7 +9,6 @@ from ..case_format.case import RECORDED, Answer, Outcome, Step, Verb
 from ..case_format.compare import Comparison, compare, normalise, sort_key
 from ..case_format.number_mapping import NumberMapping
 from ..case_format.parse import parse_case
-from ..case_format.schema import rpc_for
 from ..execution.step_runner import Player, StepResult
 from ..targets.target import Session
 
@@ -117,6 +116,3 @@ def parse_lines(lines: list[str]) -> list[Step]:
     from pathlib import Path
 
     return parse_case("\n".join(lines), Path("duel"), "duel").steps
-
-
-__all__ = ["Divergence", "Lockstep", "parse_lines", "rpc_for"]
