@@ -182,7 +182,8 @@ SETTINGS: tuple[Setting, ...] = (
         "busy",
         tuple(
             Row(f"busy-{writers}", f"Put, {writers} at a time, with a busy loop on each CPU",
-                with_busy_cpus(etcd_benchmark(f"--clients={writers} --conns={writers} {PUT}")), 500 * writers, None, 1.1)
+                with_busy_cpus(etcd_benchmark(f"--clients={writers} --conns={writers} {PUT}")),
+                500 * writers, None, 1.1)
             for writers in (1, 2, 4, 8)
         ),
     ),
