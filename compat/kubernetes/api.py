@@ -31,7 +31,7 @@ class Api:
     def call(
         self, method: str, path: str, body: Json | None = None, kind: str = "application/json", /, **query: str
     ) -> tuple[int, Json]:
-        """Return the HTTP status and the decoded body, or ``NO_ANSWER`` and an empty body if the connection failed."""
+        """Return the HTTP status and the decoded body, or ``NO_ANSWER`` and ``{}`` if the connection failed."""
         try:
             response = self._send(self._connection(), method, _target(path, query), body, kind)
             text = response.read()

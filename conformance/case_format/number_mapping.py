@@ -1,8 +1,8 @@
 """Translate between the IDs and counters of a server and those in the recordings.
 
 A recording has the identity and the counters of a new etcd member. Another server has its own IDs, and a store that has
-been used starts at a higher revision, term and log index. ``KINDS`` lists the fields that hold each counter. Requests
-are shifted forward and responses are shifted back, so that the bytes can be compared exactly.
+been used starts at a higher revision, term and log index. ``KINDS`` lists the fields that hold each counter.
+Requests are shifted forward and responses are shifted back, so that the bytes can be compared exactly.
 """
 
 from __future__ import annotations
