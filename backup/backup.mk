@@ -14,7 +14,7 @@ CONDA_PACKAGES := seaweedfs=4.18 kubernetes-server=1.34.3 kubernetes-client=1.34
 backup-peers: $(CONDA_PEERS)/.installed
 
 $(CONDA_PEERS)/.installed: backup/backup.mk
-	@command -v micromamba >/dev/null || { echo "Install micromamba first: these programs come from conda-forge." >&2; exit 1; }
+	@command -v micromamba >/dev/null || { echo "micromamba was not found. Install it first, because the backup tests use programs from conda-forge." >&2; exit 1; }
 	rm -rf $(CONDA_PEERS)
 	micromamba create --yes --quiet --prefix "$(CURDIR)/$(CONDA_PEERS)" --override-channels --channel conda-forge $(CONDA_PACKAGES)
 	@touch $@

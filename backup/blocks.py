@@ -40,14 +40,14 @@ def join(files: Iterable[bytes]) -> bytes:
 def decode(data: bytes, name: str) -> Iterator[ArchiveBlock]:
     """Yield the blocks of a file. Raises DamagedArchive with the file's name."""
     if not data.startswith(HEADING):
-        raise DamagedArchive(f"{name} is no file of changes, or one of a later version")
+        raise DamagedArchive(f"cannot read {name}: it is not a change file, or a later version of pyetcd wrote it")
     at = len(HEADING)
     while at < len(data):
         end = at + FRAME.size
         size, checksum = FRAME.unpack(data[at:end]) if end <= len(data) else (0, -1)
         packed = data[end : end + size]
         if zlib.crc32(packed) != checksum:
-            raise DamagedArchive(f"{name} is damaged at byte {at}: a block is cut off, or its checksum is another one")
+            raise DamagedArchive(f"{name} is corrupt at offset {at}: truncated block or checksum mismatch")
         yield _unpacked(packed, name, at)
         at = end + size
 
@@ -56,7 +56,7 @@ def _unpacked(packed: bytes, name: str, at: int) -> ArchiveBlock:
     try:
         return ArchiveBlock.FromString(zlib.decompress(packed))
     except (zlib.error, DecodeError) as problem:
-        raise DamagedArchive(f"{name} is damaged at byte {at}: {problem}") from None
+        raise DamagedArchive(f"{name} is corrupt at offset {at}: {problem}") from None
 
 
 def changes_of(block: ArchiveBlock, name: str) -> Iterator[Change]:
@@ -68,10 +68,12 @@ def changes_of(block: ArchiveBlock, name: str) -> Iterator[Change]:
             yield expected, events
             expected, events = expected + 1, []
         if revision != expected:
-            raise DamagedArchive(f"{name} has revision {revision} where {expected} has to be")
+            raise DamagedArchive(f"{name} is corrupt: expected revision {expected}, found revision {revision}")
         events.append(event)
     if events:
         yield expected, events
         expected += 1
     if expected != block.last + 1:
-        raise DamagedArchive(f"{name} ends at revision {expected - 1}, before {block.last}")
+        raise DamagedArchive(
+            f"{name} is corrupt: a block should end at revision {block.last}, but it ends at revision {expected - 1}"
+        )

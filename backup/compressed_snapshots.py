@@ -32,14 +32,14 @@ def _checked(path: Path, unpack: Callable[[Path], Iterator[bytes]]) -> Iterator[
     try:
         yield from unpack(path)
     except (zipfile.BadZipFile, gzip.BadGzipFile, zlib.error, EOFError, RuntimeError) as problem:
-        raise DamagedArchive(f"{path} cannot be unpacked: {problem}") from None
+        raise DamagedArchive(f"cannot decompress {path}: {problem}") from None
 
 
 def _of_zip(path: Path) -> Iterator[bytes]:
     with zipfile.ZipFile(path) as packed:
         names = [name for name in packed.namelist() if not name.endswith("/") and not name.startswith("__MACOSX/")]
         if len(names) != 1:
-            raise DamagedArchive(f"{path} has {len(names)} files instead of one snapshot")
+            raise DamagedArchive(f"expected one snapshot file in {path}, found {len(names)} files")
         with packed.open(names[0]) as file:
             yield from iter(lambda: file.read(PIECE_BYTES), b"")
 
@@ -54,4 +54,4 @@ def _of_zlib(path: Path) -> Iterator[bytes]:
     with path.open("rb") as file:
         yield from map(stream.decompress, iter(lambda: file.read(PIECE_BYTES), b""))
     if not stream.eof:
-        raise EOFError("it is cut off")
+        raise EOFError("the compressed data is truncated")

@@ -30,6 +30,6 @@ def _listening(address: str, registry: CollectorRegistry) -> BaseServer:
         host, port = parse(address)
         return start_http_server(port, host, registry)[0]
     except PageError:
-        raise BackupError(f"--metrics wants [HOST]:PORT, not {address!r}") from None
+        raise BackupError(f"invalid --metrics address {address!r}: expected [HOST]:PORT, for example :9100") from None
     except OSError as problem:
-        raise BackupError(f"--metrics cannot listen on {address}: {reason(problem)}") from None
+        raise BackupError(f"cannot listen on the --metrics address {address}: {reason(problem)}") from None

@@ -78,8 +78,8 @@ def revision_at(archive: Archive, moment: int) -> ResolvedRevision:
     if revision is None:
         before, after = facts.nearest(moment)
         raise NotArchived(
-            f"how it was at {shown(moment)} is not known: the archive has nothing between {shown(before)} and "
-            f"{shown(after)}: these two are the nearest moments that it can give back",
+            f"cannot restore to {shown(moment)}: the archive has a gap from {shown(before)} to {shown(after)}. "
+            "Use --at with one of those times, or use --revision",
             before,
             after,
         )

@@ -53,8 +53,10 @@ class Gap(NamedTuple):
     def cause(self) -> str:
         """A human-readable reason for the gap."""
         if self.last >= self.first:
-            return f"revisions {self.first} to {self.last} are lost: they were compacted before they could be read"
-        return "the changes came later, all at once: restore by revision"
+            return (
+                f"revisions {self.first} to {self.last} are lost: they were compacted before the backup received them"
+            )
+        return "the changes in this period arrived late, so their times are unknown; restore with --revision"
 
 
 class Timeline:
@@ -91,7 +93,7 @@ class Timeline:
         for each in histories:
             if way := self._way_in(each, revision, moment):
                 return way
-        raise NotArchived(f"revision {revision} is not in the archive, {self._nearest(revision)}")
+        raise NotArchived(f"revision {revision} is not in the archive: {self._nearest(revision)}")
 
     def _way_in(self, history: int, revision: int, moment: int) -> RestorePlan | None:
         bases = [base for base in self.bases if base.history == history]
@@ -117,9 +119,9 @@ class Timeline:
     def _nearest(self, revision: int) -> str:
         known = [(each.first, each.last) for each in self.stretches() if each.history == self.history]
         if not known:
-            return "which has no snapshot yet"
+            return "the archive has no snapshot yet"
         nearest = min((end for each in known for end in each), key=lambda end: abs(end - revision))
-        return f"the nearest one is {nearest}"
+        return f"the nearest restorable revision is {nearest}"
 
     def origins(self, history: int) -> list[Base]:
         """Return the snapshots that cannot be reached by applying changes to an earlier snapshot."""
@@ -179,9 +181,12 @@ class Timeline:
         at = bisect_right(self.changes, moment, key=lambda each: each.since) - 1
         if at < 0:
             beginning = f"begins at {shown(next_second(self.changes[0].since))}" if self.changes else "is empty"
-            raise NotArchived(f"the archive {beginning}")
+            raise NotArchived(f"cannot restore to {shown(moment)}: the archive {beginning}")
         if moment > self.until:
-            raise NotArchived(f"the archive ends at {shown(self.until)}")
+            raise NotArchived(
+                f"cannot restore to {shown(moment)}: the archive ends at {shown(self.until)}. "
+                "Use an earlier time or --at latest"
+            )
         found = self.changes[at]
         begin = bisect_left(self.changes, found.since, key=lambda each: each.since) - 1
         return found, [each for each in self.changes[max(begin, 0) : at + 2] if each.history == found.history]

@@ -75,9 +75,12 @@ def parse_retention(text: str) -> int:
     "6m" is rejected because it means minutes in etcd and months in other backup tools, and a mistake would delete data.
     """
     if unclear := _MINUTES_OR_MONTHS.fullmatch(text.strip()):
-        raise BackupError(f"{text} may be minutes or months: say {unclear[1]}min or {int(unclear[1]) * 31}d")
+        raise BackupError(
+            f"ambiguous retention period {text!r}: it could mean minutes or months. "
+            f"Use {unclear[1]}min or {int(unclear[1]) * 31}d"
+        )
     if (length := _length(text)) is None:
-        raise BackupError(f"{text} is no length of time: try 30d, 12h or 90min")
+        raise BackupError(f"invalid retention period {text!r}: expected a duration such as 30d, 12h or 90min")
     return length
 
 
@@ -90,7 +93,10 @@ def _length(text: str) -> int | None:
 
 
 def _not_understood(text: str) -> str:
-    return f'{text} is no moment: try "2026-12-23 10:31:05", "2026-12-23T09:31:05Z", "10:31" or "10 minutes ago"'
+    return (
+        f'invalid time "{text}": expected a time such as "2026-12-23 10:31:05", "2026-12-23T09:31:05Z", "10:31" or '
+        '"10 minutes ago"'
+    )
 
 
 def _milliseconds(moment: datetime) -> int:

@@ -39,7 +39,7 @@ def readable(key: bytes, value: bytes, *, show_secrets: bool = False) -> list[st
         return [HIDDEN]
     if value.startswith(MAGIC):
         lines = [_plain(line) for line in object_lines(value)]
-        return lines or [f"({len(value)} bytes of protobuf, with these words)", *_words_in(value)]
+        return lines or [f"({len(value)} bytes of protobuf data; its printable strings follow)", *_words_in(value)]
     try:
         text = value.decode()
     except UnicodeDecodeError:

@@ -24,10 +24,10 @@ LABELS, OTHERS = 1000, "(others)"
 """The metrics distinguish up to LABELS prefixes, and count all further prefixes as OTHERS."""
 AGAIN_SECONDS = 1.0
 FAMILIES = (
-    ("writes", CounterMetricFamily, "writes", "Keys written."),
-    ("deletes", CounterMetricFamily, "deletes", "Keys deleted."),
-    ("bytes", CounterMetricFamily, "written_bytes", "Bytes of the keys and values written."),
-    ("growth", GaugeMetricFamily, "key_growth", "Keys created since the start, less those deleted."),
+    ("writes", CounterMetricFamily, "writes", "Number of keys written."),
+    ("deletes", CounterMetricFamily, "deletes", "Number of keys deleted."),
+    ("bytes", CounterMetricFamily, "written_bytes", "Total size of the keys and values written, in bytes."),
+    ("growth", GaugeMetricFamily, "key_growth", "Number of keys created minus keys deleted since pyetcd top started."),
 )
 
 
@@ -59,7 +59,7 @@ class ChurnCounter:
 
     def __init__(self, source: ClusterClient) -> None:
         self.source = source
-        self.problem = f"{source.endpoint} does not answer"
+        self.problem = f"{source.endpoint} did not respond"
         self._lock = threading.Lock()
         self._counts, self._totals = defaultdict[str, Churn](Churn), defaultdict[str, Churn](Churn)
         self._since = time.monotonic()
@@ -116,7 +116,9 @@ class ChurnCounter:
         for body in chain.from_iterable(self.source.bulk(WATCH, rpc.WatchRequest(create_request=create))):
             response = rpc.WatchResponse.FromString(body)
             if response.canceled:
-                raise SourceLost(f"the watch is refused: {response.cancel_reason or 'a compaction has overtaken it'}")
+                raise SourceLost(
+                    f"the server canceled the watch: {response.cancel_reason or 'unread revisions were compacted'}"
+                )
             self.problem, self._has_stood = "", True
             self._tried.set()
             self.count(response.events)
@@ -133,4 +135,8 @@ class ChurnMetrics(Collector):
             for place, churn in totals.items():
                 family.add_metric([place], getattr(churn, field))
             yield family
-        yield GaugeMetricFamily("pyetcd_top_watching", "1 while changes are counted.", not self._counter.problem)
+        yield GaugeMetricFamily(
+            "pyetcd_top_watching",
+            "1 if the watch is connected and changes are being counted, otherwise 0.",
+            not self._counter.problem,
+        )

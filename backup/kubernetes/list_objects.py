@@ -38,5 +38,7 @@ def _count(server: KubeAPIServer, path: str) -> int:
 def _get(server: KubeAPIServer, path: str) -> Any:
     status, body = server.get(path, ANSWER_SECONDS)
     if status != HTTPStatus.OK:
-        raise BackupError(f"the API server cannot list {path}: {body[:1000].decode(errors='replace').strip()}")
+        raise BackupError(
+            f"the Kubernetes API server failed to list {path}: {body[:1000].decode(errors='replace').strip()}"
+        )
     return json.loads(body)

@@ -22,7 +22,7 @@ class WatchCompacted(Exception):
     """The source has compacted revisions that were not received yet. ``compacted`` is its oldest remaining revision."""
 
     def __init__(self, compacted: int) -> None:
-        super().__init__(f"the source has compacted up to revision {compacted}")
+        super().__init__(f"the source cluster has compacted its history up to revision {compacted}")
         self.compacted = compacted
 
 
@@ -47,7 +47,9 @@ class Watching:
         self._call: BulkCall | None = None
         self._is_sure = True
         self._begun: list[Any] = []
-        self._work = Supervised("the watch", self._watch_until_it_ends, troubles, on_failure=self._go_elsewhere)
+        self._work = Supervised(
+            "watching the source cluster", self._watch_until_it_ends, troubles, on_failure=self._go_elsewhere
+        )
         self._work.start()
 
     def stop(self) -> None:
@@ -135,7 +137,7 @@ class Watching:
             self.source.call(RANGE, request, rpc.RangeResponse.FromString, endpoint=endpoint)
         except grpc.RpcError as refusal:
             if is_compacted(refusal):
-                raise SourceLost("its history was compacted while the watch was behind") from None
+                raise SourceLost("the revision history was compacted before the watch caught up") from None
             raise
 
     def _take_many(self, moment: int, events: Sequence[Any]) -> None:
@@ -161,12 +163,13 @@ class Watching:
     def _take_notice(self, endpoint: str, response: rpc.WatchResponse) -> None:
         if response.header.cluster_id != self.cluster:
             raise WrongCluster(
-                f"{endpoint} belongs to cluster {response.header.cluster_id:x} now, and the archive to {self.cluster:x}"
+                f"{endpoint} now belongs to cluster {response.header.cluster_id:x}, but the archive belongs to "
+                f"cluster {self.cluster:x}. Check the --from URLs"
             )
         if response.compact_revision:
             raise WatchCompacted(response.compact_revision)
         if response.canceled:
-            raise SourceError(f"{endpoint} refuses the watch: {response.cancel_reason or 'without a reason'}")
+            raise SourceError(f"{endpoint} canceled the watch: {response.cancel_reason or 'no reason was reported'}")
         self._work.goes_on()
 
 

@@ -31,10 +31,16 @@ def upkeep(
     leeway, horizon = keep // LEEWAY, Horizon(keep)
 
     def one_round() -> None:
-        troubles.attempt("the joining of small files", lambda: join_small(storage))
-        troubles.attempt("a newer snapshot", lambda: add_base(storage, now() - SETTLED_MILLISECONDS, auth(), make_base))
+        troubles.attempt("merging small change files", lambda: join_small(storage))
+        troubles.attempt(
+            "building a new base snapshot", lambda: add_base(storage, now() - SETTLED_MILLISECONDS, auth(), make_base)
+        )
         if keep:
             oldest = horizon.at(now(), steady())
-            troubles.attempt("the removal of what is old", lambda: thin_out(storage, oldest, leeway, make_base))
+            troubles.attempt(
+                "deleting data older than the retention period", lambda: thin_out(storage, oldest, leeway, make_base)
+            )
 
-    return Supervised("the upkeep", one_round, troubles, every=min(leeway / 2000 or ROUND_SECONDS, ROUND_SECONDS))
+    return Supervised(
+        "archive maintenance", one_round, troubles, every=min(leeway / 2000 or ROUND_SECONDS, ROUND_SECONDS)
+    )

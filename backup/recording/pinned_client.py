@@ -25,7 +25,10 @@ class OneCluster(ClusterClient):
         self._cluster = self._cluster or cluster
         if cluster not in (0, self._cluster):
             self.next_endpoint(endpoint or self.endpoint)
-            raise WrongCluster(f"cluster {cluster:x} answers, and the archive belongs to {self._cluster:x}")
+            raise WrongCluster(
+                f"cluster {cluster:x} responded, but the archive belongs to cluster {self._cluster:x}. "
+                "Check the --from URLs"
+            )
         return answer(body)
 
     def download(self, path: str, request: Any, endpoint: str) -> Iterator[bytes]:

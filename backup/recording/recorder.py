@@ -23,7 +23,7 @@ from .session import Revisions, Session
 from .writer import Writer
 
 WRITE_SECONDS = 1.0
-ARCHIVE = "the archive"
+ARCHIVE = "writing to the archive"
 
 
 class Recorder:
@@ -62,7 +62,7 @@ class Recorder:
             self._wait()
             self.troubles.attempt(ARCHIVE, self._write)
             if self.session.ending:
-                self.troubles.attempt("the archive after a gap", self._begin_anew)
+                self.troubles.attempt("resuming the backup after a gap", self._begin_anew)
             tell()
         self.session.stop()
         self._write()
@@ -107,10 +107,16 @@ class Recorder:
         last, opening = ended.draft.last, ended.draft.opening
         if isinstance(ending, WatchCompacted):
             draft = Draft(ended.draft.history, ending.compacted, opening)
-            cause = f"revisions {last + 1} to {ending.compacted - 1} are lost: they were compacted before they came"
+            cause = (
+                f"revisions {last + 1} to {ending.compacted - 1} are lost: "
+                "they were compacted before the backup received them"
+            )
         else:
             draft = Draft(ended.draft.history + 1, self.source.revision(), RevisionTimestamp(opening.moment, 0))
-            cause = f"the source was restored from an older backup: its revisions begin anew at {draft.last}"
+            cause = (
+                "the source cluster was restored from an older backup, so the archive starts a new timeline at "
+                f"revision {draft.last}"
+            )
         self.session = self._session(draft, None)
         # If only one revision was missed, the new snapshot contains it.
         if (draft.history, draft.last) != (ended.draft.history, last + 1):
@@ -120,11 +126,14 @@ class Recorder:
         if changes.since != self._late_since:  # a long backlog spans several files
             self._late_since = changes.since
             since = times.shown(changes.since)
-            self._report_gap(f"changes since {since} came late: their revisions are known, their times are not")
+            self._report_gap(
+                f"the changes since {since} arrived late, so their times are unknown. "
+                "To restore this period, use --revision instead of --at"
+            )
 
     def _report_gap(self, cause: str) -> None:
         self.gaps += 1
-        self.troubles.record("a gap", cause)
+        self.troubles.record("the archive has a new gap", cause)
 
     # -- writing -----------------------------------------------------------------------------------------------------
 

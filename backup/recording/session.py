@@ -46,7 +46,7 @@ class _Download(Progress):
     def add(self, count: int, left_before: int) -> None:
         super().add(count, left_before)
         if self.is_given_up:
-            raise SourceError("the snapshot is not needed any more")
+            raise SourceError("the snapshot download was canceled because the snapshot is no longer needed")
 
 
 class Session:
@@ -80,8 +80,8 @@ class Session:
         self._hash_due = 0.0
         self._watching = Watching(source, cluster, draft, clock, troubles)
         self._questions = SourcePoller(source, draft, clock, 0)
-        self._asking = Supervised("the questions to the source", self._ask, troubles, every=ASK_SECONDS)
-        self._basing = Supervised("the snapshot of the source", self._have_proof, troubles, every=ASK_SECONDS)
+        self._asking = Supervised("polling the source cluster", self._ask, troubles, every=ASK_SECONDS)
+        self._basing = Supervised("downloading a base snapshot", self._have_proof, troubles, every=ASK_SECONDS)
         self._asking.start()
         self._basing.start()
 
@@ -135,6 +135,9 @@ class Session:
         found = self.revisions_of(incoming)
         if found.revision < self._begin:  # the snapshot came from a lagging member
             self.source.next_endpoint(self.source.endpoint)
-            raise SourceError(f"the snapshot ends at revision {found.revision}, and {self._begin} is needed")
+            raise SourceError(
+                f"the snapshot came from a lagging member: it ends at revision {found.revision}, but the backup "
+                f"requires revision {self._begin} or later"
+            )
         self.storage.take(incoming, Base(self.draft.history, found.revision, found.compacted, auth, moment).name)
         self.auth = auth

@@ -49,7 +49,9 @@ class Cipher:
             for nonce, piece in _pieces(file, PIECE_BYTES + TAG_BYTES):
                 yield aes.decrypt(nonce, piece, heading)
         except InvalidTag:
-            raise DamagedArchive(f"{place}/{name} cannot be decrypted: it was changed, cut off or renamed") from None
+            raise DamagedArchive(
+                f"cannot decrypt {place}/{name}: the file was modified, truncated or renamed"
+            ) from None
 
     def _derived(self, salt: bytes | None, name: str) -> bytes:
         return HKDF(SHA256(), KEY_BYTES, salt, f"{self._archive}/{name}".encode()).derive(self._key)

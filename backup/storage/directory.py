@@ -39,12 +39,12 @@ class Folder:
         try:
             return (self.path / name).read_bytes()
         except FileNotFoundError:
-            raise FileGone(f"{self.path / name} is not there any more") from None
+            raise FileGone(f"{self.path / name} no longer exists") from None
 
     @contextmanager
     def opened(self, name: str) -> Iterator[Path]:
         if not (self.path / name).exists():
-            raise FileGone(f"{self.path / name} is not there any more")
+            raise FileGone(f"{self.path / name} no longer exists")
         yield self.path / name
 
     # -- writing ----------------------------------------------------------------------------------------------------
@@ -56,7 +56,10 @@ class Folder:
             try:
                 fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
             except BlockingIOError:
-                raise ArchiveInUse(f"{self.path} is written to by process {lock.read().strip()} already") from None
+                raise ArchiveInUse(
+                    f"{self.path} is locked by process {lock.read().strip()}. "
+                    "Stop that backup process, or use a different directory"
+                ) from None
             lock.seek(0)
             lock.truncate()
             lock.write(f"{os.getpid()}\n")

@@ -22,8 +22,8 @@ def read_key(path: str) -> bytes:
     if _BASE64.fullmatch(text):
         return b64decode(text.replace("-", "+").replace("_", "/"))
     raise WrongKey(
-        f"{path} holds no key: it must have 32 random bytes in hex or base64 and nothing else, "
-        "as `openssl rand -hex 32` prints them"
+        f"invalid encryption key file {path}: expected only 32 bytes in hex or base64. "
+        "Generate a key with 'openssl rand -hex 32'"
     )
 
 

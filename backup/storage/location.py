@@ -88,11 +88,17 @@ class ArchiveLocation:
 
 def _bucket(url: str, local: SpoolFolder, tell: Callable[[str], object]) -> Bucket:
     if "@" in url or "?" in url:
-        raise BackupError("the URL of an archive takes no credentials or options: they come from the environment")
+        raise BackupError(
+            "an archive URL must not contain credentials or a query string. "
+            "Set credentials and options in environment variables"
+        )
     if not url.startswith(SCHEMES):
-        raise BackupError(f"{url} is neither a folder nor a bucket: s3://BUCKET/PREFIX, gs://… or az://…")
+        raise BackupError(
+            f"unsupported archive location {url}: expected a directory, s3://BUCKET/PREFIX, gs://BUCKET/PREFIX or "
+            "az://CONTAINER/PREFIX"
+        )
     if find_spec("obstore") is None:
-        raise BackupError(f"{url} needs the package obstore, the extra `buckets`: pip install obstore")
+        raise BackupError(f"cannot open {url}: object storage requires the obstore package. Run 'pip install obstore'")
     from .bucket.bucket import Bucket
 
     return Bucket(url, local, tell)

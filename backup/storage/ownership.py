@@ -33,7 +33,10 @@ def record_of(storage: Storage) -> Record | None:
     with suppress(FileGone):
         return _parsed(storage.read(RECORD), f"{storage}/{RECORD}")
     if stranger := stranger_among(storage.sizes(), RECORD):
-        raise ForeignArchive(f"{storage} is no archive: it has files of others, such as {stranger}")
+        raise ForeignArchive(
+            f"{storage} is not a backup archive and contains unrelated files, such as {stranger}. "
+            "Check the path, or use an empty location for a new archive"
+        )
     return None
 
 
@@ -52,30 +55,36 @@ def _parsed(data: bytes, where: str) -> Record:
     try:
         fields = json.loads(data)
         if (version := int(fields["format"])) not in (PLAIN, ENCRYPTED):
-            raise ForeignArchive(f"{where}: the archive has format {version}, and this version reads up to {ENCRYPTED}")
+            raise ForeignArchive(
+                f"{where}: the archive has format {version}, but this version of pyetcd reads only formats up to "
+                f"{ENCRYPTED}. Upgrade pyetcd"
+            )
         key_check = fields["key_check"] if version == ENCRYPTED else ""
         return Record(int(fields["cluster"], 16), fields.get("id", ""), key_check)
     except (ValueError, KeyError, TypeError) as problem:
-        raise DamagedArchive(f"{where} is damaged: {type(problem).__name__}: {problem}") from None
+        raise DamagedArchive(f"{where} is corrupt: {type(problem).__name__}: {problem}") from None
 
 
 def must_exist(storage: Storage) -> Record:
     """Return the archive's metadata. Raises ForeignArchive if there is no archive, and the errors of ``record_of``."""
     record = record_of(storage)
     if record is None:
-        raise ForeignArchive(f"{storage} is no archive: there is no {RECORD}")
+        raise ForeignArchive(f"no backup archive found in {storage}: {RECORD} is missing")
     return record
 
 
 def cipher_of(storage: Storage, record: Record, key: bytes) -> Cipher | None:
     """Return the archive's cipher, or None for an unencrypted archive and an empty key. Raises WrongKey."""
     if key and not record.key_check:
-        raise WrongKey(f"{storage} is not encrypted: leave out --key-file, or begin a new archive with it")
+        raise WrongKey(
+            f"the archive {storage} is not encrypted. Omit --encryption-key-file, or start a new archive to use "
+            "encryption"
+        )
     if record.key_check and not key:
-        raise WrongKey(f"{storage} is encrypted: give its --key-file")
+        raise WrongKey(f"the archive {storage} is encrypted. Pass its key with --encryption-key-file")
     cipher = Cipher(key, record.id) if key else None
     if cipher and cipher.key_check != record.key_check:
-        raise WrongKey(f"{storage} is encrypted with another key than the one in --key-file")
+        raise WrongKey(f"the archive {storage} is encrypted with a different key than the key in --encryption-key-file")
     return cipher
 
 
@@ -107,8 +116,8 @@ def refuse_other(storage: Storage, cluster: int | None, key: bytes) -> Record | 
         return None
     if cluster not in (None, record.cluster):
         raise ForeignArchive(
-            f"{storage} is the archive of cluster {record.cluster:x}, and the source is cluster {cluster:x}: "
-            "give each cluster an archive of its own"
+            f"{storage} is the archive of cluster {record.cluster:x}, but the source is cluster {cluster:x}. "
+            "Check the --from URLs, or use a separate archive for each cluster"
         )
     cipher_of(storage, record, key)
     return record

@@ -71,7 +71,7 @@ class Spool(Layer):
     def _refuse_when_full(self, waiting: dict[str, int]) -> None:
         with self._lock:
             if waiting and sum(waiting.values()) >= self._limit:
-                raise OSError(ENOSPC, f"--spool-bytes={self._limit} is reached", str(self.local.path))
+                raise OSError(ENOSPC, f"the upload queue is full (--spool-bytes={self._limit})", str(self.local.path))
 
     def reached(self, moment: int) -> None:
         """Record that all files needed to restore ``moment`` have been written to the spool."""

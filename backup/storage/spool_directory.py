@@ -31,13 +31,15 @@ class SpoolFolder(Folder):
     _archive = ""
 
     def __str__(self) -> str:
-        return f"the spool {self.path}"
+        return f"the spool directory {self.path}"
 
     @contextmanager
     def claimed(self) -> Iterator[None]:
         """Lock the directory. Raises ArchiveInUse, ForeignArchive or DamagedArchive."""
         if stranger := stranger_among(self.sizes(), RECORD):
-            raise ForeignArchive(f"{self} has files of others, such as {stranger}: give --spool an empty folder")
+            raise ForeignArchive(
+                f"{self} contains unrelated files, such as {stranger}. Pass an empty directory to --spool"
+            )
         with super().claimed():
             self._load()
             self.remove_leftovers()
@@ -51,7 +53,9 @@ class SpoolFolder(Folder):
         """Record which archive this spool belongs to. Raises ForeignArchive if it has files for another archive."""
         archive = f"{record.cluster:x}/{record.id}"
         if archive != self._archive and self.waiting():
-            raise ForeignArchive(f"{self} has files that wait for another archive: give --spool an empty folder")
+            raise ForeignArchive(
+                f"{self} contains files that are queued for a different archive. Pass an empty directory to --spool"
+            )
         self._save(self.writer, archive)
 
     def _load(self) -> None:
@@ -61,7 +65,7 @@ class SpoolFolder(Folder):
         except FileGone:
             self._save(secrets.token_hex(16), "")
         except (ValueError, KeyError, TypeError) as problem:
-            raise DamagedArchive(f"{self.path / RECORD} is damaged: {type(problem).__name__}: {problem}") from None
+            raise DamagedArchive(f"{self.path / RECORD} is corrupt: {type(problem).__name__}: {problem}") from None
 
     def _save(self, writer: str, archive: str) -> None:
         self.write(RECORD, json.dumps({"writer": writer, "archive": archive}).encode() + b"\n")

@@ -48,7 +48,7 @@ class Answers:
         timeline, last = self.reading.archive.timeline, self.index.last
         stretches = timeline.stretches()
         if not stretches:
-            raise BackupError(f"{self.name} has nothing that can be restored yet")
+            raise BackupError(f"the archive {self.name} has no restorable data yet")
         begin, end = stretches[0].since, max(timeline.until, stretches[0].since + 1000)
         since = max(begin, int(given.get("since") or begin))
         until = max(since + 1000, min(end, int(given.get("until") or end)))
@@ -176,7 +176,7 @@ def _path(prefix: bytes) -> list[dict[str, str]]:
 
 
 def _entry(entry: Entry, length: int) -> dict[str, Any]:
-    name = {"name": shown_key(entry.name[length:]) or "(the folder's own name)", "key": _text(entry.name)}
+    name = {"name": shown_key(entry.name[length:]) or "(key equal to this prefix)", "key": _text(entry.name)}
     if entry.keys:
         return {**name, "count": entry.keys, "is_more": entry.keys == COUNTED}
     return {**name, "size": entry.size, "what": entry.what, "step": entry.step}

@@ -151,7 +151,9 @@ class Index:
             except sqlite3.OperationalError as problem:
                 if "interrupted" not in str(problem):
                     raise
-                raise BackupError("too many keys have to be looked at for this: open a folder first") from None
+                raise BackupError(
+                    "the query timed out because it covers too many keys. Select a key prefix first"
+                ) from None
 
     def _takes_too_long(self) -> bool:
         return bool(self._give_up) and time.monotonic() > self._give_up
@@ -168,7 +170,7 @@ class Index:
         nearest = max(1, min(number, self.last.number))
         found = self.ask("SELECT * FROM steps WHERE step = :step", {"step": nearest})
         if not found:
-            raise BackupError("nothing of the archive has been read yet")
+            raise BackupError("the archive has not been indexed yet. Try again in a few seconds")
         return Step(*found[0])
 
 

@@ -18,7 +18,7 @@ from ..timeline import Timeline
 from .index import Change, Index, Step
 
 POLL_SECONDS = 2.0
-WORK = "reading the archive"
+WORK = "indexing the archive"
 SLICE = 1000  # number of a snapshot's revisions that are added in one batch
 Row = tuple[bool, KeyValue]
 """A change in a snapshot file, as a deletion flag and a key-value pair."""

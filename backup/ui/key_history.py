@@ -57,7 +57,7 @@ def value_of(archive: Archive, key: bytes, version: Version, key_at: KeyAt) -> K
             with archive.storage.opened(base.name) as snapshot:
                 if found := key_at(snapshot, revision, key):
                     return found
-    raise NotArchived("the archive has removed this value meanwhile")
+    raise NotArchived("this value is no longer in the archive, because it is older than the retention period")
 
 
 def _last_put(key: bytes, events: list[Event]) -> KeyValue:

@@ -1,11 +1,11 @@
-/* ``at``: the moment that is shown, as the server takes it, and ``place`` what the server says of it.  ``compared``: another
-   one; then only what changed between the two is listed.  ``key``: the one that is looked at.  Keys are in base64, names
-   are for people. */
+/* `at` selects the displayed time, as query parameters, and `place` is the server's description of that time.
+   If `compared` is set to a second time, only the keys that changed between the two times are listed.
+   `key` is the selected key. Keys are base64-encoded, and names are for display. */
 let at = null, place = null, compared = null, folder = '', key = '', line = null, asChanges = false, showSecret = false, rows = [];
-const ENDED = 'The command has ended, or cannot be reached; trying again.';
+const ENDED = 'Cannot reach pyetcd backup ui. Check that the command is still running. Retrying…';
 const POLL_MS = 3000, READING_MS = 500;
 
-/* ---- what is asked ---- */
+/* ---- requests ---- */
 async function ask(name, given) {
   for (;;) {
     const chosen = Object.entries(given).filter(([, value]) => value);
@@ -23,7 +23,7 @@ function lost(problem) {
   $('lost').textContent = problem;
   $('connection').textContent = problem ? 'not connected' : line ? line.name : '';
 }
-/* Runs one at a time; what is asked for meanwhile is done once more afterwards, and not once for each time. */
+/* Run `work` one call at a time. Calls that arrive while it is running are merged into one later call. */
 function latest(work, tell) {
   let running = false, again = false;
   return async () => {
@@ -39,15 +39,15 @@ function latest(work, tell) {
 function say(id, text) { show(id, text); $(id).textContent = text; }
 const problem = text => say('problem', text);
 
-/* ---- words ---- */
+/* ---- formatting ---- */
 const two = n => String(n).padStart(2, '0');
 function stamp(ms) {
   const d = new Date(ms);
   return `${d.getFullYear()}-${two(d.getMonth() + 1)}-${two(d.getDate())} ${two(d.getHours())}:${two(d.getMinutes())}:${two(d.getSeconds())}`;
 }
-const dated = ({moment, is_dated: known}) => known ? stamp(moment) : moment ? `before ${stamp(moment)}` : 'before the archive';
+const dated = ({moment, is_dated: known}) => known ? stamp(moment) : moment ? `before ${stamp(moment)}` : 'before the archive began';
 
-/* ---- the time line ---- */
+/* ---- timeline ---- */
 const drawLine = latest(async () => {
   const width = Number($('zoom').value), middle = line && Number($('moment').value);
   const window = width && middle ? {since: Math.max(line.begin, Math.min(line.end - width, Math.round(middle - width / 2)))} : {};
@@ -76,12 +76,12 @@ const drawLine = latest(async () => {
   for (const each of $('zoom').options) each.hidden = Number(each.value) >= line.end - line.begin;
   const {is_done: done, until, changes} = line.read;
   show('reading', !done || line.problem);
-  $('reading').textContent = line.problem ? `The archive cannot be read on: ${line.problem}`
-    : `Reading the archive: ${number(changes)} revisions, up to ${until ? stamp(until) : 'its beginning'}`;
+  $('reading').textContent = line.problem ? `Indexing the archive is stalled: ${line.problem}`
+    : `Indexing the archive: ${number(changes)} revisions so far${until ? `, up to ${stamp(until)}` : ''}`;
   if (!done && place && !place.is_read) draw();
 }, text => text && say('reading', text));
 
-/* ---- a moment ---- */
+/* ---- keys at the selected time ---- */
 const question = () => ({...at, since: compared?.step, prefix: folder, text: $('text').value, gone: $('gone').checked ? '1' : ''});
 const draw = latest(async () => {
   const told = await ask('keys', question());
@@ -99,20 +99,20 @@ function drawMoment() {
   $('revision').textContent = `revision ${number(place.revision)}`;
   document.title = `${stamp(place.at)} · pyetcd backup`;
   const {gap} = place;
-  say('gap', gap && `What was there at this moment is not known (${gap.cause}). Shown is ${stamp(gap.since)}; the archive goes on at ${stamp(gap.until)}.`);
-  $('compare').textContent = compared ? 'Show everything' : 'What changes from here?';
-  $('compared').textContent = compared ? `Only what changed between ${stamp(compared.at)} and the line, which can be moved` : '';
+  say('gap', gap && `The selected time is in a gap (${gap.cause}). Showing the data from ${stamp(gap.since)} instead. The archive resumes at ${stamp(gap.until)}.`);
+  $('compare').textContent = compared ? 'Stop comparing' : 'Compare with another time';
+  $('compared').textContent = compared ? `Comparing with ${stamp(compared.at)}. Drag the timeline to select the second time.` : '';
   show('gone-line', !compared);
   const name = /^[\w@%+=:,./-]+$/.test(line.name) ? line.name : `'${line.name.replaceAll("'", "'\\''")}'`;
   command('serve', `pyetcd backup serve ${name} ${place.words}`);
   command('restore', `pyetcd backup restore ${name} ${place.words} --output before.db`);
 }
-/* A line ends between words, not behind a hyphen. */
+/* Show a command so that lines wrap between arguments and never after a hyphen. */
 function command(id, text) {
   $(id).replaceChildren(...text.split(' ').flatMap((word, at) => [at ? ' ' : '', make('span', word, word[0] === '-' ? 'together' : '')]));
 }
 function drawKeys(told) {
-  $('keys-head').textContent = compared ? 'What changed' : 'Keys';
+  $('keys-head').textContent = compared ? 'Changed keys' : 'Keys';
   const last = told.path.length - 1;
   $('path').replaceChildren(...[{name: 'all', key: ''}, ...told.path].map(({name, key: prefix}, at) => {
     const made = make('button', name);
@@ -122,7 +122,7 @@ function drawKeys(told) {
   }));
   $('keys').replaceChildren(...rows.map(drawEntry));
   show('none', !rows.length);
-  $('none').textContent = compared ? 'Nothing has changed between the two moments.' : 'No keys.';
+  $('none').textContent = compared ? 'No keys changed between the two times.' : 'No keys.';
   show('more', told.next);
   $('more').onclick = async () => {
     const more = await ask('keys', {...question(), from: told.next});
@@ -132,7 +132,7 @@ function drawKeys(told) {
     $('keys').children[next]?.firstChild.focus();
   };
 }
-const WORDS = {'': '', deleted: 'deleted', new: 'new', changed: 'changed', passing: 'came and went'};
+const WORDS = {'': '', deleted: 'deleted', new: 'new', changed: 'changed', passing: 'created and deleted'};
 function drawEntry(entry) {
   const said = entry.count ? `${number(entry.count)}${entry.is_more ? ' or more' : ''}` : [WORDS[entry.what], size(entry.size)].filter(Boolean)[0];
   const kind = entry.count ? 'folder' : entry.what === 'deleted' || entry.what === 'passing' ? 'deleted' : '';
@@ -150,26 +150,26 @@ function choose(chosen) {
   key = chosen;
   showSecret = false;
   asChanges = Boolean(compared);
-  draw().then(() => $('one').scrollIntoView({block: 'nearest'}));  // on a phone it is below the list
+  draw().then(() => $('one').scrollIntoView({block: 'nearest'}));  // on a narrow screen, the details are below the list
 }
 
-/* ---- a key ---- */
+/* ---- the selected key ---- */
 let shown = '';
 async function drawKey() {
   const told = await ask('versions', {key, step: place.step}), [now] = told.versions;
   show('one', true);
   $('name').textContent = told.name;
-  $('state').textContent = !now ? 'It was not there yet.'
-    : now.is_deleted ? `Deleted ${dated(now)}, revision ${number(now.revision)}${told.versions.length > 1 ? '. Before that it was:' : ''}`
-    : `As it is since ${dated(now)}, revision ${number(now.revision)}`;
+  $('state').textContent = !now ? 'The key did not exist yet at the selected time.'
+    : now.is_deleted ? `Deleted ${dated(now)}, revision ${number(now.revision)}${told.versions.length > 1 ? '. Last value before the deletion:' : ''}`
+    : `Last modified ${dated(now)}, revision ${number(now.revision)}`;
   $('versions').replaceChildren(...told.versions.map(drawVersion));
   if (told.next) {
-    const older = make('button', 'Older ones');
+    const older = make('button', 'Older changes');
     older.onclick = () => go({step: told.next});
     $('versions').append(make('li', '', '', older));
   }
   const wanted = JSON.stringify([key, now?.step, asChanges, showSecret]);
-  if (wanted === shown) return;  // while the line is dragged most keys stay as they are
+  if (wanted === shown) return;  // most values do not change while the timeline is dragged
   const value = now ? await ask('value', {key, step: now.step, secrets: showSecret ? '1' : ''}) : {lines: [], changed: []};
   drawValue(now, value);
   shown = wanted;
@@ -193,11 +193,11 @@ function drawVersion(version, at) {
   return make('li', '', '', made);
 }
 
-/* ---- what can be done ---- */
+/* ---- event handlers ---- */
 function go(where) { at = where; return draw(); }
 async function step(earlier) {
   const {step: found} = await ask('nearest', {step: place.step, earlier, key, prefix: folder});
-  if (found) go({step: found}); else problem(`There is no ${earlier ? 'earlier' : 'later'} change of ${key ? 'this key' : 'these keys'}.`);
+  if (found) go({step: found}); else problem(`There is no ${earlier ? 'earlier' : 'later'} change to ${key ? 'this key' : 'these keys'}.`);
 }
 $('moment').oninput = () => go({at: $('moment').value});
 $('earlier').onclick = () => step('1');
@@ -217,7 +217,7 @@ $('text').oninput = draw;
 $('as-value').onclick = () => { asChanges = false; draw(); };
 $('as-changes').onclick = () => { asChanges = true; draw(); };
 $('secret').onclick = () => { showSecret = true; draw(); };
-/* Up and down go through a list, as people expect of one. */
+/* The up and down arrow keys move the focus through a list. */
 for (const id of ['keys', 'versions']) $(id).onkeydown = event => {
   const way = {ArrowDown: 'nextElementSibling', ArrowUp: 'previousElementSibling'}[event.key];
   const next = way && event.target.closest('li')[way];

@@ -32,7 +32,9 @@ class Site:
 
     def __init__(self, address: str, answers: Answers, tell: Callable[[BaseException | None], object]) -> None:
         read, key = partial(read_part, __package__), secrets.token_urlsafe(24)
-        page = Page("pyetcd backup", "the part behind # there", read("past.html"), read("past.css"), read("past.js"))
+        page = Page(
+            "pyetcd backup", "the part of that URL after #", read("past.html"), read("past.css"), read("past.js")
+        )
         self._server = PageServer(address, self._handler, tell)
         self._given = (answers, page, access(self._server.host, key))
         self.url = page_url(self._server.host, self._server.port, key)
@@ -63,12 +65,12 @@ class _Handler(PageHandler):
         elif name in OFFERED:
             self.if_allowed(lambda: self._answer(name, dict(parse_qsl(asked.query))))
         else:
-            self.refuse(HTTPStatus.NOT_FOUND, "nothing is here")
+            self.refuse(HTTPStatus.NOT_FOUND, "page not found")
 
     def _answer(self, name: str, given: dict[str, str]) -> None:
         try:
             told = getattr(self.answers, name)(given)
         except (ValueError, KeyError, OverflowError) as problem:
-            self.refuse(HTTPStatus.BAD_REQUEST, f"this cannot be understood: {problem}")
+            self.refuse(HTTPStatus.BAD_REQUEST, f"missing or invalid query parameter: {problem}")
             return
         self.answer_json(told)

@@ -17,7 +17,7 @@ if TYPE_CHECKING:
 FAILED = 1
 BEGIN_SECONDS = 15.0
 CLEAR = "\033[H\033[2J"
-UNSEEN = "Changes only: a watch sees neither reads nor who the clients are."
+UNSEEN = "Showing writes only. This command cannot show reads or identify clients."
 
 
 def main(arguments: Sequence[str]) -> int:
@@ -47,7 +47,11 @@ def _show(counter: ChurnCounter, given: argparse.Namespace) -> None:
         time.sleep(given.every)
         print(f"{CLEAR if sys.stdout.isatty() else ''}{table(*counter.take(), given.lines)}", flush=True)
         if counter.problem:
-            print(f"Nothing is counted at present: {counter.problem}", file=sys.stderr, flush=True)
+            print(
+                f"Changes are not being counted while the watch reconnects: {counter.problem}",
+                file=sys.stderr,
+                flush=True,
+            )
         given.count -= 1
 
 
@@ -102,5 +106,5 @@ def table(seconds: float, counts: dict[str, Churn], lines: int) -> str:
         return f"{churn.writes / seconds:>10.1f}{churn.deletes / seconds:>11.1f}{written:>11}{churn.growth:>+9}  {name}"
 
     places = sorted(counts.items(), key=lambda each: (-each[1].writes - each[1].deletes, each[0]))
-    heading = f"{'WRITES/s':>10}{'DELETES/s':>11}{'WRITTEN':>11}{'KEYS':>9}  PLACE"
+    heading = f"{'WRITES/s':>10}{'DELETES/s':>11}{'WRITTEN':>11}{'KEYS':>9}  PREFIX"
     return "\n".join([UNSEEN, heading, row("all", total(counts.values())), *(row(*each) for each in places[:lines])])

@@ -21,7 +21,7 @@ def parse(text: str) -> tuple[str, int]:
     """Parse ``[HOST]:PORT``. The host defaults to the loopback interface. Raises PageError."""
     host, colon, port = text.rpartition(":")
     if not colon or not port.isdecimal() or int(port) > 0xFFFF:
-        raise PageError(f"--ui wants [HOST]:PORT, not {text!r}")
+        raise PageError(f"--ui requires [HOST]:PORT, for example :8080, but got {text!r}")
     return host.strip("[]") or LOOPBACK, int(port)
 
 

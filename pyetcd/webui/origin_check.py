@@ -49,17 +49,19 @@ class LocalPort:
     def _foreign(self, headers: Message) -> str:
         host, origin = headers.get("Host", ""), headers.get("Origin")
         if not self._is_ours(host):
-            return "this name is not ours: use localhost, an IP address or the name of this machine"
+            return (
+                "the Host header does not name this machine. Use localhost, an IP address or this machine's host name"
+            )
         if origin is not None and origin.split("://", 1)[-1] != host:
-            return "the request comes from another site"
+            return "cross-site requests are not allowed"
         if headers.get("Sec-Fetch-Site", OWN_PAGE[0]) not in OWN_PAGE:
-            return "the request comes from another site"
+            return "cross-site requests are not allowed"
         return ""
 
     def _keyless(self, headers: Message) -> str:
         given = headers.get("Authorization", "").removeprefix("Bearer ")
         if self._key and not secrets.compare_digest(given.encode(), self._key.encode()):
-            return "the key is missing or wrong"
+            return "the access token is missing or incorrect"
         return ""
 
     def _is_ours(self, host: str) -> bool:

@@ -1,4 +1,4 @@
-/* What every page has: its key, and pieces to draw with. */
+/* Code that all web UIs share: access token handling and rendering helpers. */
 const KEY = document.title.replaceAll(' ', '-') + '-key';
 const $ = id => document.getElementById(id);
 const show = (id, yes) => { $(id).hidden = !yes; };
@@ -25,7 +25,7 @@ function duration(seconds) {
   const [large, unit, small, rest] = s < 3600 ? [s / 60, 'min', s % 60, 's'] : [s / 3600, 'h', s % 3600 / 60, 'min'];
   return `${large | 0} ${unit}` + (small | 0 ? ` ${small | 0} ${rest}` : '');
 }
-/* Terms and what is said of them; left alone when nothing changed, so that a selection survives. */
+/* Render a description list. An unchanged list is not rendered again, so that selected text stays selected. */
 function list(id, pairs) {
   const text = JSON.stringify(pairs);
   if ($(id).dataset.shown === text) return;
@@ -33,15 +33,15 @@ function list(id, pairs) {
   $(id).replaceChildren(...pairs.flatMap(([term, said, classes]) => [make('dt', term), make('dd', said, classes)]));
 }
 
-/* Buttons that copy what they name. */
+/* Each copy button copies the text of the element that its data-copies attribute names. */
 for (const button of document.querySelectorAll('[data-copies]')) button.onclick = async () => {
   const copied = $(button.dataset.copies);
-  getSelection().selectAllChildren(copied);  // what is selected can be copied by hand where the page may not
+  getSelection().selectAllChildren(copied);  // lets the user copy the text if the clipboard API is unavailable
   if (navigator.clipboard) await navigator.clipboard.writeText(copied.textContent);
   button.textContent = navigator.clipboard ? 'Copied' : 'Selected';
 };
 
-/* ---- its key ---- */
+/* ---- access token ---- */
 const headers = () => ({Authorization: 'Bearer ' + (localStorage.getItem(KEY) || '')});
 async function askKey(reason) {
   show('ask-key', true); show('lost', false);

@@ -1,4 +1,4 @@
-"""``pyetcd backup run`` as a process beside an etcd, and the other verbs of the command."""
+"""Run ``pyetcd backup run`` as a subprocess, and run the other backup subcommands."""
 
 from __future__ import annotations
 
@@ -24,17 +24,17 @@ KEY = bytes(range(32))
 
 
 def backup(*words: str) -> subprocess.CompletedProcess[str]:
-    """Run a verb to its end."""
+    """Run a ``pyetcd backup`` subcommand and wait for it to exit."""
     return subprocess.run([*PYETCD, "backup", *words], capture_output=True, text=True, timeout=PATIENCE)
 
 
 def contents(archive: Path) -> dict[str, Any]:
-    """Return what ``list --json`` says."""
+    """Return the archive summary that ``pyetcd backup list --json`` prints."""
     return as_dict(Archive(Folder(archive)))
 
 
 def key_flags(folder: Path, key: bytes) -> list[str]:
-    """Save a key, if there is one, and return the flag that names it."""
+    """Write the encryption key to a file and return the option that names the file. An empty key needs no option."""
     if not key:
         return []
     folder.mkdir(parents=True, exist_ok=True)
@@ -43,14 +43,18 @@ def key_flags(folder: Path, key: bytes) -> list[str]:
 
 
 def scraped(port: int) -> dict[str, float]:
-    """Return the metrics at a port by their names with labels."""
+    """Return the Prometheus metrics that are served on a port, keyed by name and labels."""
     with urlopen(f"http://127.0.0.1:{port}/metrics", timeout=PATIENCE) as answer:
         lines = [line.rpartition(" ") for line in answer.read().decode().splitlines() if not line.startswith("#")]
     return {name: float(value) for name, _, value in lines}
 
 
 class Archiver(Program):
-    """Records ``source`` into the folder ``archive``, or into ``place``; its other files are beside that folder."""
+    """A backup process for the cluster at ``source``.
+
+    The archive is the directory ``archive``, or the URL ``place`` if that is set. The log, the key file and the spool
+    are in a sibling directory of ``archive``.
+    """
 
     pause = 0.1
 
@@ -73,7 +77,7 @@ class Archiver(Program):
         return super().start(timeout)
 
     def is_ready(self) -> bool:
-        """Whether this process has begun, and there is something to restore."""
+        """Return whether the process has logged a status line and the archive has restorable data."""
         return "revision" in self.log_text(self.log_start) and bool(self.last_revision() and self.read().timeline.last)
 
     def read(self) -> Archive:
@@ -87,15 +91,15 @@ class Archiver(Program):
         return max((each.last for each in self.read().timeline.stretches()), default=0)
 
     def wait_for(self, revision: int) -> None:
-        """Return when a revision is in the archive."""
+        """Wait until the archive contains a revision."""
         give_up = time.monotonic() + PATIENCE
         while self.last_revision() < revision:
-            assert time.monotonic() < give_up, f"revision {revision} has not come: {self.log_text()}"
+            assert time.monotonic() < give_up, f"revision {revision} did not reach the archive: {self.log_text()}"
             time.sleep(0.2)
 
     def wait_until(self, moment: float) -> None:
-        """Return when the archive knows how it was at a moment, in seconds since 1970."""
+        """Wait until the latest restorable time is after a given Unix time, in seconds."""
         give_up = time.monotonic() + PATIENCE
         while datetime.fromisoformat(as_dict(self.read())["safe_until"]).timestamp() <= moment:
-            assert time.monotonic() < give_up, f"the archive does not get on: {self.log_text()}"
+            assert time.monotonic() < give_up, f"the latest restorable time did not advance: {self.log_text()}"
             time.sleep(0.2)

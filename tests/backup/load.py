@@ -1,4 +1,4 @@
-"""Everything that can happen to the keys of an etcd, and the hashes it answers meanwhile."""
+"""A random workload with every kind of key change. It also collects hashes from the source."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ from tests.migrate.workload import KV, Client
 
 
 class Hash(NamedTuple):
-    """What the source answered for a revision while it was compacted up to another."""
+    """The source's HashKV result for ``revision`` while its compact revision was ``compacted``."""
 
     revision: int
     compacted: int
@@ -30,7 +30,7 @@ class Hash(NamedTuple):
 
 
 class Seen(NamedTuple):
-    """A revision that was the newest at some time between two moments."""
+    """A revision that was current at some point between sending a request and receiving its response."""
 
     asked: int
     revision: int
@@ -46,7 +46,7 @@ def delete(key: str, end: str = "") -> rpc.RequestOp:
 
 
 class Load(threading.Thread):
-    """Writes until ``stop``, and notes ``hashes``; compacts up to the revision that ``may_go`` names."""
+    """Writes and collects ``hashes`` until ``stop`` is called. Compacts up to the revision that ``may_go`` returns."""
 
     pause = 0.01
 
@@ -61,7 +61,7 @@ class Load(threading.Thread):
         self._stopped = threading.Event()
 
     def write_more(self, count: int) -> None:
-        """Return after so many writes."""
+        """Wait for ``count`` more writes."""
         target = self.writes + count
         while self.writes < target and self.is_alive():
             time.sleep(0.05)
@@ -72,7 +72,7 @@ class Load(threading.Thread):
 
     def run(self) -> None:
         while not self._stopped.wait(self.pause):
-            with suppress(grpc.RpcError):  # the source may be away
+            with suppress(grpc.RpcError):  # the source may be down
                 self._write()
                 self.writes += 1
                 if self.writes % 10 == 0:
@@ -81,7 +81,7 @@ class Load(threading.Thread):
                     self.compact(self.may_go())
 
     def compact(self, revision: int) -> None:
-        """Compact, except where a key was born again: official etcd would drop that living key from its own disk."""
+        """Compact, unless the revision deleted and re-created a key. etcd would then drop the live key from disk."""
         found = self.client.call(KV + "Range", rpc.RangeRequest(key=b"z/again", revision=revision), rpc.RangeResponse)
         if revision and all(kv.mod_revision != revision for kv in found.kvs):
             self.client.compact(revision)
@@ -90,12 +90,12 @@ class Load(threading.Thread):
         self.client.call(KV + "Txn", rpc.TxnRequest(success=self._operations()), rpc.TxnResponse)
 
     def _operations(self) -> list[rpc.RequestOp]:
-        """Return one of: several keys in an order that is not theirs, deletes of ranges, rebirths, leases, a put."""
+        """Return a random transaction: unsorted puts with range deletes, a re-created key, a leased key or a put."""
         number, choice = self.random.randrange(100), self.random.random()
         if choice < 0.3:
             names = self.random.sample(range(100), 5)
             return [*(put(f"t/{each:03}") for each in names), delete("w/1", "w/2"), delete(f"u/{number}")]
-        if choice < 0.4:  # a delete to the end of all keys lets one be born again in the same revision
+        if choice < 0.4:  # an unbounded range delete allows a key to be re-created in the same revision
             return [delete("z", "\0"), put("z/again")]
         if choice < 0.5:
             return [put(f"l/{number}", lease=self.client.grant(self.random.randint(1, 5)))]

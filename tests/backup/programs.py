@@ -1,4 +1,4 @@
-"""The programs from conda-forge: without them a test is skipped, and fails in CI."""
+"""Locate the test programs from conda-forge. If a program is missing, the test is skipped, or fails in CI."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ def from_conda(name: str) -> Path:
 
 
 def source_program(name: str) -> Path:
-    """Return pyetcd, etcd, or one of etcd-3.4 to etcd-3.6."""
+    """Return the path of the server binary ``pyetcd``, ``etcd``, or ``etcd-3.4`` to ``etcd-3.6``."""
     if name == "pyetcd":
         return Path(our_command()[0])
     return from_conda("etcd") if name == "etcd-3.4" else need(name)

@@ -1,4 +1,4 @@
-"""An archive as a recorder leaves it, of a source that exists here only, so that what it was is known."""
+"""Write real archives of a simulated cluster, whose state at every revision is known."""
 
 from __future__ import annotations
 
@@ -24,15 +24,15 @@ from pyetcd.state.mvcc.revision import main_key, pack, to_key
 
 CLUSTER = 0xCDF8
 NOON = 1_800_000_000_000
-"""Milliseconds since 1970 when the source begins."""
+"""The start time of the simulated cluster, as Unix time in milliseconds."""
 State = dict[bytes, KeyValue]
 Write = tuple[bytes, bytes | None]
-"""A key and its value; None deletes it."""
+"""A key and its new value. A value of None deletes the key."""
 
 
 @dataclass
 class Source:
-    """A cluster's whole history: ``events`` and the resulting ``states`` by revision, ``times`` in milliseconds."""
+    """A simulated cluster. ``events``, ``states`` and ``times`` (in milliseconds) are indexed by revision."""
 
     now: int = NOON
     events: list[list[Event]] = field(default_factory=lambda: [[], []])
@@ -44,7 +44,7 @@ class Source:
         return len(self.events) - 1
 
     def write(self, writes: Sequence[Write]) -> None:
-        """Carry out a transaction; one that changes nothing has no revision."""
+        """Apply a transaction. A transaction that changes nothing does not create a revision."""
         revision, state, events = self.revision + 1, dict(self.states[-1]), list[Event]()
         for key, value in writes:
             before = state.pop(key, None)
@@ -62,7 +62,7 @@ class Source:
             self.times.append(self.now)
 
     def snapshot(self, path: Path, compacted: int) -> None:
-        """Write what Maintenance.Snapshot would give."""
+        """Write the snapshot file that the Maintenance.Snapshot RPC would return."""
         write_snapshot(path, lambda bucket: iter(self._rows(bucket, compacted)))
 
     def _rows(self, bucket: str, compacted: int) -> list[tuple[bytes, bytes]]:
@@ -71,7 +71,7 @@ class Source:
         return self.key_rows(compacted) if bucket == Bucket.KEY else []
 
     def key_rows(self, compacted: int = 0, last: int = 0) -> list[tuple[bytes, bytes]]:
-        """Return the rows of the ``key`` bucket up to a revision, without what a compaction has dropped."""
+        """Return the rows of the ``key`` bucket up to revision ``last``, except the rows that compaction removed."""
         kept = {kv.SerializeToString() for kv in self.states[compacted].values()}
         rows = []
         for revision, events in enumerate(self.events[: (last or self.revision) + 1]):
@@ -84,7 +84,7 @@ class Source:
 
 
 class Recording:
-    """Writes an archive of ``source`` as the recorder does, step by step."""
+    """Writes an archive of ``source``. The test calls each step that the backup process would run."""
 
     def __init__(self, source: Source, folder: Path, key: bytes = b"") -> None:
         self.source = source
@@ -97,28 +97,28 @@ class Recording:
         self.base()
 
     def base(self) -> None:
-        """Take a snapshot."""
+        """Add a base snapshot of the current revision to the archive."""
         incoming = self.storage.incoming("base")
         self.source.snapshot(incoming, self.compacted)
         revision = self.source.revision
         self.storage.take(incoming, Base(self.draft.history, revision, self.compacted, 2, self.source.now).name)
 
     def hear(self) -> None:
-        """Let everything arrive that has happened."""
+        """Buffer all new changes, as the watch would."""
         for revision in range(self.draft.last + 1, self.source.revision + 1):
             body = rpc.WatchResponse(events=self.source.events[revision]).SerializeToString()
             self.draft.add(self.source.now, revision, body)
 
     def ask(self) -> None:
-        """Ask where the source is."""
+        """Record the source's current revision, as polling would."""
         self.draft.mark(RevisionTimestamp(self.source.now, self.source.revision))
 
     def write(self, *, ends: bool = False) -> None:
-        """Have what has come on the disk."""
+        """Write the buffered data to the archive."""
         self.writer.write(self.draft, ends=ends)
 
     def second(self, *writes: Write) -> None:
-        """Record one more second with this transaction."""
+        """Advance the clock by one second, apply a transaction, and write it to the archive."""
         self.source.now += 1000
         self.source.write(writes)
         self.hear()
@@ -126,7 +126,7 @@ class Recording:
         self.write()
 
     def lose(self, compacted: int) -> None:
-        """Go on after a compaction has overtaken the watch."""
+        """Resume from a new base snapshot, as if the source had compacted revisions before the watch received them."""
         self.write(ends=True)
         self.compacted = compacted
         self.draft = Draft(self.draft.history, compacted, self.draft.opening)

@@ -25,18 +25,18 @@ OTHERS = [pytest.param(name, marks=pytest.mark.all) for name in ("etcd-3.6", "et
 
 
 def hash_by_official(archive: Archive, noted: Hash, folder: Path) -> int:
-    """Return the hash that official etcd has on the restored file."""
+    """Return the hash that upstream etcd computes from the restored snapshot file."""
     snapshot = folder / f"{noted.revision}-{noted.compacted}.db"
     with past(archive, archive.timeline.way_to(noted.revision)) as found:
         write_past(state_of(dataclasses.replace(found, compacted=noted.compacted)), snapshot)
     with restored(snapshot, snapshot.with_suffix("")) as etcd:
         answer = Client(etcd.endpoint).hash_kv(noted.revision)
-        assert "failed to attach" not in etcd.log_text()  # a key without its lease would never end
+        assert "failed to attach" not in etcd.log_text()  # a key whose lease is missing would never expire
         return int(answer.hash)
 
 
 def restored(snapshot: Path, folder: Path) -> EtcdProcess:
-    """Return official etcd, not started yet, on what `etcdutl snapshot restore` makes of a file."""
+    """Restore a snapshot with ``etcdutl``, and return an upstream etcd server for the result without starting it."""
     etcd = EtcdProcess(str(need("etcd")), folder)
     words = ["snapshot", "restore", str(snapshot), f"--data-dir={etcd.data_dir}"]
     flags = [each for each in etcd.advertised.flags() if "client" not in each]
@@ -45,8 +45,8 @@ def restored(snapshot: Path, folder: Path) -> EtcdProcess:
 
 
 def lost_in(archive: Path) -> list[tuple[int, int]]:
-    """Return the revisions that are missing, from first to last."""
-    gaps = contents(archive)["gaps"]  # others are of times only, where a process took long to start
+    """Return the first and last revision of each range of lost revisions."""
+    gaps = contents(archive)["gaps"]  # a slow restart can also cause gaps that lose no revisions
     return [(gap["first_revision"], gap["last_revision"]) for gap in gaps if "first_revision" in gap]
 
 
@@ -73,7 +73,7 @@ def test_restored_hashes_match_source_after_backup_process_is_killed(program: st
     assert [hash_of(known, each.answer) for each in noted] == [each.hash for each in noted]
     assert hash_by_official(known, noted[-1], tmp_path) == noted[-1].hash
     checked = backup("check", str(archive))
-    assert checked.returncode == 0 and "restored states have the hashes that the cluster gave" in checked.stdout
+    assert checked.returncode == 0 and "restored revisions match the hashes" in checked.stdout
 
 
 def test_compaction_past_the_backup_leaves_a_reported_gap(tmp_path: Path) -> None:

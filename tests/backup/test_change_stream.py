@@ -36,7 +36,7 @@ def answer(*events: Event, fragment: bool = False, compacted: int = 0) -> rpc.Wa
 
 
 class Call:
-    """What one watch brings; then it waits."""
+    """A fake watch stream that yields its responses and then blocks until it is canceled."""
 
     def __init__(self, *answers: rpc.WatchResponse) -> None:
         self.bodies = [each.SerializeToString() for each in answers]
@@ -52,7 +52,7 @@ class Call:
 
 
 class Source:
-    """Has these calls, one after the other; its history is compacted up to ``compacted``."""
+    """A fake source that returns ``calls`` as successive watches. Its compact revision is ``compacted``."""
 
     endpoint = "there"
 
@@ -75,7 +75,7 @@ class Source:
 
 
 class Silence:
-    """A log that nobody reads."""
+    """A logger that discards all messages."""
 
     def info(self, text: str, /, **fields: Any) -> None: ...
 
@@ -139,7 +139,7 @@ def test_reconnect_in_the_middle_of_a_revision_duplicates_no_events(
     watch: Callable[[Source], Watching],
 ) -> None:
     cut = Call(answer(event(2), event(3, b"a"), fragment=True))
-    cut.is_cancelled = True  # the server ends it
+    cut.is_cancelled = True  # simulates the server closing the stream
     watching = watch(Source(0, cut, Call(answer(event(2), event(3, b"a"), event(3, b"b")))))
     wait_for(lambda: watching.draft.last == 3)
     assert len(changes_in(watching.draft)) == 3
@@ -149,12 +149,12 @@ def test_compaction_at_last_revision_does_not_start_a_new_timeline(tmp_path: Pat
     with EtcdProcess(str(need("etcd"))) as source, Archiver(source.url, tmp_path / "archive") as archiver:
         client = Client(source.endpoint)
         client.put(b"z/again", b"first")
-        twice = rpc.TxnRequest(success=[delete("z", "\0"), put("z/again")])  # drops the delete, and not the birth
+        twice = rpc.TxnRequest(success=[delete("z", "\0"), put("z/again")])  # compaction drops only the delete
         last = client.call(KV + "Txn", twice, rpc.TxnResponse).header.revision
         archiver.wait_for(last)
         archiver.kill()
         client.compact(last)
         archiver.start()
         archiver.wait_for(client.put(b"k", b"after"))
-        assert "revisions begin anew" not in archiver.log_text()
+        assert "starts a new timeline" not in archiver.log_text()
         assert len(contents(archiver.archive)["restorable"]) == 1

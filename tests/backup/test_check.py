@@ -80,7 +80,7 @@ def test_check_fails_when_archive_file_is_missing(
 def test_check_fails_when_hash_differs_from_source(recording: Recording, capsys: Output) -> None:
     recording.draft.hash(SourceHash(revision=3, hash=5))
     recording.second()
-    assert "and had 5 in the cluster" in checked(recording.storage, 1, capsys)
+    assert "but the cluster reported 5" in checked(recording.storage, 1, capsys)
 
 
 def test_check_with_api_server_fails_without_kubernetes_data(recording: Recording, capsys: Output) -> None:

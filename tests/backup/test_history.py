@@ -71,10 +71,10 @@ def test_secrets_are_hidden_without_show_secrets_flag(archive: Path, capsys: pyt
 @pytest.mark.parametrize(
     ("words", "why"),
     [
-        (["never"], "no key never; --prefix"),
-        (["caf\udce9"], "no key caf"),
-        (["never", "--prefix"], "no key that begins with never"),
-        (["app", "--until=2020-01-01"], "the archive has 3 in all"),
+        (["never"], "key never not found in the archive. To include all keys that begin with this text, add --prefix"),
+        (["caf\udce9"], "key caf"),
+        (["never", "--prefix"], "no keys with the prefix never"),
+        (["app", "--until=2020-01-01"], "the archive has 3 outside that range"),
     ],
 )
 def test_empty_history_fails_with_the_reason(

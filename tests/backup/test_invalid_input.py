@@ -20,7 +20,7 @@ from tests.backup.recorded import CLUSTER, NOON, Recording, Source
 
 @pytest.fixture
 def archive(tmp_path: Path) -> Path:
-    """An archive of ten revisions in two files."""
+    """Return an archive with ten revisions in two change files."""
     source = Source()
     source.write([(b"a", b"1")])
     recording = Recording(source, tmp_path / "archive")
@@ -52,14 +52,14 @@ def test_directory_with_only_lost_and_found_can_become_an_archive(tmp_path: Path
 
 
 def test_archive_of_another_cluster_is_rejected(archive: Path) -> None:
-    text = "archive of cluster cdf8, and the source is cluster abc"
+    text = "archive of cluster cdf8, but the source is cluster abc"
     with pytest.raises(ForeignArchive, match=text), owned(Folder(archive), 0xABC):
         pass
 
 
 def test_archive_allows_one_writer_at_a_time(archive: Path) -> None:
     second = owned(Folder(archive), CLUSTER)
-    with owned(Folder(archive), CLUSTER), pytest.raises(ArchiveInUse, match="is written to by process"), second:
+    with owned(Folder(archive), CLUSTER), pytest.raises(ArchiveInUse, match="is locked by process"), second:
         pass
     with owned(Folder(archive), CLUSTER):
         pass
@@ -110,7 +110,7 @@ def test_restore_rejects_invalid_or_out_of_range_time(
     archive: Path, at: str, capsys: pytest.CaptureFixture[str]
 ) -> None:
     assert restore(archive, f"--at={at}") == 1
-    said = {"2020-01-01": "the archive begins at", "2099-01-01": "the archive ends at", "soon": "soon is no moment"}
+    said = {"2020-01-01": "the archive begins at", "2099-01-01": "the archive ends at", "soon": 'invalid time "soon"'}
     assert said[at] in capsys.readouterr().err
 
 
@@ -148,7 +148,7 @@ def test_restore_to_time_in_gap_fails_and_suggests_nearest_times(
         recording.write()
     assert restore(tmp_path / "archive", "--at=2027-01-15T08:00:30Z") == 1
     refusal = capsys.readouterr().err
-    before, after = re.findall(r"between (.*?) and (.*?):", refusal)[0]
+    before, after = re.findall(r"gap from (.*?) to (.*?)\. Use", refusal)[0]
     assert restore(tmp_path / "archive", f"--at={before}") == 0
     (tmp_path / "archive.db").unlink()
     assert restore(tmp_path / "archive", f"--at={after}") == 0

@@ -25,7 +25,7 @@ FLAGS = ["--etcd-compaction-interval=2s", "--service-cluster-ip-range=10.96.0.0/
 
 
 class Accident(NamedTuple):
-    """A cluster in which a Deployment was deleted after ``revision``, and which has compacted that."""
+    """A cluster in which a Deployment was deleted after ``revision``. That revision has since been compacted."""
 
     kubeconfig: Path
     archive: str
@@ -60,7 +60,7 @@ def accident(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Accident]:
 
 @pytest.fixture(scope="module")
 def past(accident: Accident) -> Iterator[Path]:
-    """The kubeconfig of the moment before."""
+    """Yield the kubeconfig of an API server that serves the data from before the deletion."""
     words = [accident.archive, f"--revision={accident.revision}", f"--kube-apiserver={from_conda('kube-apiserver')}"]
     with ServedPast(words) as served:
         assert until(lambda: re.search("get namespaces|Error", served.log_text()), 240)

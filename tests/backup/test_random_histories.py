@@ -32,7 +32,7 @@ STEPS = st.lists(
 
 
 def replay(steps: list[tuple[str, object]], folder: Path) -> tuple[Source, Recording, set[int]]:
-    """Record a history; returns the revisions that a compaction has taken before they came, too."""
+    """Run the steps. Return the source, its backup, and the revisions that were compacted before they arrived."""
     source, lost = Source(), set[int]()
     source.write([(b"a", b"first")])
     recording = Recording(source, folder)
@@ -57,7 +57,7 @@ def replay(steps: list[tuple[str, object]], folder: Path) -> tuple[Source, Recor
 
 
 def restored(archive: Archive, revision: int, moment: int = 0) -> State:
-    """Return the keys that live in what the archive makes of a revision."""
+    """Restore a revision from the archive, and return the keys that exist in it."""
     with past(archive, archive.timeline.way_to(revision, moment=moment)) as found:
         state = PastState(found.base, found.changes, found.revision, found.compacted)
         living: State = {}
@@ -103,7 +103,7 @@ def test_a_moment_is_given_back_as_it_was_or_refused(steps: list[tuple[str, obje
                 if archive.timeline.changes[0].since <= known <= archive.timeline.until:
                     archive.timeline.way_to(*revision_at(archive, known))
             return
-        # what was the newest then, or within the time in which arrivals count
+        # Accept any revision that was current at that time or within the tolerance for arrival times.
         near = [
             revision
             for revision, since in enumerate(source.times)

@@ -32,7 +32,7 @@ def source(tmp_path: Path) -> Iterator[EtcdProcess]:
 
 
 def restore(archive: Path, moment: str, *flags: str) -> Path:
-    """Return the snapshot file of a moment."""
+    """Run ``pyetcd backup restore`` with an ``--at`` or ``--revision`` option, and return the snapshot file."""
     target = archive.with_name(moment.strip("-") + ".db")
     done = backup("restore", str(archive), moment, *flags, f"--output={target}")
     assert done.returncode == 0, done.stderr
@@ -40,7 +40,7 @@ def restore(archive: Path, moment: str, *flags: str) -> Path:
 
 
 def values_in(snapshot: Path) -> dict[bytes, bytes]:
-    """Return the keys that live in a snapshot file."""
+    """Return the current value of each key in a snapshot file."""
     found = {}
     with BboltReader(str(snapshot)) as reader:
         for key, body in reader.rows(Bucket.KEY):
@@ -67,7 +67,7 @@ def test_leases_of_existing_keys_are_restored_with_their_ttl(source: EtcdProcess
         client = Client(source.endpoint)
         lease = client.grant(777)
         archiver.wait_for(client.put(b"k", b"v", lease=lease))
-        archiver.wait_until(time.time() + 1)  # the leases are asked for a moment later
+        archiver.wait_until(time.time() + 1)  # leases are polled shortly after the put
         last = client.revision()
     with BboltReader(str(restore(tmp_path / "archive", f"--revision={last}"))) as reader:
         assert {(each.id, each.ttl) for each in (from_record(row, 0) for _, row in reader.rows(Bucket.LEASE))} == {
@@ -121,7 +121,7 @@ def test_different_cluster_at_same_address_is_not_backed_up(source: EtcdProcess,
         closing(Proxy(source.endpoint)) as proxy,
         Archiver(proxy.endpoint, tmp_path / "archive") as archiver,
     ):
-        furnish(Client(other.endpoint), "other", keys=3)  # other users would call for a new snapshot
+        furnish(Client(other.endpoint), "other", keys=3)  # different users would trigger a new snapshot
         proxy.lead(other.endpoint)
-        assert until(lambda: "the snapshot of the source (problem: cluster" in archiver.log_text())
+        assert until(lambda: "downloading a base snapshot (problem: cluster" in archiver.log_text())
         assert len(archiver.read().timeline.bases) == 1

@@ -28,7 +28,7 @@ YEAR = 365 * 86400
 
 @pytest.fixture
 def recording(tmp_path: Path) -> Recording:
-    """Thirty seconds of a cluster that is compacted now and then."""
+    """Return a 30-second backup of a cluster that is compacted every ten seconds."""
     source = Source()
     source.write([(b"old", b"1"), (b"gone", b"1")])
     recording = Recording(source, tmp_path / "archive")
@@ -109,7 +109,8 @@ def test_restore_starts_from_base_snapshot_added_after_many_changes(
     recording: Recording, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(retention, "BASE_REVISIONS", 15)
-    for seconds, auth in ((10, 2), (18, 4), (20, 2), (25, 2)):  # too few; other users; due; too few again
+    # Only the third call adds a snapshot. The first and last follow too few changes, and the second has other users.
+    for seconds, auth in ((10, 2), (18, 4), (20, 2), (25, 2)):
         retention.add_base(recording.storage, NOON + seconds * SECOND, auth, BaseMaker(str(recording.storage)))
     archive = Archive(recording.storage)
     assert [base.revision for base in archive.timeline.bases] == [2, 22]

@@ -50,4 +50,4 @@ def test_serve_accepts_writes_without_changing_the_archive(archive: Path) -> Non
 def test_serve_exits_when_its_api_server_exits(archive: Path) -> None:
     url = f"http://127.0.0.1:{free_port()}"
     done = backup("serve", str(archive), "--revision=3", f"--listen-client-urls={url}", "--kube-apiserver=false")
-    assert done.returncode == 1 and "Error: false has ended" in done.stderr
+    assert done.returncode == 1 and "Error: false exited unexpectedly" in done.stderr

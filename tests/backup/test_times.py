@@ -52,7 +52,7 @@ def test_common_time_formats_are_parsed(text: str, seconds: int) -> None:
 
 @pytest.mark.parametrize("text", ["", "soon", "25:00", "2026-13-01", "10 minuets ago", "12", "1M ago", "ago", "UTC"])
 def test_invalid_time_is_rejected(text: str) -> None:
-    with pytest.raises(BackupError, match="is no moment: try"):
+    with pytest.raises(BackupError, match=r"invalid time .*: expected a time such as"):
         parse_moment(text, PRESENT)
 
 
@@ -76,13 +76,13 @@ def test_retention_period_formats_are_parsed(text: str, hours: float) -> None:
 
 @pytest.mark.parametrize("text", ["6m", "6M", "6 m"])
 def test_ambiguous_retention_unit_m_is_rejected(text: str) -> None:
-    with pytest.raises(BackupError, match="minutes or months: say 6min or 186d"):
+    with pytest.raises(BackupError, match=r"minutes or months\. Use 6min or 186d"):
         parse_retention(text)
 
 
 @pytest.mark.parametrize("text", ["30", "-1d", "1,5d", "2m15d", "1y6m", "6 months", "6mo", "500ms", "1d ago"])
 def test_invalid_retention_period_is_rejected(text: str) -> None:
-    with pytest.raises(BackupError, match="no length of time"):
+    with pytest.raises(BackupError, match="invalid retention period"):
         parse_retention(text)
 
 

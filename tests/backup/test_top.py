@@ -52,7 +52,7 @@ def test_top_reports_writes_and_deletes_by_prefix() -> None:
             writer.join()
     assert done.returncode == 0, done.stderr
     unseen, _, whole, *places = done.stdout.splitlines()
-    assert "neither reads nor who the clients are" in unseen
+    assert "cannot show reads or identify clients" in unseen
     found = {line.split()[-1]: line.split() for line in [whole, *places]}
     assert found.keys() == {"all", "/registry/pods", "/registry/leases"}
     assert float(found["/registry/pods"][1]) > 0 and float(found["/registry/leases"][1]) == 0

@@ -25,7 +25,10 @@ def object_of(colour: str) -> bytes:
 
 
 def archive_of_a_mistake(folder: Path) -> None:
-    """Record a shop whose settings are changed after 10 seconds and deleted after 20; of 30 to 90 nothing is known."""
+    """Write an archive in which settings change at second 10 and are deleted at second 20.
+
+    The archive has a gap from second 30 to second 90.
+    """
     source = Source()
     source.write([(b"/registry/configmaps/shop/%d" % n, object_of("red")) for n in range(3)])
     source.write([(b"/registry/secrets/shop/token", b"hush")])
@@ -66,7 +69,7 @@ def browser(url: str, tmp_path: Path) -> Iterator[Browser]:
 
 
 def ask(url: str, path: str, known: bool = True, **given: str) -> tuple[int, str]:
-    """Return status and text of an answer."""
+    """Send a GET request and return the status and body. If ``known`` is false, the access token is omitted."""
     parts = urlsplit(url)
     connection = http.client.HTTPConnection(parts.netloc, timeout=60)
     headers = {"Authorization": f"Bearer {parts.fragment}"} if known else {}
@@ -76,7 +79,7 @@ def ask(url: str, path: str, known: bool = True, **given: str) -> tuple[int, str
 
 
 def press(browser: Browser, name: str) -> None:
-    """Press the entry of the list that begins so, once it is there."""
+    """Wait for the list entry that begins with ``name``, and click it."""
     browser.wait(
         f"(found => found && (found.click(), true))([...{KEYS}.querySelectorAll('button')]"
         f".find(each => each.textContent.startsWith({json.dumps(name)})))"
@@ -84,7 +87,7 @@ def press(browser: Browser, name: str) -> None:
 
 
 def drag(browser: Browser, second: int) -> None:
-    """Drag the time line to a second behind noon."""
+    """Drag the timeline to ``second`` seconds after NOON."""
     browser.run(
         f"(line => {{ line.value = {NOON + 1000 * second}; line.dispatchEvent(new Event('input')); }})"
         "(document.getElementById('moment'))"
@@ -116,7 +119,7 @@ def test_deleted_key_is_found_by_dragging_the_timeline(browser: Browser, tmp_pat
     browser.click("#gone")
     browser.wait(f"{KEYS}.children.length === 3")
     assert listed(browser)[1] == "1 deleted"
-    browser.click("#earlier")  # the change of this key before
+    browser.click("#earlier")  # go to the previous change of this key
     browser.wait("document.getElementById('state').innerText.startsWith('Deleted')")
     browser.click("#earlier")
     browser.wait(f"place.at === {NOON + 10_000}")
@@ -136,7 +139,7 @@ def test_compare_view_lists_changes_between_two_times(browser: Browser, tmp_path
 @pytest.mark.all
 def test_web_ui_reports_a_gap(browser: Browser, tmp_path: Path) -> None:
     drag(browser, 60)
-    browser.wait("document.getElementById('gap').innerText.includes('is not known')")
+    browser.wait("document.getElementById('gap').innerText.includes('is in a gap')")
     browser.pictures("gap", tmp_path)
 
 

@@ -31,7 +31,7 @@ def read(storage: Storage) -> Reading:
 
 
 def state_at(reading: Reading, step: int) -> dict[bytes, bytes]:
-    """Return the keys that the page lists at a step, with the values that it shows."""
+    """Return the keys and values that the web UI shows at a step."""
     found = {}
     for entry in entries(reading.index, Question(step))[0]:
         version = versions(reading.index, entry.name, step)[0]
@@ -89,7 +89,7 @@ def test_index_shows_both_timelines_after_source_is_restored_from_older_backup(t
     recording.ask()
     recording.write()
     restored = Source(source.now + 1000, source.events[:3], source.states[:3], source.times[:3])
-    restored.write([(b"changed", b"NEW")])  # the same revision and size as in the other history
+    restored.write([(b"changed", b"NEW")])  # the same revision and size as in the first timeline
     restored.snapshot(recording.storage.incoming("base"), 0)
     recording.storage.take(recording.storage.incoming("base"), Base(2, 3, 0, 2, restored.now).name)
     recording.source, recording.draft = restored, Draft(2, 3, RevisionTimestamp(restored.now, 3))

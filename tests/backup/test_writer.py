@@ -72,7 +72,7 @@ def test_small_change_files_are_merged(recording: Recording) -> None:
         recording.write()
     parts = recording.storage.sizes().keys()
     join_small(recording.storage)
-    assert recording.storage.sizes().keys() > parts  # for readers that have listed them
+    assert recording.storage.sizes().keys() > parts  # the original files stay for readers that have listed them
     join_small(recording.storage)
     archive = Archive(recording.storage)
     assert len(archive.sizes) < COUNT and not archive.timeline.gaps()

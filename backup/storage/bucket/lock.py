@@ -59,7 +59,7 @@ class BucketLock:
                 self._outwait(holder)
             if self._write(version):
                 return self._refuse_unconditional()
-        raise ArchiveInUse(f"{self._objects.url} is being claimed by another process")
+        raise ArchiveInUse(f"cannot lock the archive {self._objects.url}: another backup process is acquiring the lock")
 
     def hold(self) -> None:
         """Renew the lock if it is due, before a write.
@@ -68,7 +68,9 @@ class BucketLock:
         """
         with self._renewing:
             if not self._own.seconds:
-                raise ArchiveInUse(f"{self._objects.url} is not claimed any more")
+                raise ArchiveInUse(
+                    f"cannot write to the archive {self._objects.url}: this process has released the lock"
+                )
             if time.monotonic() >= self._due:
                 self._renew()
 
@@ -84,26 +86,37 @@ class BucketLock:
     def _renew(self) -> None:
         holder, version = self._read()
         if holder is None or holder.run != self._own.run:
-            cause = f"{holder.process} has taken it over" if holder else "its lock was removed"
-            raise ArchiveInUse(f"{self._objects.url} is not written to any more: {cause}")
+            cause = f"{holder.process} has taken over the lock" if holder else "the lock object was deleted"
+            raise ArchiveInUse(f"stopped writing to the archive {self._objects.url}: {cause}")
         if not self._write(version):
-            raise OSError(f"{self._objects.url}/{LOCK} changed while it was renewed")
+            raise OSError(
+                f"cannot renew the lock {self._objects.url}/{LOCK}: the lock object changed during the renewal"
+            )
 
     def _outwait(self, holder: Holder) -> None:
-        self._tell(f"{holder.process} has the archive: waiting up to {holder.seconds:g} s to see whether it lives")
+        self._tell(
+            f"{holder.process} holds the archive lock; waiting up to {holder.seconds:g} s to check whether that "
+            "process is still running"
+        )
         for _ in range(RENEWALS):
             time.sleep(holder.seconds / RENEWALS)
             present, _ = self._read()
             if present is None or not present.seconds:
                 return
             if present != holder:
-                raise ArchiveInUse(f"{self._objects.url} is written to by {present.process} already")
+                raise ArchiveInUse(
+                    f"the archive {self._objects.url} is locked by {present.process}. "
+                    "Stop that backup process, or use a different archive"
+                )
 
     def _refuse_unconditional(self) -> None:
         never: UpdateVersion = {"e_tag": f'"{0:032}"', "version": "1"}
         if any(self._objects.swap(LOCK, self._content(), version) for version in (None, never)):
             self.release()
-            raise BackupError(f"{self._objects.url} ignores conditional writes, so it cannot keep a second writer out")
+            raise BackupError(
+                f"{self._objects.url} ignores conditional writes, which the archive lock requires. "
+                "Use a different storage service or a local directory"
+            )
 
     def _write(self, version: UpdateVersion | None) -> bool:
         begun = time.monotonic()
@@ -124,4 +137,6 @@ class BucketLock:
         except FileGone:
             return None, None
         except (ValueError, TypeError):
-            raise ForeignArchive(f"{self._objects.url}/{LOCK} is not the lock of an archive") from None
+            raise ForeignArchive(
+                f"{self._objects.url}/{LOCK} is not a pyetcd lock file. Use an empty bucket prefix for the archive"
+            ) from None

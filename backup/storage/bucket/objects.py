@@ -25,7 +25,7 @@ PIECE_BYTES = 5 << 20
 PIECES_AT_ONCE = 2
 _QUERY = re.compile(r"(https?://[^\s?]+)\?\S+")
 _CAUSE = re.compile(r'\b(?:message: "([^"]+)"|(TimedOut|InvalidCertificate|BadScheme))')
-MEANINGS = {"BadScheme": "an endpoint without TLS needs AWS_ALLOW_HTTP=true, or the same with AZURE_ or GOOGLE_"}
+MEANINGS = {"BadScheme": "for an endpoint without TLS, set AWS_ALLOW_HTTP=true, or its AZURE_ or GOOGLE_ equivalent"}
 
 
 class Objects:
@@ -86,7 +86,7 @@ class Objects:
             try:
                 yield
             except FileNotFoundError:
-                raise FileGone(f"{self.url}/{name} is not there any more") from None
+                raise FileGone(f"{self.url}/{name} no longer exists") from None
 
     @contextmanager
     def _naming(self, name: str = "") -> Iterator[None]:

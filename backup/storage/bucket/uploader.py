@@ -30,10 +30,8 @@ class Uploading:
         self._give_up = give_up
         self._lost: ArchiveInUse | None = None
         self._work = [
-            Supervised("the upload of changes", self._send_changes, troubles, on_failure=self._failed),
-            Supervised(
-                "the upload of snapshots", spool.send_bases, troubles, every=PAUSE_SECONDS, on_failure=self._failed
-            ),
+            Supervised("uploading change files", self._send_changes, troubles, on_failure=self._failed),
+            Supervised("uploading snapshots", spool.send_bases, troubles, every=PAUSE_SECONDS, on_failure=self._failed),
         ]
 
     @contextmanager

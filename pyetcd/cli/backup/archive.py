@@ -25,5 +25,8 @@ def is_snapshot_file(given: argparse.Namespace) -> bool:
     """Return whether ARCHIVE is a single snapshot file. Raises WrongKey if a key was passed for such a file."""
     is_file = os.path.isfile(given.archive)
     if is_file and given.key_file is not None:
-        raise WrongKey(f"{given.archive} is a single file: --key-file opens whole archives only")
+        raise WrongKey(
+            f"cannot use --encryption-key-file with {given.archive}: "
+            "the option applies to archives, not to single snapshot files"
+        )
     return is_file

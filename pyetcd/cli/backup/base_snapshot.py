@@ -42,8 +42,8 @@ class BaseMaker:
         with subprocess.Popen(command, stdin=PIPE, stdout=PIPE, stderr=PIPE, text=True) as self._process:
             printed, problem = self._process.communicate(self._key.hex())
         if self._process.returncode:
-            cause = problem.strip().rpartition("\n")[2] or "it was killed"
-            raise BackupError(f"no new snapshot could be made: {cause}")
+            cause = problem.strip().rpartition("\n")[2] or "the child process was killed"
+            raise BackupError(f"failed to build a new base snapshot: {cause}")
         return int(printed)
 
     def stop(self) -> None:
@@ -64,7 +64,8 @@ def make(storage: Storage, history: int, revision: int, moment: int, target: Pat
 
 if __name__ == "__main__":
     os.nice(NICE)
-    signal.signal(signal.SIGTERM, lambda *_: sys.exit("it was ended"))  # SystemExit removes the temporary files.
+    # SystemExit removes the temporary files.
+    signal.signal(signal.SIGTERM, lambda *_: sys.exit("the child process received SIGTERM"))
     place, history, revision, moment, file = sys.argv[1:]
     storage = ArchiveLocation(place, bytes.fromhex(sys.stdin.read())).readable()
     print(make(storage, int(history), int(revision), int(moment), Path(file)))

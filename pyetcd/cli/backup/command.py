@@ -105,7 +105,10 @@ def _restore(given: argparse.Namespace) -> int:
             write_past(state_of(found, ProgressLine()), target)
 
     with_archive(storage_of(given), restore)
-    print(f"{target} is written: `etcdutl snapshot restore` and `pyetcd snapshot restore` take it")
+    print(
+        f"Wrote {target}. To create a data directory from it, use 'pyetcd snapshot restore' or 'etcdutl snapshot "
+        "restore'."
+    )
     return 0
 
 

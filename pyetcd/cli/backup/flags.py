@@ -238,5 +238,5 @@ def _kubernetes_flags(parser: argparse.ArgumentParser, purpose: str) -> None:
 
 def _program(name: str) -> str:
     if shutil.which(name) is None:
-        raise argparse.ArgumentTypeError(f"there is no program {name}")
+        raise argparse.ArgumentTypeError(f"executable not found: {name}")
     return name

@@ -42,10 +42,10 @@ def show_history(given: argparse.Namespace) -> int:
 def _why_nothing(given: argparse.Namespace, count: int) -> str:
     key = shown_key(os.fsencode(given.key))
     if count:
-        return f"no change of {key} is of that time; the archive has {count} in all"
+        return f"no changes to {key} found in the selected time range; the archive has {count} outside that range"
     if given.prefix:
-        return f"the archive knows no key that begins with {key}"
-    return f"the archive knows no key {key}; --prefix takes all that begin so"
+        return f"no keys with the prefix {key} found in the archive"
+    return f"key {key} not found in the archive. To include all keys that begin with this text, add --prefix"
 
 
 def _changes(archive: Archive, given: argparse.Namespace) -> list[KeyChange]:

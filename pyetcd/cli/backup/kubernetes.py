@@ -31,11 +31,13 @@ class APIServerMonitor:
     def _watch(self) -> None:
         if self._gets_ready():
             kubeconfig = shlex.quote(str(self._server.kubeconfig))
-            print(f"its API server is ready: kubectl --kubeconfig {kubeconfig} get namespaces", flush=True)
+            print(
+                f"The Kubernetes API server is ready. Try: kubectl --kubeconfig {kubeconfig} get namespaces", flush=True
+            )
             while self._lives():
                 pass
         if not self._closed.is_set():
-            self._fail(f"was not ready within {READY_SECONDS:g} s" if self._lives() else "has ended")
+            self._fail(f"was not ready within {READY_SECONDS:g} s" if self._lives() else "exited unexpectedly")
 
     def _gets_ready(self) -> bool:
         give_up = time.monotonic() + READY_SECONDS

@@ -24,7 +24,7 @@ def dated_by(archive: Archive, given: argparse.Namespace) -> ResolvedRevision:
         return ResolvedRevision(given.revision)
     present = now()
     moment = archive.timeline.until if given.at == LATEST else parse_moment(given.at, present)
-    said = f"{shown(moment)}, {shown_in_utc(moment)}, {shown_length(present - moment)} ago"
+    said = f"Restoring to {shown(moment)} ({shown_in_utc(moment)}), {shown_length(present - moment)} ago"
     print(said, end=": ", file=sys.stderr, flush=True)
     dated = revision_at(archive, moment)
     print(f"revision {dated.revision}", file=sys.stderr, flush=True)
@@ -43,7 +43,7 @@ class ProgressLine:
         for each in changes:
             if self._is_shown and time.monotonic() >= self._next:
                 self._next = time.monotonic() + SHOWN_SECONDS
-                print(f"\rrevision {each[0]} of {last}", end="\033[K", file=sys.stderr, flush=True)
+                print(f"\rrestoring revision {each[0]} of {last}", end="\033[K", file=sys.stderr, flush=True)
             yield each
         if self._is_shown:
             print("\r", end="\033[K", file=sys.stderr, flush=True)

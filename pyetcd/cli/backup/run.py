@@ -35,7 +35,7 @@ def record(given: argparse.Namespace) -> int:
     """Back up the cluster until a shutdown signal arrives. Raises SourceError, BackupError or OSError."""
     log, keep = PlainLog(), parse_retention(given.keep) if given.keep else 0
     if keep:
-        log.info(f"what is older than {shown_length(keep)} is removed from the archive")
+        log.info(f"retention is enabled: data older than {shown_length(keep)} will be deleted from the archive")
     place = ArchiveLocation(given.archive, key_of(given), given.spool, log.info)
     place.refuse_other()  # Reject an unusable location before connecting to the cluster.
     with metrics_at(given.metrics) as metrics, _recorder(given, place, log) as (recorder, writable):
@@ -80,10 +80,10 @@ def _cluster_id(source: ClusterClient, log: PlainLog) -> int:
         try:
             return int(source.range(rpc.RangeRequest(key=b"\0", count_only=True)).header.cluster_id)
         except SourceLost as problem:
-            log.warn("the cluster does not answer yet", problem=problem)
+            log.warn("cannot reach the cluster yet; retrying", problem=problem)
         except grpc.RpcError as refusal:
             advice = f": {LOGIN_ADVICE}" if refusal.code() is grpc.StatusCode.PERMISSION_DENIED else ""
-            raise SourceError(f"{source.endpoint} refuses to be read: {details(refusal)}{advice}") from None
+            raise SourceError(f"{source.endpoint} rejected a read request: {details(refusal)}{advice}") from None
 
 
 def _stop_on_signals(stopped: Event) -> None:

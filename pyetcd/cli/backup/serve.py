@@ -45,13 +45,17 @@ def serve_past(given: argparse.Namespace) -> int:
     try:
         config, log = _config(given)
     except (HelpWanted, UsageError) as error:
-        print(f"Error: {error or 'flags of the server: see pyetcd --help'}", file=sys.stderr)
+        print(f"Error: {error or 'to list the server flags, run pyetcd --help'}", file=sys.stderr)
         return BAD_USAGE
     except FatalExit as ending:
         return end_as(ending)
     urls = given.listen_client_urls
     if not all(urlsplit(each).hostname in LOOPBACK for each in urls.split(",")):
-        print("Warning: whoever reaches it can read everything, secrets too: it has no logins", file=sys.stderr)
+        print(
+            "Warning: this server has no authentication. "
+            "Anyone who can connect to it can read all data, including secrets.",
+            file=sys.stderr,
+        )
     with ExitStack() as companions:
         status = serve(config, log, partial(_past_server, given, *_loaded(given), companions))
     end_process(status)
@@ -65,7 +69,8 @@ def _past_server(
         if given.kube_apiserver:
             companions.callback(_api_server(given, process).close)
         print(
-            f"{given.listen_client_urls} {SERVING} {revision} until Ctrl-C; what is written there is forgotten",
+            f"{given.listen_client_urls} {SERVING} {revision}. Writes to this server are not saved. "
+            "Press Ctrl-C to stop.",
             flush=True,
         )
 
@@ -88,7 +93,9 @@ def _loaded(given: argparse.Namespace) -> tuple[int, MemoryState]:
     if not is_snapshot_file(given):
         return with_archive(storage_of(given), lambda archive: _load(archive, given))
     if given.at != LATEST:
-        raise BackupError(f"{given.archive} is a single snapshot: it is served with --at {LATEST}")
+        raise BackupError(
+            f"{given.archive} is a snapshot file, not an archive. To serve a snapshot file, use --at {LATEST}"
+        )
     with unpacked(Path(given.archive)) as path:
         state = state_in(path)
         return state.revision, in_memory(state)

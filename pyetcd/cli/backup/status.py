@@ -51,17 +51,22 @@ class Status(Collector):
             self._due, self._phase = time.monotonic() + QUIET_SECONDS, phase
 
     def tell_end(self) -> None:
-        safe = f"everything until {shown(self.safe_until)}" if self.safe_until else "no new moment"
-        self.log.info(f"ended; {safe} is in {self.recorder.storage}")
+        safe = f"is restorable up to {shown(self.safe_until)}" if self.safe_until else "has no new restorable data"
+        self.log.info(f"backup stopped; the archive {self.recorder.storage} {safe}")
         if self.spool and self.waiting_bytes:
-            self.log.warn(f"{human_bytes(self.waiting_bytes)} wait in {self.spool.local}; the next start sends them")
+            self.log.warn(
+                f"{human_bytes(self.waiting_bytes)} of data is still queued in {self.spool.local} and will be "
+                "uploaded when the backup starts again"
+            )
 
     def _line(self) -> str:
         recorder, session = self.recorder, self.recorder.session
         if not session.has_base:
             done = human_bytes(session.progress.done)
-            return f"reading a first snapshot, {done} so far; changes are recorded up to revision {session.draft.last}"
-        safe = f"safe until {shown(self.safe_until)}" if self.safe_until else "nothing new is safe yet"
+            return (
+                f"downloading the base snapshot ({done} so far); received changes up to revision {session.draft.last}"
+            )
+        safe = f"safe until {shown(self.safe_until)}" if self.safe_until else "no new restorable data yet"
         if recorder.safe_until - self.safe_until > BEHIND_MILLISECONDS:
             safe += f", {human_bytes(self.waiting_bytes)} to upload"
         gaps = f"{recorder.gaps or 'no'} gap{'' if recorder.gaps == 1 else 's'}"
@@ -70,11 +75,25 @@ class Status(Collector):
     def collect(self) -> Iterator[Metric]:
         recorder = self.recorder
         for name, text, value in (
-            ("safe_until_timestamp_seconds", "The last moment that can be restored.", self.safe_until / 1000),
-            ("revision", "The newest revision that has come from the source.", recorder.session.draft.last),
-            ("gaps", "Gaps that the archive had at the start, and all since.", recorder.gaps),
-            ("spool_bytes", "Bytes that wait for their upload.", self.waiting_bytes),
-            ("standstills", "Parts of the work that fail at present.", len(recorder.troubles.standing())),
+            (
+                "safe_until_timestamp_seconds",
+                "Latest restorable time, as Unix time in seconds.",
+                self.safe_until / 1000,
+            ),
+            ("revision", "Latest revision received from the source cluster.", recorder.session.draft.last),
+            (
+                "gaps",
+                "Number of gaps in the archive at startup, plus the gaps that have occurred since then.",
+                recorder.gaps,
+            ),
+            ("spool_bytes", "Size of the files that are queued for upload, in bytes.", self.waiting_bytes),
+            (
+                "standstills",
+                "Number of backup components that are currently stalled by an error.",
+                len(recorder.troubles.standing()),
+            ),
         ):
             yield GaugeMetricFamily(f"pyetcd_backup_{name}", text, value)
-        yield CounterMetricFamily("pyetcd_backup_written_bytes", "Bytes of changes written.", recorder.writer.bytes)
+        yield CounterMetricFamily(
+            "pyetcd_backup_written_bytes", "Total size of the change files written, in bytes.", recorder.writer.bytes
+        )

@@ -38,11 +38,13 @@ def _serve(given: argparse.Namespace, storage: KeptOpen) -> None:
     reading = Reading(storage, index, key_rows, ErrorTracker(log, "backup"))
     answers = Answers(given.archive, reading, index, _key_at)
     try:
-        site = Site(given.ui, answers, lambda problem: log.error("the page could not answer", problem=problem))
+        site = Site(given.ui, answers, lambda problem: log.error("a web UI request failed", problem=problem))
     except PageError as error:
         raise BackupError(str(error)) from None
     reading.start()
-    print(f"{site.url} shows {given.archive} until Ctrl-C", flush=True)
+    print(
+        f"{site.url} shows the archive {given.archive}. Open this URL in a browser. Press Ctrl-C to stop.", flush=True
+    )
     over.wait()
     site.close()
     reading.stop()

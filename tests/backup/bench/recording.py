@@ -1,4 +1,4 @@
-"""What recording costs beside official etcd, and how soon a write is safe."""
+"""Measure the resource usage of backing up upstream etcd, and the delay until a write is restorable."""
 
 from __future__ import annotations
 
@@ -31,13 +31,13 @@ class Reached(NamedTuple):
 
 
 class Puts(NamedTuple):
-    """So many new keys with 256 bytes, so many a second, by etcd's own benchmark."""
+    """A load of ``writes`` new keys with 256-byte values at ``rate`` per second, sent by etcd's benchmark tool."""
 
     writes: int
     rate: int
 
     def send(self, endpoint: str) -> list[Reached]:
-        """Return each revision with the last time at which the source was seen without it."""
+        """Send the writes. Return each revision with the last time at which the source was known not to have it."""
         client, done = Client(endpoint), list[Reached]()
         asked, first = time.time(), client.revision() + 1
         with subprocess.Popen(self._command(endpoint), stdout=DEVNULL, stderr=DEVNULL) as load:
@@ -45,7 +45,9 @@ class Puts(NamedTuple):
                 time.sleep(POLL_SECONDS)
                 has_ended, before, asked = load.poll() is not None, asked, time.time()
                 done += [Reached(each, before) for each in range(first + len(done), client.revision() + 1)]
-                assert not has_ended or len(done) == self.writes, "some writes have failed"
+                assert not has_ended or len(done) == self.writes, (
+                    "the benchmark tool exited before all writes succeeded"
+                )
         return done
 
     def _command(self, endpoint: str) -> list[str]:
@@ -65,7 +67,7 @@ def peak_memory(pid: int) -> str:
 
 def _recordings(folder: Path) -> Iterator[tuple[str, EtcdProcess, Archiver]]:
     with EtcdProcess(OFFICIAL) as source, Archiver(source.url, folder / "plain") as archiver:
-        yield "folder", source, archiver
+        yield "directory", source, archiver
     with (
         ObjectStore() as store,
         store.in_environment(),
@@ -84,7 +86,10 @@ def steady(folder: Path, puts: Puts) -> Iterator[str]:
         gaps, nearly_all = archiver.read().timeline.gaps(), waited[len(waited) * 99 // 100]
         yield f"{kind}, {_rate(done)}: {cpu:.0f} ms of CPU for 1,000 writes, {len(gaps)} gaps"
         yield f"{kind}: {bisect_left(waited, 2) / len(waited):.1%} archived within 2 s, 99% within {nearly_all:.2f} s"
-        yield f"{kind}: a kill of source and recorder loses {_lost_seconds(puts, source, archiver):.2f} s"
+        yield (
+            f"{kind}: killing the source and the backup process loses {_lost_seconds(puts, source, archiver):.2f} s "
+            "of writes"
+        )
 
 
 def _watched(puts: Puts, source: EtcdProcess, archiver: Archiver) -> tuple[list[Reached], list[Reached]]:
@@ -106,7 +111,10 @@ def _lost_seconds(puts: Puts, source: EtcdProcess, archiver: Archiver) -> float:
 
 
 def source_cpu(folder: Path, puts: Puts) -> Iterator[str]:
-    """Two sources take the same writes at the same time, so that a busy machine disturbs both alike."""
+    """Compare the source's CPU usage with and without a backup.
+
+    Two sources receive the same writes at the same time, so that other load on the machine affects both equally.
+    """
     for number in range(ROUNDS):
         with (
             EtcdProcess(OFFICIAL) as one,
@@ -115,7 +123,10 @@ def source_cpu(folder: Path, puts: Puts) -> Iterator[str]:
             ThreadPoolExecutor() as together,
         ):
             (beside, rate), (alone, _) = together.map(_cpu_for, (one, other), (puts, puts))
-        yield f"{rate}: {beside:.0f} ms for 1,000 writes with a recorder, {alone:.0f} without: {beside / alone:.2f}"
+        yield (
+            f"{rate}: {beside:.0f} ms of source CPU for 1,000 writes with a backup, {alone:.0f} ms without (ratio "
+            f"{beside / alone:.2f})"
+        )
 
 
 def _cpu_for(source: EtcdProcess, puts: Puts) -> tuple[float, str]:
@@ -130,4 +141,4 @@ def burst(folder: Path) -> Iterator[str]:
         with ThreadPoolExecutor(16) as together:
             sent = [together.submit(put, b"%d" % number, os.urandom(100_000)) for number in range(1000)]
         archiver.wait_for(max(each.result() for each in sent))
-        yield f"{kind}: at most {peak_memory(archiver.pid)} for 1,000 random values of 100 kB"
+        yield f"{kind}: peak memory {peak_memory(archiver.pid)} for 1,000 random values of 100 kB"

@@ -1,4 +1,4 @@
-"""Whether restored states are right, and how long a large one takes."""
+"""Verify the hashes of restored revisions, and measure how long a large restore takes."""
 
 from __future__ import annotations
 
@@ -43,7 +43,7 @@ def hashes(folder: Path) -> Iterator[str]:
         load.stop()
         archiver.wait_for(load.client.revision())
     chosen = random.sample(sorted(set(load.hashes)), MOMENTS)
-    yield f"{sum(hash_of(archiver.read(), each.answer) == each.hash for each in chosen)} of {MOMENTS} equal"
+    yield f"{sum(hash_of(archiver.read(), each.answer) == each.hash for each in chosen)} of {MOMENTS} match"
 
 
 def million(folder: Path) -> Iterator[str]:
@@ -64,11 +64,11 @@ def _served(words: list[str]) -> str:
     with ServedPast(words) as served:
         assert Client(served.endpoint).revision() == 2 * KEYS + 1
         cost = f"{cpu_seconds(served.pid):.0f} s of CPU, {peak_memory(served.pid)}"
-        return f"first answer after {time.monotonic() - begun:.0f} s, {cost}"
+        return f"served the first response after {time.monotonic() - begun:.0f} s, {cost}"
 
 
 def _write_archive(storage: Folder) -> None:
-    """Write a snapshot of all keys, and one more revision for each of them."""
+    """Write an archive with a base snapshot of all keys, followed by one update of each key."""
     with owned(storage, CLUSTER):
         write_snapshot(storage.path / Base(1, KEYS + 1, 0, 0, NOON).name, _rows)
         draft, writer = Draft(1, KEYS + 1, RevisionTimestamp(NOON, KEYS + 1)), Writer(storage, print)

@@ -1,4 +1,4 @@
-"""Recordings of three members while the recorder, the source, the network and the bucket fail at random.
+"""Back up a three-member cluster while injecting faults into the backup process, cluster, network and bucket.
 
 usage: python -m tests.backup.faults [--seeds 20] [--first 1]
 

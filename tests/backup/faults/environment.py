@@ -1,4 +1,4 @@
-"""A source under load, its recorder and its archive, with bystanders beside both."""
+"""A cluster under load with its backup process and archive, plus unrelated data that must stay untouched."""
 
 from __future__ import annotations
 
@@ -28,7 +28,10 @@ NEIGHBOUR = "changes_0001_000000000002_000000000003_20200101T000000.000Z_2020010
 
 
 class World:
-    """What a seed says; all of it ends with ``stack``.  ``may_be_lost``: revisions compacted early on purpose."""
+    """The test environment that a seed selects. Closing ``stack`` stops all of its processes.
+
+    ``may_be_lost`` holds the revisions that the test deliberately compacted before the backup received them.
+    """
 
     def __init__(self, seed: int, folder: Path, store: ObjectStore, stack: ExitStack) -> None:
         self.random, self.folder, self.stack = Random(seed), folder, stack
@@ -44,11 +47,11 @@ class World:
 
     def __str__(self) -> str:
         return " ".join(
-            [self.program, "to", *["encrypted"] * bool(self.key), "bucket" if self.bucket else "folder", *self.flags]
+            [self.program, "to", *["encrypted"] * bool(self.key), "bucket" if self.bucket else "directory", *self.flags]
         )
 
     def new_archiver(self) -> Archiver:
-        """Return a recorder as on a machine of its own, not started."""
+        """Return a backup process that has not been started. It has its own spool, as if it ran on another machine."""
         home = Path(mkdtemp(dir=self.folder))
         endpoints = ",".join(each.endpoint for each in self.proxies)
         archiver = Archiver(
@@ -63,7 +66,7 @@ class World:
 
     def check_bystanders(self) -> None:
         self._bystander.check()
-        assert self._neighbour.sizes() == {NEIGHBOUR: 4}, "the prefix beside the archive has changed"
+        assert self._neighbour.sizes() == {NEIGHBOUR: 4}, "the backup modified an unrelated prefix in the bucket"
 
     def _start_source(self) -> None:
         self.members = [
@@ -91,6 +94,6 @@ class World:
         self.stack.callback(self.load.stop)
 
     def _followed(self) -> int:
-        """Return how far the source may compact without a loss."""
+        """Return the revision up to which the source can be compacted without causing a gap."""
         last = self.archiver.read().timeline.last
         return last.last if last else 0

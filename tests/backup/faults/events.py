@@ -1,4 +1,4 @@
-"""What goes wrong.  Each event mends what it has broken, except that the bucket may stay unreliable."""
+"""The injected faults. Each function undoes its own fault, except that the bucket may stay unreliable."""
 
 from __future__ import annotations
 
@@ -21,13 +21,13 @@ def _a_while(world: World) -> None:
 def recorder_killed(world: World) -> None:
     world.archiver.kill()
     world.archiver.launch()
-    time.sleep(world.random.uniform(0, 2))  # and once more, while it starts
+    time.sleep(world.random.uniform(0, 2))  # kill the process a second time, during its startup
     world.archiver.kill()
     _start(world)
 
 
 def _start(world: World) -> None:
-    world.gateway.faults = GOOD  # a start that cannot read the archive ends
+    world.gateway.faults = GOOD  # the process exits if it cannot read the archive at startup
     world.archiver.start()
     world.gateway.faults = FLAKY
 
@@ -72,7 +72,7 @@ def overtaken(world: World) -> None:
 def second_recorder(world: World) -> None:
     rival, world.gateway.faults = world.new_archiver(), GOOD
     rival.launch()
-    assert rival.process.wait(PATIENCE) == 1 and "is written to by" in rival.log_text(), rival.log_text()
+    assert rival.process.wait(PATIENCE) == 1 and "is locked by" in rival.log_text(), rival.log_text()
 
 
 def bucket_away(world: World) -> None:
@@ -87,10 +87,10 @@ def bucket_away(world: World) -> None:
 def replaced_while_frozen(world: World) -> None:
     frozen, world.archiver = world.archiver, world.new_archiver()
     os.kill(frozen.pid, signal.SIGSTOP)
-    time.sleep(3)  # its late requests arrive
+    time.sleep(3)  # wait for the paused process's delayed requests to arrive
     _start(world)
     os.kill(frozen.pid, signal.SIGCONT)
-    assert frozen.process.wait(PATIENCE) == 1 and "has taken it over" in frozen.log_text(), frozen.log_text()
+    assert frozen.process.wait(PATIENCE) == 1 and "has taken over the lock" in frozen.log_text(), frozen.log_text()
 
 
 ANYWHERE = [recorder_killed, leader_killed, source_cut_off, led_to_the_bystander, overtaken, second_recorder] * 2

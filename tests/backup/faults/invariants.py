@@ -1,4 +1,4 @@
-"""What must hold after any faults."""
+"""The invariants that must hold after any sequence of faults."""
 
 from __future__ import annotations
 
@@ -20,14 +20,16 @@ SAMPLES = 8
 
 
 def judge(world: World) -> str:
-    """End load and recording, and return what was proven.  Raises AssertionError."""
+    """Stop the load and the backup, check the invariants, and return a summary. Raises AssertionError."""
     end = _ended(world)
     archive = world.archiver.read()
-    assert restored(archive, end.header.revision) == {kv.key: kv for kv in end.kvs}, "the last states differ"
+    assert restored(archive, end.header.revision) == {kv.key: kv for kv in end.kvs}, (
+        "the restored data differs from the source at the last revision"
+    )
     checked = backup("check", *world.archiver.words)
     assert checked.returncode == 0, checked.stdout + checked.stderr
     _bystanders(world, archive)
-    proven = f"{_hashes(world, archive)} hashes, {_moments(world, archive)} moments"
+    proven = f"verified {_hashes(world, archive)} hashes and {_moments(world, archive)} points in time"
     return f"{end.header.revision} revisions, {_lost(world, archive)} in gaps, {proven}"
 
 
@@ -45,15 +47,17 @@ def _ended(world: World) -> rpc.RangeResponse:
 
 def _bystanders(world: World, archive: Archive) -> None:
     world.check_bystanders()
-    assert archive.timeline.history == 1, "the source was taken for a restored one"
+    assert archive.timeline.history == 1, "the backup started a new timeline although the source was never restored"
     for base in archive.timeline.bases:
-        assert b"/other/held" not in archive.storage.read(base.name), f"{base.name} is the bystander's"
+        assert b"/other/held" not in archive.storage.read(base.name), (
+            f"{base.name} is a snapshot of the unrelated cluster"
+        )
 
 
 def _lost(world: World, archive: Archive) -> int:
-    """Return the number of lost revisions; all of them were provoked, and all are reported."""
+    """Return the number of lost revisions. Check that the test caused each loss and that a gap reports it."""
     told = {revision for gap in archive.timeline.gaps() for revision in range(gap.first, gap.last + 1)}
-    assert told <= world.may_be_lost, f"lost without a cause: {sorted(told - world.may_be_lost)}"
+    assert told <= world.may_be_lost, f"revisions were lost unexpectedly: {sorted(told - world.may_be_lost)}"
     stretches = archive.timeline.stretches()
     for revision in set(range(stretches[0].first if world.flags else 1, stretches[-1].last + 1)) - told:
         archive.timeline.way_to(revision)
@@ -64,18 +68,23 @@ def _hashes(world: World, archive: Archive) -> int:
     noted = [each for each in world.load.hashes if is_comparable(archive, each.answer)]
     chosen = world.random.sample(noted, min(SAMPLES, len(noted)))
     wrong = [each for each in chosen if hash_of(archive, each.answer) != each.hash]
-    assert chosen and not wrong, f"of {len(chosen)} hashes these differ: {wrong}"
+    assert chosen and not wrong, f"{len(wrong)} of {len(chosen)} sampled hashes differ: {wrong}"
     return len(chosen)
 
 
 def _moments(world: World, archive: Archive) -> int:
-    """Return how many moments were not refused; none gives a state more than a second later, or a much older one."""
+    """Return the number of sampled times that can be restored.
+
+    No time may resolve to a revision that was written more than a second later or was replaced long before.
+    """
     known = 0
     for seen in world.load.seen:
         moment = seen.asked - PROMPT_MILLISECONDS - 1
         earlier = [each.revision for each in world.load.seen if each.answered < moment - SURE_MILLISECONDS]
         with suppress(NotArchived):
             found = revision_at(archive, moment).revision
-            assert max(earlier, default=0) <= found <= seen.revision, f"revision {found} for {seen}"
+            assert max(earlier, default=0) <= found <= seen.revision, (
+                f"the time before {seen} resolved to the wrong revision {found}"
+            )
             known += 1
     return known

@@ -1,4 +1,4 @@
-"""An HTTP proxy in front of an object store that fails requests in the ways networks and servers do."""
+"""An HTTP proxy that injects network and server faults into the requests to an object store."""
 
 from __future__ import annotations
 
@@ -17,7 +17,10 @@ SLOW_SECONDS = 0.5
 
 
 class BadGateway(ThreadingHTTPServer):
-    """Draws one of ``faults`` for each request, once those in ``next_puts`` are used up; ``done`` counts them."""
+    """Applies a random fault from ``faults`` to each request, and counts the applied faults in ``done``.
+
+    PUT requests first receive the faults that are queued in ``next_puts``.
+    """
 
     def __init__(self, target: str, seed: int = 0) -> None:
         super().__init__(("127.0.0.1", 0), _Request)
@@ -75,4 +78,4 @@ class _Request(BaseHTTPRequestHandler):
         self.wfile.write(body)
 
     def log_message(self, *_: object) -> None:
-        """Keep quiet."""
+        """Disable the request log."""

@@ -1,4 +1,4 @@
-"""SeaweedFS on the loopback interface, and the environment that leads to it and nowhere else."""
+"""Run SeaweedFS on the loopback interface, and direct all S3 clients to it through environment variables."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ PARTS = ("master", "volume", "filer", "s3")
 
 
 class ObjectStore(Program):
-    """An S3 server with one administrator, whose first write makes the bucket."""
+    """An S3 server with one administrator account. The first write creates the bucket."""
 
     pause = 0.2
 
@@ -55,7 +55,7 @@ class ObjectStore(Program):
         return True
 
     def kill(self) -> int:
-        """Also remove the sockets that it names after its ports, in a place that no flag changes."""
+        """Kill the server, and delete the Unix sockets that it always creates in /tmp."""
         status = super().kill()
         for part in PARTS:
             Path(f"/tmp/seaweedfs-{part}-grpc-{self.ports[f'{part}.port.grpc']}.sock").unlink(missing_ok=True)
@@ -66,7 +66,7 @@ class ObjectStore(Program):
 
     @contextmanager
     def in_environment(self) -> Iterator[None]:
-        """Lead this process and its children here, in the place of any account of the user's."""
+        """Point this process and its children at this server, and hide the user's own AWS settings."""
         others = {name: value for name, value in os.environ.items() if not name.startswith("AWS_")}
         login = {"AWS_ACCESS_KEY_ID": USER, "AWS_SECRET_ACCESS_KEY": self.secret, "AWS_ALLOW_HTTP": "true"}
         with patch.dict(os.environ, others | login | {"AWS_ENDPOINT_URL": f"http://{self.endpoint}"}, clear=True):

@@ -79,7 +79,7 @@ def test_backup_process_exits_when_it_loses_the_lock(objects: Objects, tmp_path:
     with EtcdProcess(str(need("etcd"))) as source, Archiver(source.url, tmp_path / "a", place=objects.url) as archiver:
         acquired(objects, json.loads(objects.get("lock")[0])["writer"])
         assert archiver.process.wait(PATIENCE) == 1
-        assert "has taken it over" in archiver.log_text().splitlines()[-1]
+        assert "has taken over the lock" in archiver.log_text().splitlines()[-1]
 
 
 def test_active_writer_prevents_others_from_acquiring_the_lock(
@@ -87,7 +87,7 @@ def test_active_writer_prevents_others_from_acquiring_the_lock(
 ) -> None:
     monkeypatch.setattr(locks, "SECONDS", 1e-6)
     first = acquired(objects, "first")
-    with pytest.raises(ArchiveInUse, match="is written to by process"):
+    with pytest.raises(ArchiveInUse, match="is locked by process"):
         BucketLock(objects, "second", lambda _: first.hold()).acquire()
 
 
@@ -96,7 +96,7 @@ def test_inactive_writer_loses_the_lock_and_cannot_release_it(
 ) -> None:
     monkeypatch.setattr(locks, "SECONDS", 1e-6)
     first, second = acquired(objects, "first"), acquired(objects, "second")
-    with pytest.raises(ArchiveInUse, match="has taken it over"):
+    with pytest.raises(ArchiveInUse, match="has taken over the lock"):
         first.hold()
     first.release()
     second.hold()

@@ -71,7 +71,11 @@ def test_invalid_encryption_key_file_is_rejected(saved: str, tmp_path: Path) -> 
 @pytest.mark.parametrize("verb", [["list"], ["run", "--from=unix:///missing"]])
 @pytest.mark.parametrize(
     ("key", "given", "said"),
-    [(KEY, b"", "give its --key-file"), (KEY, bytes(32), "another key"), (b"", KEY, "not encrypted")],
+    [
+        (KEY, b"", "Pass its key with --encryption-key-file"),
+        (KEY, bytes(32), "different key"),
+        (b"", KEY, "not encrypted"),
+    ],
 )
 def test_commands_fail_when_encryption_key_does_not_match_archive(
     verb: list[str], key: bytes, given: bytes, said: str, tmp_path: Path, capsys: pytest.CaptureFixture[str]

@@ -19,7 +19,7 @@ NAMES = [Changes(1, number, number, number, number + 1, late=number == 2).name f
 
 @pytest.fixture
 def spool(tmp_path: Path) -> Iterator[Spool]:
-    """A full spool before an archive whose folder is missing."""
+    """Yield a full spool whose archive directory does not exist yet."""
     local = SpoolFolder(tmp_path / "spool")
     with local.claimed():
         local.dedicate(Record(1, "first", ""))
@@ -58,7 +58,7 @@ def test_next_run_uploads_remaining_files_in_order(spool: Spool, monkeypatch: py
 
 
 def test_spooled_files_are_never_uploaded_to_another_archive(spool: Spool) -> None:
-    with pytest.raises(ForeignArchive, match="wait for another archive"):
+    with pytest.raises(ForeignArchive, match="queued for a different archive"):
         spool.local.dedicate(Record(1, "second", ""))
 
 
@@ -70,7 +70,11 @@ def test_spool_directory_with_unrelated_files_is_rejected_and_unchanged(tmp_path
 
 
 @pytest.mark.parametrize(
-    ("url", "said"), [("ftp://127.0.0.1/a", "neither a folder"), ("ftp://me:hush@127.0.0.1", "no credentials")]
+    ("url", "said"),
+    [
+        ("ftp://127.0.0.1/a", "unsupported archive location"),
+        ("ftp://me:hush@127.0.0.1", "must not contain credentials"),
+    ],
 )
 def test_invalid_archive_url_is_rejected_without_showing_credentials(url: str, said: str) -> None:
     with pytest.raises(BackupError, match=said) as refusal:

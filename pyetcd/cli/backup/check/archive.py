@@ -34,7 +34,7 @@ def check_archive(archive: Archive, findings: Findings) -> None:
     hashes: list[RecordedHash] = []
     timeline = archive.timeline
     findings.judge(f"{len(timeline.bases)} snapshots", _snapshots(archive))
-    findings.judge(f"{len(timeline.changes)} files of changes", _changes(archive, hashes.append))
+    findings.judge(f"{len(timeline.changes)} change files", _changes(archive, hashes.append))
     if not findings.problems:
         _compare(archive, [each for each in hashes if is_comparable(archive, each.answer, each.history)], findings)
     for gap in timeline.gaps():
@@ -51,10 +51,12 @@ def is_comparable(archive: Archive, answer: SourceHash, history: int = 0) -> boo
 
 def _compare(archive: Archive, hashes: list[RecordedHash], findings: Findings) -> None:
     if not hashes:
-        findings.say("-", "no hash of the cluster is in the archive yet, with which a restored state could be compared")
+        findings.say("-", "skipped the hash comparison: the archive does not contain a hash from the cluster yet")
         return
     chosen = hashes[:: -len(hashes) // COMPARED]  # Evenly spaced, starting with the newest hash.
-    findings.judge(f"{len(chosen)} restored states have the hashes that the cluster gave", _states(archive, chosen))
+    findings.judge(
+        f"{len(chosen)} restored revisions match the hashes that the cluster reported", _states(archive, chosen)
+    )
 
 
 def _snapshots(archive: Archive) -> Iterator[str]:
@@ -86,10 +88,13 @@ def _states(archive: Archive, hashes: list[RecordedHash]) -> Iterator[str]:
         try:
             restored = hash_of(archive, answer, history)
         except (DamagedArchive, BrokenFile) as problem:
-            yield f"revision {answer.revision} cannot be restored: {problem}"
+            yield f"cannot restore revision {answer.revision}: {problem}"
             continue
         if restored != answer.hash:
-            yield f"revision {answer.revision} has the hash {restored}, and had {answer.hash} in the cluster"
+            yield (
+                f"hash mismatch at revision {answer.revision}: "
+                f"the restored data has hash {restored}, but the cluster reported {answer.hash}"
+            )
 
 
 def hash_of(archive: Archive, answer: SourceHash, history: int = 0) -> int:

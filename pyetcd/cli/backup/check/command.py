@@ -68,7 +68,7 @@ def _drill(snapshot: Path, given: argparse.Namespace, findings: Findings) -> Non
     if any(each.endswith("/namespaces") for each in prefixes):
         _ask_api_server(snapshot, given, findings)
     else:
-        findings.fail("there are no namespaces: an API server would begin an empty cluster")
+        findings.fail("the backup contains no namespaces, so it does not hold the data of a Kubernetes cluster")
 
 
 def _ask_api_server(snapshot: Path, given: argparse.Namespace, findings: Findings) -> None:
@@ -77,7 +77,10 @@ def _ask_api_server(snapshot: Path, given: argparse.Namespace, findings: Finding
             ServedPast([str(snapshot), "--at=latest"]) as etcd,
             PastAPIServer(etcd.url, given.kube_apiserver, given.kube_flags) as server,
         ):
-            findings.say("ok", f"an API server is ready on it, and lists {count_objects(server)} objects")
+            findings.say(
+                "ok",
+                f"the Kubernetes API server started on the restored data and lists {count_objects(server)} objects",
+            )
     except NotReady as problem:
         findings.fail(problem.sentence)
     except BackupError as problem:

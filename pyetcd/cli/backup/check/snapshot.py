@@ -24,17 +24,17 @@ def check_snapshot(path: Path, findings: Findings) -> None:
     state = state_in(path)
     store = Store(in_memory(state))
     store.load()
-    findings.say("ok", f"revision {state.revision} is restored, with HashKV {store.hash_kv(0).hash}")
+    findings.say("ok", f"restored revision {state.revision} (HashKV {store.hash_kv(0).hash})")
 
 
 def _check_file(path: str, findings: Findings) -> None:
     with BboltReader(path) as reader:
         if Bucket.KEY not in reader.buckets:
-            raise BrokenFile(f"{path}: a bbolt database, but not one of etcd")
+            raise BrokenFile(f"{path} is a bbolt database, but it is not an etcd snapshot")
     if has_digest(path):
         check_digest(path)
     else:
-        findings.say("-", "the file has no SHA-256 at its end: a changed value cannot be noticed")
+        findings.say("-", "the file has no SHA-256 checksum, so corrupt values cannot be detected")
     read_status(path)
 
 
@@ -45,7 +45,7 @@ def count_keys(path: Path, findings: Findings) -> Counter[str]:
     for name, count, size in [("all", keys.total(), sizes.total()), *largest]:
         findings.say("", f"{count:>9} keys {human_bytes(size):>8}  {name}")
     if len(keys) > LINES:
-        findings.say("", f"and {len(keys) - LINES} smaller prefixes")
+        findings.say("", f"and {len(keys) - LINES} more prefixes with fewer keys")
     return keys
 
 
