@@ -25,7 +25,10 @@ from tools import compiled
 QUIET = ("--log-level=warn", "--log-format=console")
 POLL_SECONDS, ANSWER_SECONDS = 0.2, 2.0
 LAST_SECONDS = 1.0  # the wait for the last member to exit after the others have
-NO_ENGINE = "a cluster needs pyetcd's raft engine, which was not built: install Rust 1.85 or newer (rustup.rs)"
+NO_ENGINE = (
+    "cannot start a cluster because the Raft extension is not built: "
+    "install Rust 1.85 or later from https://rustup.rs, and run 'make cluster' again"
+)
 
 
 class Member(NamedTuple):
@@ -106,7 +109,10 @@ class Terminal:
         if self._is_stopping:
             self._hurry_last()
         else:
-            say(f"{member.name} | ended with status {process.returncode}; this starts it again:\n{shlex.join(words)}")
+            say(
+                f"{member.name} | exited with status {process.returncode}. "
+                f"To restart this member, run:\n{shlex.join(words)}"
+            )
 
     def _hurry_last(self) -> None:
         """Kill the last member if it lingers, as a leader without a successor does.
@@ -126,7 +132,7 @@ class Terminal:
             time.sleep(POLL_SECONDS)
             roles = {member: role(member) for member in self._members if member.name in self._running}
         for member, each in roles.items():
-            say(f"{member.name} is ready at {member.client_url} ({each}), its data in {member.name}.etcd")
+            say(f"{member.name} is ready at {member.client_url} ({each}), with data directory {member.name}.etcd")
         say(f"try: etcdctl --endpoints={','.join(member.client_url for member in roles)} endpoint status -w table")
 
 

@@ -69,15 +69,15 @@ def main() -> int:
     if is_current():
         return 0
     if not has_compiler():
-        print("to compile the server takes a C compiler and the headers of Python (python3-dev)", file=sys.stderr)
+        print("cannot compile the server: install a C compiler and the Python headers (python3-dev)", file=sys.stderr)
         return 1
-    print("compiling the server; this takes some minutes, once", flush=True)
+    print("Compiling the server with mypyc. This takes a few minutes.", flush=True)
     try:
         make()
     except KeyboardInterrupt:
         shutil.rmtree(FOLDER, ignore_errors=True)  # it may not exist yet
         return 130
-    print(f"`make serve` and `make cluster` start {SERVER} now, until a source changes")
+    print(f"'make serve' and 'make cluster' now use {SERVER}, until a source file changes.")
     return 0
 
 

@@ -70,7 +70,9 @@ PARTS: dict[str, Callable[[], None]] = {
 def main(names: list[str]) -> None:
     place = Path(pyetcd.__file__).resolve()
     if place.is_relative_to(SOURCE / "pyetcd"):
-        sys.exit(f"{place} is the source, not an installation")
+        sys.exit(
+            f"pyetcd was imported from the source tree ({place}). Run this script with the Python of an installed copy"
+        )
     for name in names or PARTS:
         PARTS[name]()
         print(f"{name}: works", flush=True)

@@ -1,8 +1,8 @@
 """Prepare the parts of a release other than the wheels (CONTRIBUTING.md#releasing).
 
 usage: python -m tools.release notes TAG        print the version's section of CHANGELOG.md
-       python -m tools.release archive FOLDER   build the source archive there
-       python -m tools.release sums FOLDER      write SHA256SUMS of all files there
+       python -m tools.release archive DIR      build the source archive in DIR
+       python -m tools.release sums DIR         write SHA256SUMS for all files in DIR
 
 ``notes`` fails if the tag, pyproject.toml and CHANGELOG.md do not have the same version.
 """
@@ -26,10 +26,13 @@ def notes(tag: str, root: Path = ROOT) -> str:
     """Return the changelog section for the version in ``tag``. Raises SystemExit if the versions do not match."""
     version = tomllib.loads((root / "pyproject.toml").read_text())["project"]["version"]
     if tag != f"v{version}":
-        raise SystemExit(f"the tag is {tag}, but pyproject.toml has version {version}: its tag is v{version}")
+        raise SystemExit(
+            f"the tag {tag} does not match the package: pyproject.toml has version {version}, so the tag must be "
+            f"v{version}"
+        )
     section = _section((root / "CHANGELOG.md").read_text(), version)
     if not section:
-        raise SystemExit(f'CHANGELOG.md has nothing under "## {version}, DATE": rename "## Unreleased"')
+        raise SystemExit(f'CHANGELOG.md has no entries under "## {version}, DATE". Rename the "## Unreleased" heading')
     return _with_whole_links(section, tag)
 
 
@@ -57,7 +60,7 @@ def sums(folder: str) -> str:
     """Write the checksums in the format that ``sha256sum --check`` reads."""
     files = sorted(path for path in Path(folder).iterdir() if path.is_file() and path.name != SUMS)
     if not files:
-        raise SystemExit(f"{folder} has no files")
+        raise SystemExit(f"cannot write checksums: {folder} has no files")
     lines = "".join(f"{hashlib.sha256(path.read_bytes()).hexdigest()}  {path.name}\n" for path in files)
     Path(folder, SUMS).write_text(lines)
     return lines.strip()

@@ -52,12 +52,12 @@ def _hears(ready: socket.socket, server: int) -> bool:
 def greeting(command: list[str]) -> str:
     config, _ = load_config(command, parse_command_line(command[1:]), os.environ)
     listens = ", ".join(map(str, config.listen_client_urls))
-    faster = "" if compiled.is_current() else "`make compiled` for a third less CPU, "
+    faster = "" if compiled.is_current() else "'make compiled' to use about a third less CPU, or "
     return (
-        f"pyetcd is ready at   {listens}\n"
-        f"its data is in       {Path(config.data_dir or f'{config.name}.etcd').absolute()}\n"
-        f"try                  {first_put(str(config.listen_client_urls[0]))}\n"
-        f"there is more        {faster}`make cluster` for three members"
+        f"pyetcd is ready at {listens}\n"
+        f"Data directory: {Path(config.data_dir or f'{config.name}.etcd').absolute()}\n"
+        f"Write a key:    {first_put(str(config.listen_client_urls[0]))}\n"
+        f"Next, try {faster}'make cluster' for a three-node cluster."
     )
 
 

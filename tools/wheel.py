@@ -3,7 +3,7 @@
 The build uses a copy of the source, because setuptools keeps a ``build/`` directory and would put modules that have
 since been deleted into the next wheel.
 
-usage: python -m tools.wheel FOLDER
+usage: python -m tools.wheel DIR
 
 The command fails if the Raft extension cannot be built. It prints the paths of two wheels: one for all Python versions,
 and a compiled one for the current Python version. pip prefers the compiled wheel if both match.

@@ -32,7 +32,7 @@ def _sub_command(name: str, arguments: list[str]) -> int:
     """Import and run a subcommand. An ``OSError`` is reported in one line instead of with a traceback."""
     module = SUB_COMMANDS[name]
     if not _installed(module):
-        print(f"pyetcd: the sub-command {name} is not part of this installation", file=sys.stderr)
+        print(f"pyetcd: the {name} command is not included in this installation", file=sys.stderr)
         return FAILED
     try:
         run: Callable[[list[str]], int | None] = import_module(module).main

@@ -33,7 +33,7 @@ def of_usage(problem: UsageError) -> str:
 
     if not problem.unknown:
         return str(problem)
-    return f"there is no flag --{problem.unknown}{did_you_mean(problem.unknown, FLAGS, '--')}"
+    return f"unknown flag --{problem.unknown}{did_you_mean(problem.unknown, FLAGS, '--')}"
 
 
 def is_mistyped_command(word: str) -> bool:
@@ -50,7 +50,7 @@ def of_word(word: str) -> str:
     """Return the message for an argument that is neither a flag nor a command."""
     from pyetcd.command_line.parser import did_you_mean
 
-    advice = "; pyetcd alone starts the server, and 'pyetcd help' lists the commands"
+    advice = "; run 'pyetcd' without a command to start the server, or 'pyetcd help' to list the commands"
     return f'"{word}" is not a command{did_you_mean(word, SUB_COMMANDS) or advice}'
 
 
@@ -58,6 +58,6 @@ def end_with_failure(error: Exception) -> None:
     """Print why the server did not start. If an address is in use, name the flags that select another address."""
     found, flags = _IN_USE.search(str(error)), getattr(error, "flags", "")
     if found and flags:
-        end_with(f"{found['address']} is in use by another program; choose another address with {flags}")
+        end_with(f"{found['address']} is in use by another process; choose another address with {flags}")
     else:
         end_with(sentence(error))

@@ -61,7 +61,7 @@ def login_of(given: Namespace, prefix: str = "", environ: Mapping[str, str] = os
         getattr(given, f"{prefix}{name}".replace("-", "_")) for name in ("user", "password", "password-file")
     )
     if password and file:
-        raise NoLogin(f"--{prefix}password and --{prefix}password-file are both given: one is enough")
+        raise NoLogin(f"cannot use both --{prefix}password and --{prefix}password-file. Pass only one of them")
     password = read_password(file) if file else password
     if not prefix:
         user, password = _with_environment(user, password, environ)
@@ -88,18 +88,20 @@ def read_password(path: str) -> str:
     try:
         password = content.decode("utf-8-sig").rstrip("\r\n")
     except UnicodeDecodeError:
-        raise NoLogin(f"{path} holds no password: it is not UTF-8") from None
+        raise NoLogin(f"invalid password file {path}: the file is not valid UTF-8") from None
     if not password or "\n" in password:
-        raise NoLogin(f"{path} has to hold the password in one line, and nothing else")
+        raise NoLogin(f"invalid password file {path}: expected exactly one line that contains the password")
     return password
 
 
 def _asked(user: str, prefix: str) -> str:
     """Prompt for the password. Raises NoLogin if there is no terminal or no input."""
     if sys.stdin is None or not sys.stdin.isatty():
-        ways = f"give --{prefix}password-file" + ("" if prefix else f" or {PASSWORD}")
-        raise NoLogin(f"the password of {user} is needed, and there is no terminal to ask at: {ways}")
+        ways = f"Pass --{prefix}password-file" + ("" if prefix else f" or set {PASSWORD}")
+        raise NoLogin(
+            f"cannot prompt for the password of user {user}, because standard input is not a terminal. {ways}"
+        )
     try:
-        return getpass(f"Password of {user} (--{prefix}user): ")
+        return getpass(f"Password for {user} (--{prefix}user): ")
     except EOFError:
-        raise NoLogin(f"no password of {user} was given") from None
+        raise NoLogin(f"no password was entered for user {user}") from None

@@ -31,7 +31,7 @@ def shown_by(server: Server) -> dict[str, str]:
     }
 
 
-@pytest.mark.skipif("PYETCD_UNDER_TEST" in os.environ, reason="official etcd shows its words as they are")
+@pytest.mark.skipif("PYETCD_UNDER_TEST" in os.environ, reason="upstream etcd does not redact its command line")
 @pytest.mark.parametrize(
     ("flags", "shown"),
     [

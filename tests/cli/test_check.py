@@ -135,9 +135,9 @@ def test_a_directory_on_a_read_only_mount_is_checked(data_dir: Path) -> None:
         command = ["unshare", "--mount", "sh", "-c", script, "sh", str(data_dir), sys.executable]
         done = subprocess.run(command, capture_output=True, text=True)
     except FileNotFoundError:
-        pytest.skip("there is no unshare here")
+        pytest.skip("the unshare command is not installed")
     if done.returncode == 77 or "unshare failed" in done.stderr:
-        pytest.skip(f"no mounts may be made here: {done.stderr}")
+        pytest.skip(f"this environment does not allow mounts: {done.stderr}")
     assert done.returncode == CONSISTENT, done.stdout + done.stderr
 
 
@@ -153,47 +153,47 @@ def test_missing_or_locked_directory_is_not_checked(
 
 
 EDITS: dict[str, tuple[Edit, str]] = {
-    "a row that is no revision": (lambda b: b.put(Bucket.KEY, b"x" * 17, b""), "is no revision"),
-    "the record of another revision": (
+    "invalid revision key": (lambda b: b.put(Bucket.KEY, b"x" * 17, b""), "is no revision"),
+    "record with a different revision": (
         lambda b: b.put(Bucket.KEY, main_key(5), encode_kv(b"c", 4, 4, 1, b"")),
         "revision 5.0, key 'c': the record is one of revision 4",
     ),
-    "a version that does not follow": (
+    "skipped version": (
         lambda b: b.put(Bucket.KEY, main_key(6), encode_kv(b"b", 3, 6, 3, b"")),
         "version 3 since 3 follows version 1 since 3",
     ),
-    "a tombstone with a value": (
+    "tombstone with a value": (
         lambda b: b.put(Bucket.KEY, to_key(pack(4, 0, True)), encode_kv(b"a", 2, 2, 1, b"")),
         "revision 4.0(t): a tombstone holds nothing but a key",
     ),
-    "a tombstone of a key that is not there": (
+    "tombstone of a missing key": (
         lambda b: b.put(Bucket.KEY, to_key(pack(6, 0, True)), encode_tombstone(b"a")),
         "revisions: ",
     ),
-    "a record cut off": (lambda b: b.put(Bucket.KEY, main_key(5), b"\x0a"), "revision 5.0: its record cannot be read"),
-    "a lease that is gone": (
+    "truncated record": (lambda b: b.put(Bucket.KEY, main_key(5), b"\x0a"), "revision 5.0: its record cannot be read"),
+    "missing lease": (
         lambda b: b.delete(Bucket.LEASE, (7).to_bytes(8, "big")),
         "leases: key 'c' is bound to lease 7, which does not exist",
     ),
-    "a lease under another's key": (
+    "lease stored under a different ID": (
         lambda b: b.put(Bucket.LEASE, (8).to_bytes(8, "big"), leasepb.Lease(ID=7, TTL=60).SerializeToString()),
         "leases: lease 0000000000000008: the record is of lease 7",
     ),
-    "a role that is gone": (
+    "missing role": (
         lambda b: b.put(Bucket.AUTH_USERS, b"bob", authpb.User(name=b"bob", roles=["gone"]).SerializeToString()),
         "auth: user 'bob' has the role 'gone', which does not exist",
     ),
-    "authentication without a root": (
+    "authentication enabled without a root user": (
         lambda b: b.put(Bucket.AUTH, b"authEnabled", b"\x01"),
         "auth: authentication is on",
     ),
-    "an alarm that cannot be read": (lambda b: b.put(Bucket.ALARM, b"\xff", b""), "alarms: alarm ff cannot be read"),
-    "another member": (lambda b: b.put(Bucket.MEMBERS, b"1", b'{"id":2}'), "members: member '1': the record is of"),
-    "a member that was removed": (
+    "unreadable alarm": (lambda b: b.put(Bucket.ALARM, b"\xff", b""), "alarms: alarm ff cannot be read"),
+    "wrong member ID": (lambda b: b.put(Bucket.MEMBERS, b"1", b'{"id":2}'), "members: member '1': the record is of"),
+    "removed member still listed": (
         lambda b: b.put(Bucket.MEMBERS_REMOVED, b.scan(Bucket.MEMBERS, b"", None)[0][0], b"removed"),
         "was removed and is still there",
     ),
-    "a state ahead of the log": (
+    "database ahead of the WAL": (
         lambda b: b.put(Bucket.META, b"consistent_index", (99).to_bytes(8, "big")),
         "position: the state is at entry 99, but the log ends at 1",
     ),

@@ -39,7 +39,7 @@ def test_missing_subcommand_module_is_reported(
 ) -> None:
     monkeypatch.setitem(command.SUB_COMMANDS, "migrate", "pyetcd.no_such_package.cli")
     assert command.main(["migrate", "--help"]) == 1
-    assert capfd.readouterr().err == "pyetcd: the sub-command migrate is not part of this installation\n"
+    assert capfd.readouterr().err == "pyetcd: the migrate command is not included in this installation\n"
 
 
 def test_a_sub_command_gets_its_arguments(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:

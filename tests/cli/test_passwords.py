@@ -69,14 +69,14 @@ def test_password_file_keeps_spaces(tmp_path: Path) -> None:
 
 
 def test_password_and_password_file_together_are_rejected(tmp_path: Path) -> None:
-    with pytest.raises(NoLogin, match="one is enough"):
+    with pytest.raises(NoLogin, match="cannot use both --password and --password-file"):
         given("--user=root", "--password=word", f"--password-file={tmp_path}")
 
 
 def test_missing_password_without_terminal_suggests_file_or_variable(monkeypatch: pytest.MonkeyPatch) -> None:
     with open(os.devnull) as nothing:
         monkeypatch.setattr(sys, "stdin", nothing)
-        with pytest.raises(NoLogin, match="--password-file or ETCDCTL_PASSWORD"):
+        with pytest.raises(NoLogin, match="--password-file or set ETCDCTL_PASSWORD"):
             given("--user=root")
 
 

@@ -13,9 +13,9 @@ import pytest
 from tests.servers import free_ports, our_command
 
 LAST_LINES = [
-    ("start", 1, 'pyetcd: "start" is not a command; pyetcd alone starts the server'),
+    ("start", 1, "pyetcd: \"start\" is not a command; run 'pyetcd' without a command to start the server"),
     ("migrat", 1, 'pyetcd: "migrat" is not a command; did you mean migrate?'),
-    ("--datadir x", 2, "pyetcd: there is no flag --datadir; did you mean --data-dir?"),
+    ("--datadir x", 2, "pyetcd: unknown flag --datadir; did you mean --data-dir?"),
     ("--heartbeat-interval x", 2, 'pyetcd: invalid value "x" for flag -heartbeat-interval: parse error'),
     ("--data-dir /dev/null/d", 1, "pyetcd: /dev/null/d: Not a directory"),
     ("migrate verfy", 2, "did you mean verify?"),
@@ -55,7 +55,7 @@ def test_address_in_use_error_names_the_flag_to_change(tmp_path: Path) -> None:
     flags = [f"--listen-peer-urls=http://127.0.0.1:{port}", f"--listen-client-urls=http://127.0.0.1:{port}"]
     status, said = on_a_terminal([*flags, f"--advertise-client-urls=http://127.0.0.1:{port}"], tmp_path)
     assert status == 1
-    assert said.splitlines()[-1].startswith(f"pyetcd: 127.0.0.1:{port} is in use by another program; choose another")
+    assert said.splitlines()[-1].startswith(f"pyetcd: 127.0.0.1:{port} is in use by another process; choose another")
     assert "--listen-client-urls" in said.splitlines()[-1]
 
 
