@@ -62,7 +62,9 @@ def as_text(endpoints: str | Iterable[str]) -> str | list[str]:
         return endpoints
     given = list(endpoints) if isinstance(endpoints, Iterable) else [endpoints]
     if not all(isinstance(each, str) for each in given):
-        raise TypeError(f"endpoints are text such as 127.0.0.1:2379, or a list of it, not {short(endpoints)}")
+        raise TypeError(
+            f"endpoints must be a string such as '127.0.0.1:2379' or a list of strings, got {short(endpoints)}"
+        )
     return given
 
 
@@ -75,7 +77,7 @@ class Places:
 
     def __init__(self, endpoints: str | Sequence[str], tls: Tls | None = None) -> None:
         if tls is not None and not hasattr(tls, "credentials"):
-            raise TypeError(f"tls is Tls(ca, certificate, key) of pyetcd.client, not {short(tls)}")
+            raise TypeError(f"tls must be a pyetcd.client.Tls object or None, got {short(tls)}")
         found = endpoints_of(as_text(endpoints), certificates=tls is not None)
         self._endpoints = {each.target: each._replace(secure=each.secure or tls is not None) for each in found}
         self._tls = tls
@@ -108,10 +110,10 @@ def failure_of(status: Status, target: Target) -> CallFailed:
     if text.startswith(UNREACHED):
         return NotSent(code, f"{target.endpoint} cannot be reached: {AROUND_REASON.sub('', text)}")
     if code == DEADLINE_EXCEEDED and "context" not in text:
-        return CallFailed(code, f"{target.endpoint} did not answer within {target.timeout or 0:.3g} s")
+        return CallFailed(code, f"{target.endpoint} did not respond within {target.timeout or 0:.3g} s")
     if any(sign in text for sign in LOST):
         return CallFailed(code, f"the connection to {target.endpoint} was lost")
-    return CallFailed(code, text or f"{target.endpoint} ended the call")
+    return CallFailed(code, text or f"the request to {target.endpoint} failed without an error message")
 
 
 def metadata(target: Target) -> Iterable[tuple[str, str]]:

@@ -101,7 +101,7 @@ class BulkCall:
                 if not (part := self._socket.recv(MOST)):
                     if parts:
                         break
-                    raise ConnectionError("the connection is closed")
+                    raise ConnectionError("the connection was closed")
                 parts.append(part)
                 size += len(part)
         self._before = size
@@ -112,7 +112,7 @@ class BulkCall:
         if not self._readable.poll(SILENT_SECONDS * 1000):
             self._send(ping_frame(bytes(8)))
             if not self._readable.poll(PING_SECONDS * 1000):
-                raise TimeoutError("the server does not answer any more")
+                raise TimeoutError("the server did not respond to a keepalive ping")
 
     def _send(self, data: bytes | bytearray) -> None:
         if data:

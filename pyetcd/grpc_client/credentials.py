@@ -27,9 +27,13 @@ def channel_credentials(ca: File = None, certificate: File = None, key: File = N
 def check_files(ca: File, certificate: File, key: File) -> tuple[bytes | None, bytes | None, bytes | None]:
     """Validate the files and return their contents in a form for a C library. Raises BadCertificate or OSError."""
     if certificate and not key:
-        raise BadCertificate(f"{certificate}: a client certificate needs its key, and none is given")
+        raise BadCertificate(
+            f"{certificate}: a client certificate needs its key, but no private key file was specified"
+        )
     if key and not certificate:
-        raise BadCertificate(f"{key}: a key needs its client certificate, and none is given")
+        raise BadCertificate(
+            f"{key}: a private key needs its client certificate, but no certificate file was specified"
+        )
     roots = _authorities(Path(ca)) if ca else None
     chain, private = _pair(Path(certificate), Path(key)) if certificate and key else (None, None)
     return roots, chain, private
@@ -47,7 +51,10 @@ def _authorities(file: Path) -> bytes:
 def _pair(certificate: Path, key: Path) -> tuple[bytes, bytes]:
     chain, private = certificate.read_bytes(), key.read_bytes()
     if b"ENCRYPTED" in private:
-        raise BadCertificate(f"{key} is protected by a password: `openssl pkey` writes a copy without one")
+        raise BadCertificate(
+            f"the private key {key} is protected by a password, which is not supported. "
+            "Create an unencrypted copy with 'openssl pkey'"
+        )
     try:
         check_pair(chain, private)
     except TLSProblem as problem:

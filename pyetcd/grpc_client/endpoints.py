@@ -34,7 +34,7 @@ def endpoints_of(given: str | Iterable[str], certificates: bool = False) -> list
     listed = given.split(",") if isinstance(given, str) else given
     found = [_split(each.strip()) for each in listed if each.strip()]
     if not found:
-        raise ValueError("no endpoint is given")
+        raise ValueError("no endpoint was specified")
     undecided = certificates or any(scheme in SECURE for scheme, _ in found)
     return [_endpoint(scheme, address, undecided) for scheme, address in found]
 
@@ -45,13 +45,14 @@ def _split(text: str) -> tuple[str, str]:
     scheme = scheme.lower()
     if colon and scheme in ("unix", "unixs"):
         if not (path := rest.removeprefix("//")):
-            raise ValueError(f"{text} is no endpoint: the path of a socket is needed, such as unix:///run/etcd.sock")
+            raise ValueError(f"invalid endpoint {text}: expected a socket path, for example unix:///run/etcd.sock")
         return scheme, path
     if "://" not in text:
         return "", _with_port(text, text)
     if scheme not in SCHEMES:
         raise ValueError(
-            f"{text}: an etcd is reached by {', '.join(f'{each}://' for each in SCHEMES)}, not {scheme}://"
+            f"unsupported URL scheme in endpoint {text} (an etcd is reached by "
+            f"{', '.join(f'{each}://' for each in SCHEMES)}, not {scheme}://)"
         )
     host = urlsplit(rest).netloc.rpartition("@")[2]
     return scheme, host if scheme == "https" and _is_name(host) else _with_port(host, text)
@@ -68,9 +69,9 @@ def _with_port(address: str, text: str) -> str:
     if colon and not host:  # etcdctl also accepts :2379
         host, address = "localhost", f"localhost:{port}"
     if not host or (":" in host and not host.startswith("[")):
-        raise ValueError(f"{text} is no endpoint: HOST:PORT is needed, such as 127.0.0.1:2379 or [::1]:2379")
+        raise ValueError(f"invalid endpoint {text}: expected HOST:PORT, for example 127.0.0.1:2379 or [::1]:2379")
     if not (port.isascii() and port.isdecimal() and 0 < int(port) <= 0xFFFF):
-        raise ValueError(f"{text} is no endpoint: its port has to be a number from 1 to 65535")
+        raise ValueError(f"invalid endpoint {text}: the port must be a number from 1 to 65535")
     return address
 
 

@@ -73,7 +73,7 @@ class Answers:
             taken = self._take_frames(self._rest + data)
             messages = list(iter(self._messages.next, None))
         except (ConnectionFault, StatusFault, HPACKError, ValueError) as problem:
-            self.ending = CallEnded(grpc.StatusCode.INTERNAL, f"the answers cannot be read: {problem}")
+            self.ending = CallEnded(grpc.StatusCode.INTERNAL, f"cannot parse the server's response: {problem}")
             return []
         if taken:
             self.replies += window_frame(0, taken) + window_frame(STREAM, taken)
@@ -86,7 +86,7 @@ class Answers:
             word, flags, _ = read_head(frames, at)
             kind, begin = word & 0xFF, at + HEAD_SIZE
             if not self._has_settings and kind != SETTINGS:
-                raise ConnectionFault(ErrorCode.PROTOCOL_ERROR, "it speaks no HTTP/2")
+                raise ConnectionFault(ErrorCode.PROTOCOL_ERROR, "the server does not use HTTP/2")
             self._has_settings = True
             if (end := begin + (word >> 8)) > len(frames):
                 break
@@ -96,7 +96,7 @@ class Answers:
             else:
                 self._take_control(kind, flags, frames[begin:end])
             if kind in (DATA, HEADERS) and flags & END_STREAM:
-                self._end("the server ended the call without a status")
+                self._end("the server closed the stream without a gRPC status")
             at = end
         self._rest = frames[at:]
         return taken
@@ -116,9 +116,9 @@ class Answers:
         elif kind == PING and not flags & ACK:
             self.replies += ping_frame(payload, ack=True)
         elif kind == RST_STREAM:
-            self._end(f"the server reset the call: error {read_u32(payload, 0)[0]}")
+            self._end(f"the server reset the stream with HTTP/2 error {read_u32(payload, 0)[0]}")
         elif kind == GOAWAY and read_u32(payload, 4)[0]:  # a GOAWAY without an error lets the RPC finish
-            self._end(f"the server closes the connection: {payload[8:].decode('latin-1')}")
+            self._end(f"the server is closing the connection: {payload[8:].decode('latin-1')}")
 
     def _take_headers(self, flags: int, fragment: bytes) -> None:
         """Consume a fragment of a header block. The last block contains the status of the RPC."""
@@ -130,4 +130,4 @@ class Answers:
             code = CODES.get(int(fields[b"grpc-status"]), grpc.StatusCode.UNKNOWN)
             self.ending = CallEnded(code, unquote(fields.get(b"grpc-message", b"").decode()))
         elif (status := fields.get(b":status", b"200")) != b"200":
-            self._end(f"the answer is HTTP status {status.decode()}")
+            self._end(f"the server responded with HTTP status {status.decode()} instead of a gRPC response")

@@ -1,4 +1,4 @@
-"""Servers that the client is tried on: every release it promises to work with, and ours."""
+"""Fixtures that run the client tests against pyetcd and every supported etcd version."""
 
 from __future__ import annotations
 
@@ -23,35 +23,35 @@ KINDS = (
 
 
 def command_of(kind: str) -> tuple[str, ...]:
-    """Return the program's command; the test is skipped where it is not built."""
-    if kind == "etcd-3.4" and not (FOLDER / kind).exists():  # no Go module, so nothing here builds it
-        pytest.skip("put etcd of Debian's package etcd-server into .peers/bin/etcd-3.4")
+    """Return the command that starts a server of this kind. Skip the test if its binary is not built."""
+    if kind == "etcd-3.4" and not (FOLDER / kind).exists():  # not a Go module, so the Makefile cannot build it
+        pytest.skip("etcd 3.4 is not installed: copy etcd from Debian's etcd-server package to .peers/bin/etcd-3.4")
     return our_command() if kind == "pyetcd" else (str(need(kind)),)
 
 
 @pytest.fixture(scope="package", params=KINDS)
 def etcd(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Iterator[EtcdProcess]:
-    """Return a running server of each kind; its keys are shared by all tests."""
+    """Yield a running server of each kind. All tests share the server."""
     with EtcdProcess(command_of(request.param), tmp_path_factory.mktemp("etcd")) as server:
         yield server
 
 
 @pytest.fixture
 def own_etcd(tmp_path: Path) -> Iterator[EtcdProcess]:
-    """Return a server that the test may kill."""
+    """Yield a dedicated server that the test may kill."""
     with EtcdProcess(our_command(), tmp_path) as server:
         yield server
 
 
 @pytest.fixture
 def client(etcd: EtcdProcess, request: pytest.FixtureRequest) -> Iterator[Client]:
-    """Return a client with keys of its own."""
+    """Yield a client whose key prefix is unique to the test."""
     with Client(etcd.endpoint, prefix=f"{request.node.name}/") as one:
         yield one
 
 
 class Alone:
-    """The parts of a transport without a network: one call at a time, and no chance."""
+    """The base class of fake transports. It runs shared work directly and uses no random jitter."""
 
     async def share(self, key: Hashable, work: Callable[[], Coroutine[object, object, A]], seconds: float) -> A:
         return await work()
@@ -61,7 +61,7 @@ class Alone:
 
 
 class Unbegun:
-    """Work in the background that a test begins itself, or never."""
+    """A background task that does not run unless the test runs it."""
 
     def __init__(self, work: Coroutine[object, object, None]) -> None:
         self._work = work

@@ -27,20 +27,20 @@ GOOD: dict[str, object] = {
     "key": "a", "prefix": "a", "value": "1", "ttl": 100, "name": "line", "service": "web", "address": "10.0.0.1:80",
     "function": lambda old: "1",
 }  # fmt: skip
-NOT_SENT = {"function", "load", "on_change", "metadata"}  # functions, and what JSON has to say
+NOT_SENT = {"function", "load", "on_change", "metadata"}  # callbacks, and a value that the json module validates
 TXN = ("get", "items", "count", "put", "delete", "delete_all")
 FIELDS = ("version", "create_revision", "mod_revision", "value")
 
 
 def is_ours(error: BaseException) -> bool:
-    """Return whether an error comes from a ``raise`` of ours."""
+    """Return whether a ``raise`` statement in pyetcd raised the error."""
     frame, line = list(walk_tb(error.__traceback__))[-1]
     name = frame.f_code.co_filename
     return name.startswith(OURS) and linecache.getline(name, line).strip().startswith("raise ")
 
 
 def cases(method: Callable[..., object]) -> Iterator[tuple[dict[str, object], str]]:
-    """(arguments, which of them is odd): each argument of the method with each odd value."""
+    """Yield the arguments for each combination of a parameter and an unusual value, with the parameter's name."""
     parameters = [each for each in inspect.signature(method).parameters.values() if each.name not in ("self", "args")]
     needed = {each.name: GOOD[each.name] for each in parameters if each.default is each.empty}
     for parameter in parameters:
@@ -49,7 +49,7 @@ def cases(method: Callable[..., object]) -> Iterator[tuple[dict[str, object], st
 
 
 def complaints(method: Callable[..., object], use: Callable[[dict[str, object]], object]) -> list[str]:
-    """Return errors that are told in other words than ours."""
+    """Call ``use`` for each case, and describe every error that pyetcd did not raise itself."""
     found = []
     for arguments, odd in cases(method):
         try:
@@ -65,7 +65,7 @@ def public(kind: type) -> list[str]:
 
 
 def used(result: object) -> None:
-    """Begin it and end it, or read it."""
+    """Consume the result of a client method: iterate over it, or open and close it."""
     if inspect.isgenerator(result):
         list(result)
         return

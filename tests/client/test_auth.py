@@ -19,7 +19,7 @@ DENIED = "rpc error: code = PermissionDenied desc = etcdserver: permission denie
 
 
 class Member(grpc.GenericRpcHandler):
-    """Lets in who has the latest token; a login takes as long as ``open`` is not set."""
+    """A fake member that accepts only the latest auth token. Authenticate requests block until ``open`` is set."""
 
     def __init__(self) -> None:
         self.logins = 0
@@ -113,7 +113,7 @@ def test_watches_share_one_authentication_after_token_expiry(member: Member) -> 
         async with AsyncClient(**options(member)) as client:  # type: ignore[arg-type]
             await client.get("a")
             member.token = "another one"
-            watches = [client.watch("a") for _ in range(MANY // 2)]  # each has a thread of the member's
+            watches = [client.watch("a") for _ in range(MANY // 2)]  # each watch uses a server thread
             await asyncio.gather(*(each._begin() for each in watches))
             assert member.logins == 2
 
@@ -125,7 +125,7 @@ def test_failed_authentication_fails_all_waiters_and_next_request_retries(member
     async def story() -> None:
         async with AsyncClient(**options(member, "later")) as client:  # type: ignore[arg-type]
             calls = [asyncio.create_task(client.get("a")) for _ in range(MANY)]
-            await asyncio.to_thread(member.asked.wait, TIMEOUT)  # all of them have begun
+            await asyncio.to_thread(member.asked.wait, TIMEOUT)  # all requests have started by now
             member.open.set()
             answers = await asyncio.gather(*calls, return_exceptions=True)
             assert {type(each) for each in answers} == {AuthFailed}

@@ -59,7 +59,7 @@ def test_released_lock_is_not_marked_lost_when_client_closes(own_etcd: EtcdProce
     with Client(own_etcd.endpoint) as client:
         with client.lock("jobs") as lock:
             pass
-        with client.lock("jobs", wait=0):  # the other one is gone
+        with client.lock("jobs", wait=0):  # succeeds because the first lock was released
             pass
     assert not lock.lost.is_set()
 
@@ -73,7 +73,7 @@ def test_concurrent_first_requests_share_one_connection(own_etcd: EtcdProcess, m
         made.append(make(endpoint, options))
         if len(made) == 1:
             other.start()
-            other.join(0.2)  # it has to wait for this one
+            other.join(0.2)  # the other thread must wait for this connection
         return made[-1]
 
     monkeypatch.setattr(grpc, "insecure_channel", slowly)

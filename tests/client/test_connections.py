@@ -54,7 +54,7 @@ def test_client_connects_through_a_unix_socket(etcd: EtcdProcess, tmp_path: Path
 
 @contextmanager
 def relay(path: Path, port: int) -> Iterator[str]:
-    """Pass on what comes to a socket of this machine, for as many connections as come."""
+    """Forward all connections from a Unix socket to a local TCP port, and yield the socket's URL."""
 
     async def copy(source: asyncio.StreamReader, sink: asyncio.StreamWriter) -> None:
         while data := await source.read(65536):
@@ -113,7 +113,7 @@ def test_read_fails_over_from_paused_member_within_its_timeout(own_etcd: EtcdPro
         client.put("a", "1")
         os.kill(own_etcd.pid, signal.SIGSTOP)
         try:
-            assert client.get("a") is None  # the other one knows nothing of it
+            assert client.get("a") is None  # the other server does not have the key
         finally:
             os.kill(own_etcd.pid, signal.SIGCONT)
 
@@ -127,7 +127,7 @@ def test_new_watch_skips_paused_member(own_etcd: EtcdProcess, tmp_path: Path) ->
     with EtcdProcess(command_of("pyetcd"), tmp_path / "other") as other:
         endpoints = [own_etcd.endpoint, other.endpoint]
         with Client(endpoints, timeout=4) as client:
-            client.put("a", "1")  # the connection is there
+            client.put("a", "1")  # establish the connection
             os.kill(own_etcd.pid, signal.SIGSTOP)
             try:
                 with client.watch("a") as changes:
@@ -160,7 +160,7 @@ def test_open_watch_fails_over_when_its_member_is_paused(own_etcd: EtcdProcess, 
         try:
             with Client(other.endpoint) as client:
                 client.put("a", "1")
-            assert [each.result(45) for each in heard] == ["1", "1"]  # some 10 s
+            assert [each.result(45) for each in heard] == ["1", "1"]  # takes about 10 seconds
         finally:
             os.kill(own_etcd.pid, signal.SIGCONT)
 
@@ -203,7 +203,7 @@ EARLIER = [pytest.param(release, marks=pytest.mark.all) for release in ("etcd-3.
 
 @pytest.fixture(params=["pyetcd", "etcd", *EARLIER])
 def guarded(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[EtcdProcess]:
-    """Return a server with a root and a user ``app`` who may do anything under ``app/``."""
+    """Yield a server with authentication enabled. The user ``app`` can read and write the keys under ``app/``."""
     need("etcdctl")
     with EtcdProcess(command_of(request.param), tmp_path, ["--auth-token-ttl=1", CHEAP_HASHES]) as server:
         for words in (
@@ -218,7 +218,7 @@ def guarded(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[EtcdProc
 def test_client_authenticates_again_after_restart_invalidates_token(guarded: EtcdProcess) -> None:
     with Client(guarded.endpoint, user="app", password="word", prefix="app/", timeout=60) as client:
         client.put("a", "1")
-        guarded.restart()  # it has forgotten every token
+        guarded.restart()  # a restart invalidates all tokens
         client.put("a", "2")
         assert client.get("a").version == 2  # type: ignore[union-attr]
 
@@ -245,7 +245,7 @@ def test_client_connects_with_mutual_tls(tmp_path: Path) -> None:
         "--client-cert-auth", f"--trusted-ca-file={authority.file}",
     ]  # fmt: skip
     with Server(our_command(), tmp_path / "server", flags):
-        for spelled in ("https://", "HTTPS://", "", "http://"):  # nothing secret leaves in the clear
+        for spelled in ("https://", "HTTPS://", "", "http://"):  # with TLS settings, even http:// uses TLS
             with Client(f"{spelled}127.0.0.1:{port}", tls=Tls(authority.file, other.cert, other.key)) as client:
                 assert client.put("a", "1") > 0
         with (

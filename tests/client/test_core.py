@@ -29,7 +29,7 @@ Answer = Callable[[Target, str], bytes]
 
 
 class Scripted(Alone):
-    """A transport that answers by a function, on a clock of its own."""
+    """A fake transport with a simulated clock. A function supplies its responses."""
 
     def __init__(self, answer: Answer) -> None:
         self.answer = answer
@@ -59,7 +59,7 @@ def store(answer: Answer, *endpoints: str, login: Login | None = None) -> tuple[
 
 
 def failing(*failures: CallFailed) -> Answer:
-    """Let each call meet the next failure; afterwards all succeed."""
+    """Return a response function that raises each failure once, in order, and then succeeds."""
     ahead = list(failures)
 
     def answer(target: Target, path: str) -> bytes:
@@ -98,7 +98,7 @@ def test_write_with_unknown_outcome_is_not_retried(code: int) -> None:
 def test_failed_retries_report_unknown_outcome_only_if_request_was_sent(
     first: type[CallFailed], error: type[Exception]
 ) -> None:
-    refused = [NotSent(UNAVAILABLE, "refused")] * 200  # more than there is time for
+    refused = [NotSent(UNAVAILABLE, "refused")] * 200  # more failures than fit into the timeout
     _, transport = store(failing(first(UNAVAILABLE, "cut"), *refused))
     with pytest.raises(errors.Unavailable) as caught:
         run(Session(transport, ["a", "b"], None, 5.0).call(PUT, rpc.PutRequest(), repeatable=True))
@@ -109,7 +109,7 @@ def test_failed_retries_report_unknown_outcome_only_if_request_was_sent(
     ("failure", "asked"),
     [
         (CallFailed(7, "etcdserver: permission denied"), ["LeaseGrant", "Put", "LeaseRevoke"]),
-        (CallFailed(DEADLINE_EXCEEDED, "cut"), ["LeaseGrant", "Put"]),  # the key may be there: it ends with its lease
+        (CallFailed(DEADLINE_EXCEEDED, "cut"), ["LeaseGrant", "Put"]),  # the key may exist, so its lease must stay
     ],
 )
 def test_put_with_ttl_revokes_its_lease_only_after_definite_failure(failure: CallFailed, asked: list[str]) -> None:

@@ -25,17 +25,21 @@ from tests.client.conftest import Alone, Unbegun
 
 ANSWERS = {
     "LeaseGrant": rpc.LeaseGrantResponse(ID=5, TTL=10),
-    "LeaseKeepAlive": rpc.LeaseKeepAliveResponse(ID=5, TTL=0),  # it was lost
+    "LeaseKeepAlive": rpc.LeaseKeepAliveResponse(ID=5, TTL=0),  # a TTL of 0 means that the lease has expired
     "Txn": rpc.TxnResponse(succeeded=True, responses=[rpc.ResponseOp(response_range=rpc.RangeResponse())]),
 }
 
 
 class Over(BaseException):
-    """Ends work in the background where it pauses, as a cancelled task does."""
+    """Raised from ``pause`` to stop a background task, as a cancellation would."""
 
 
 class Member(Alone):
-    """Answers every call; ``before`` is called with its name, and may fail.  What is started waits in ``work``."""
+    """A fake transport that responds to every request.
+
+    ``before`` is called with the RPC name before each response, and can raise an exception. Background tasks are stored
+    in ``work`` instead of being run.
+    """
 
     def __init__(self, before: Callable[[str], None] = lambda _: None) -> None:
         self.asked: list[str] = []
@@ -72,7 +76,7 @@ class Member(Alone):
 
 
 class Gap:
-    """A watch that was away for too long."""
+    """A watch stream that reports that its start revision was compacted."""
 
     async def read(self) -> bytes:
         return rpc.WatchResponse(canceled=True, compact_revision=40).SerializeToString()
@@ -82,15 +86,15 @@ class Gap:
 
 @dataclass
 class Renewed:
-    """The life of a lease whose renewals were refused or lost at random."""
+    """The history of a lease whose renewals failed at random."""
 
     sent: list[float]
-    """When those went out that succeeded."""
+    """The times at which the successful renewals were sent."""
     lost: float
 
 
 def kept(seed: int, seconds: float) -> Renewed:
-    """Keep a lease of ten seconds; after ``seconds`` no renewal succeeds."""
+    """Keep a ten-second lease alive until it is lost. After ``seconds``, every renewal fails."""
     chance = Random(seed)
     member = Member()
     sent = [0.0]

@@ -22,7 +22,7 @@ CREATED = rpc.WatchResponse(header=rpc.ResponseHeader(revision=7), created=True)
 
 
 class Streams(Alone):
-    """A member that gives each watch the next list of answers, and then cuts the connection."""
+    """A fake transport that sends each new watch the next list of responses, and then drops the connection."""
 
     def __init__(self, *answers: Iterable[rpc.WatchResponse]) -> None:
         self._streams = list(answers)

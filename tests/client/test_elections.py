@@ -40,7 +40,7 @@ def test_observer_yields_each_leader_once_and_in_order(client: Client) -> None:
 
 
 def changes(client: Client, seed: int) -> Iterator[str | None]:
-    """Candidates come, speak and go at random; what ``leader`` says after each step."""
+    """Add, update and remove candidates at random, and yield the result of ``leader`` after each step."""
     chance = Random(seed)
     standing: list[str] = []
     for step in range(30):

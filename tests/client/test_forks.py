@@ -15,11 +15,11 @@ from pyetcd.launch.etcd_process import EtcdProcess
 
 
 def in_child(work: Callable[[], object]) -> int:
-    """Run work in a forked child; return its exit status."""
+    """Run ``work`` in a forked child process, and return the child's exit status."""
     child = os.fork()
     if child:
         return os.waitstatus_to_exitcode(os.waitpid(child, 0)[1])
-    signal.alarm(120)  # a library that does not survive the fork ends the test, and not the whole run
+    signal.alarm(120)  # if a library hangs after the fork, fail this test instead of blocking the run
     try:
         work()
         os._exit(0)

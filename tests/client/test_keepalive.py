@@ -12,8 +12,8 @@ from pyetcd.client.channels import OPTIONS
 from pyetcd.grpc_client.channel import open_channel
 from pyetcd.grpc_client.endpoints import Endpoint
 
-OFTEN = {**dict(OPTIONS), "grpc.keepalive_time_ms": 100}  # grpcio: once a second
-TIMEOUT = 30  # seconds, half of grpcio's pause after some pings in vain
+OFTEN = {**dict(OPTIONS), "grpc.keepalive_time_ms": 100}  # grpcio sends at most one ping per second
+TIMEOUT = 30  # seconds; half of grpcio's default delay after several pings without data
 
 
 def test_idle_watch_keeps_sending_pings() -> None:
@@ -30,7 +30,7 @@ def test_idle_watch_keeps_sending_pings() -> None:
 
 
 def answer_pings(connection: socket.socket, count: int) -> None:
-    """Be a member without news for so many pings.  Raises TimeoutError when they do not come."""
+    """Act as an idle server until ``count`` pings have arrived. Raises TimeoutError if they do not arrive."""
     member = h2.connection.H2Connection(h2.config.H2Configuration(client_side=False))
     member.initiate_connection()
     while count > 0:

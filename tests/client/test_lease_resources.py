@@ -32,7 +32,7 @@ def test_lease_expires_without_renewal(client: Client) -> None:
         assert next(changes).deleted
     with pytest.raises(LeaseLost):
         lease.renew()
-    assert not lease.lost.is_set()  # nobody asked for it to be kept
+    assert not lease.lost.is_set()  # ``lost`` is set only for a lease that is kept alive
 
 
 def test_lease_is_granted_on_first_use_in_a_put(client: Client) -> None:
@@ -192,7 +192,7 @@ def test_mapping_catches_up_after_missed_changes_are_compacted(own_etcd: EtcdPro
 
 
 def offline_changes(etcd: EtcdProcess) -> None:
-    """Change and compact on another port, where the clients of the usual one cannot see it."""
+    """Restart the server on another port, change keys and compact, so that connected clients miss the changes."""
     usual, etcd.client_port = etcd.client_port, free_port()
     try:
         etcd.start()
@@ -313,7 +313,7 @@ def test_mappings_and_registrations_are_reusable(client: Client) -> None:
                 with pytest.raises(RuntimeError, match="another `with`"):
                     config.__enter__()
             assert web.wait_for(lambda: not web, TIMEOUT)
-            assert config["a"] == number  # the last state stays
+            assert config["a"] == number  # the last contents remain readable
 
 
 def test_async_mappings_and_registrations_are_reusable(etcd: EtcdProcess) -> None:
@@ -345,7 +345,7 @@ def test_services_view_ignores_invalid_entries(client: Client, foreign: str) -> 
 
 
 async def never(*_: object) -> None:
-    """A callback that the blocking face cannot run."""
+    """A callback that the synchronous client cannot run."""
 
 
 class Never:

@@ -55,7 +55,7 @@ def test_shared_lock_object_admits_one_thread_at_a_time(client: Client) -> None:
         for _ in range(Random(number).randint(1, 3)):
             with lock:
                 inside.append(number)
-                assert len(list(client.items("jobs/"))) == 1  # the others wait here
+                assert len(list(client.items("jobs/"))) == 1  # the other threads wait locally
                 assert inside == [number]
                 inside.clear()
 
@@ -214,7 +214,7 @@ async def cancelled(body: Body, seconds: float = TIMEOUT) -> None:
 
 
 async def ended(work: Callable[[Body], object]) -> BaseException | None:
-    """Return the error that comes out of an ``async with`` around the work."""
+    """Run ``work`` as the body of an ``async with lock`` block, and return the exception that the block raises."""
     body = Body()
     await body.enter()
     error: BaseException | None = None

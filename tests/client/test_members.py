@@ -39,7 +39,10 @@ def test_writes_watches_and_locks_survive_leader_crash(kinds: str, tmp_path: Pat
 
 
 def write(client: Client, count: int, in_between: Callable[[], object]) -> tuple[list[int], set[int]]:
-    """Put numbers, and the last of them surely; those that were acknowledged, and those that may have been done."""
+    """Put increasing numbers, and call ``in_between`` concurrently. The final put must succeed.
+
+    Return the acknowledged numbers, and the numbers whose outcome is unknown.
+    """
     sure, unsure = [], set()
     killer = threading.Thread(target=in_between)
     for number in range(count):

@@ -33,4 +33,4 @@ def test_leases_share_retry_attempts_during_outage(own_etcd: EtcdProcess, monkey
             await asyncio.wait_for(asyncio.gather(*(lease.lost.wait() for lease in leases)), TIMEOUT)
 
     asyncio.run(story())
-    assert 0 < len(attempts) < 3 * MANY  # alone, each would make ten a second
+    assert 0 < len(attempts) < 3 * MANY  # without sharing, each lease would retry ten times per second

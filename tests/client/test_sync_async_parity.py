@@ -17,7 +17,7 @@ PAIRS = [
 
 
 def methods(kind: type) -> dict[str, tuple[str, ...]]:
-    """Arguments of the public methods."""
+    """Return the parameters of each public method, without annotations."""
     found = inspect.getmembers(kind, inspect.isfunction)
     return {
         name: tuple(map(bare, inspect.signature(each).parameters.values())) for name, each in found if name[0] != "_"

@@ -143,7 +143,7 @@ def test_watch_resumes_after_auth_token_becomes_invalid(tmp_path: Path) -> None:
         with client, client.watch("a") as changes:
             client.put("a", "1")
             assert next(changes).text == "1"
-            server.restart()  # it has forgotten the token
+            server.restart()  # a restart invalidates the token
             client.put("a", "2")
             assert next(changes).text == "2"
 
@@ -161,7 +161,7 @@ def test_watch_without_permission_raises_permission_denied(tmp_path: Path) -> No
 def test_async_watch_survives_timeout_and_stops_when_closed(etcd: EtcdProcess) -> None:
     async def story() -> None:
         async with AsyncClient(etcd.endpoint, prefix="watched/") as client, client.watch("") as changes:
-            with pytest.raises(TimeoutError):  # which ends grpcio's stream, but not the watch
+            with pytest.raises(TimeoutError):  # the timeout cancels grpcio's stream, but the watch resumes
                 await asyncio.wait_for(anext(changes), 0.05)
             await client.txn().then(put("a", "1"), put("b", "2")).commit()
             assert [(await anext(changes)).key, (await anext(changes)).key] == ["a", "b"]

@@ -37,7 +37,7 @@ SIZES = [0, 1, 100, 16_384, 70_000, 3_000_000, 5, *[300] * 3000]
 
 @contextmanager
 def speaking(address: str, credentials: grpc.ServerCredentials | None = None) -> Iterator[int]:
-    """Answer a call with messages of SIZES, filled by the request, and end it with a status."""
+    """Run a server that streams one message for each size in SIZES and then fails the RPC with a status."""
 
     def speak(request: bytes, context: grpc.ServicerContext) -> Iterator[bytes]:
         metadata = dict(context.invocation_metadata())
@@ -57,7 +57,7 @@ def speaking(address: str, credentials: grpc.ServerCredentials | None = None) ->
 
 
 def heard(call: BulkCall) -> tuple[list[int], CallEnded]:
-    """Return the sizes of all messages, and the end."""
+    """Read the stream to its end. Return the sizes of all messages and the final status."""
     sizes = []
     with pytest.raises(CallEnded) as ending:
         for messages in call:
@@ -106,7 +106,7 @@ def test_call_fails_when_server_does_not_answer_ping(monkeypatch: pytest.MonkeyP
     monkeypatch.setattr(bulk_call, "PING_SECONDS", 0.1)
     with socket.create_server(("127.0.0.1", 0)) as silent:
         call = BulkCall(Endpoint(f"127.0.0.1:{silent.getsockname()[1]}", False), "/test/Speak", b"x")
-        assert "does not answer any more" in heard(call)[1].details()
+        assert "did not respond to a keepalive ping" in heard(call)[1].details()
 
 
 def test_unreachable_server_fails_with_unavailable() -> None:
@@ -140,11 +140,11 @@ def test_split_and_padded_frames_are_parsed(step: int) -> None:
 @pytest.mark.parametrize(
     ("data", "said"),
     [
-        (b"HTTP/1.1 400 Bad Request\r\n\r\n", "speaks no HTTP/2"),
+        (b"HTTP/1.1 400 Bad Request\r\n\r\n", "does not use HTTP/2"),
         (BEGIN + frame(HEADERS, END_HEADERS, 1, b"\x8d"), "HTTP status 404"),
-        (BEGIN + frame(HEADERS, END_HEADERS, 1, b"\xff\xff\xff"), "cannot be read"),
-        (BEGIN + frame(DATA, 0, 1, PREFIX.pack(1, 3) + b"abc"), "cannot be read"),
-        (BEGIN + frame(DATA, 1, 1, MESSAGE), "without a status"),
+        (BEGIN + frame(HEADERS, END_HEADERS, 1, b"\xff\xff\xff"), "cannot parse the server's response"),
+        (BEGIN + frame(DATA, 0, 1, PREFIX.pack(1, 3) + b"abc"), "cannot parse the server's response"),
+        (BEGIN + frame(DATA, 1, 1, MESSAGE), "without a gRPC status"),
         (BEGIN + reset_frame(1, 8), "error 8"),
         (BEGIN + goaway_frame(1, 11, b"too_many_pings"), "too_many_pings"),
     ],

@@ -21,7 +21,7 @@ RANGE = "/etcdserverpb.KV/Range"
 
 @pytest.fixture
 def proxy(monkeypatch):
-    """Name a proxy in the environment that never answers."""
+    """Set the proxy environment variables to a listener that never responds."""
     with socket.create_server(("127.0.0.1", 0)) as listener:
         address = f"http://127.0.0.1:{listener.getsockname()[1]}"
         for name in ("http_proxy", "https_proxy", "grpc_proxy"):
@@ -41,7 +41,7 @@ def test_channel_ignores_proxy_environment_variables(proxy):
 
 @contextmanager
 def echo(path: Path, credentials: grpc.ServerCredentials | None = None):
-    """Serve on a socket in the file system, and answer each call with its request."""
+    """Run a server on a Unix socket that returns each request as its response."""
     handler = grpc.unary_unary_rpc_method_handler(lambda request, _: request)
     server = grpc.server(ThreadPoolExecutor(1))
     server.add_generic_rpc_handlers([grpc.method_handlers_generic_handler("echo", {"Echo": handler})])

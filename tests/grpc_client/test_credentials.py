@@ -17,14 +17,14 @@ GET = b"\x0a\x01a"
 
 @pytest.fixture(scope="module")
 def etcd():
-    """Return a server that lets in only clients with a certificate."""
+    """Yield a server that requires client certificates."""
     with Etcd(tls=True, flags=["--client-cert-auth"]) as server:
         yield server
 
 
 @pytest.fixture
 def files(etcd, tmp_path):
-    """Copies of the client's files, to be spoiled."""
+    """Return copies of the client's TLS files, which the test may modify."""
     copies = [tmp_path / name for name in ("ca.pem", "client.pem", "client.key")]
     for copy, file in zip(copies, etcd.tls_files, strict=True):
         copy.write_bytes(Path(file).read_bytes())
@@ -59,7 +59,7 @@ def test_certificate_or_key_alone_is_rejected(files):
     ca, certificate, key = files
     with pytest.raises(BadCertificate, match=r"client\.pem: a client certificate needs its key"):
         channel_credentials(ca, certificate)
-    with pytest.raises(BadCertificate, match=r"client\.key: a key needs its client certificate"):
+    with pytest.raises(BadCertificate, match=r"client\.key: a private key needs its client certificate"):
         channel_credentials(ca, key=key)
 
 

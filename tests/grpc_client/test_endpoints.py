@@ -47,18 +47,18 @@ def test_endpoint_without_scheme_uses_tls_if_another_endpoint_does():
 @pytest.mark.parametrize(
     "text, cause",
     [
-        ("", "no endpoint is given"),
-        (" , ", "no endpoint is given"),
-        ("127.0.0.1", "HOST:PORT is needed"),
-        ("http://127.0.0.1", "HOST:PORT is needed"),
-        ("http://", "HOST:PORT is needed"),
-        ("::1:2379", "HOST:PORT is needed"),
+        ("", "no endpoint was specified"),
+        (" , ", "no endpoint was specified"),
+        ("127.0.0.1", "expected HOST:PORT"),
+        ("http://127.0.0.1", "expected HOST:PORT"),
+        ("http://", "expected HOST:PORT"),
+        ("::1:2379", "expected HOST:PORT"),
         ("localhost:http", "a number from 1 to 65535"),
         ("localhost:65536", "a number from 1 to 65535"),
         ("localhost:²", "a number from 1 to 65535"),
         ("ftp://localhost:2379", "not ftp://"),
-        ("http:/localhost:2379", "HOST:PORT is needed"),
-        ("unix://", "the path of a socket is needed"),
+        ("http:/localhost:2379", "expected HOST:PORT"),
+        ("unix://", "expected a socket path"),
     ],
 )
 def test_invalid_endpoint_is_rejected_with_the_cause(text, cause):

@@ -15,12 +15,12 @@ from pyetcd.testing import Etcd
 from tests.repository.test_architecture import ROOT, modules
 
 OWN_AUTHORITY = {"compat/kubernetes/api.py", "pyetcd/launch/kube_apiserver.py"}
-"""They trust an API server that has just made its certificate itself."""
+"""These modules connect to an API server that has just generated its own certificate."""
 
 
 @pytest.fixture
 def strict(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Have Python's default contexts as strict as from 3.13 on: a certificate has to name the key of its authority."""
+    """Make default SSL contexts require an Authority Key Identifier, as they do in Python 3.13 and later."""
     usual = ssl.create_default_context
 
     def as_of_3_13(*arguments: object, **named: object) -> ssl.SSLContext:

@@ -36,6 +36,6 @@ class Body:
         try:
             await self._time.__aexit__(kind, error, trace)
         except TimeoutError:
-            raise LeaseLost("the lock was lost, and so its `async with` was cancelled") from error
+            raise LeaseLost("the lock was lost, so the `async with` block that held it was cancelled") from error
         if self._time.expired() and error is None:
-            raise LeaseLost("the lock was lost before the end of its `async with`")
+            raise LeaseLost("the lock was lost before the `async with` block that held it finished")

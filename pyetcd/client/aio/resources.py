@@ -53,7 +53,10 @@ class AsyncResource:
 
     async def __aenter__(self) -> Self:
         if self._was_left:
-            raise ClientClosed(f"this {type(self).__name__} was closed by its `async with`: make another one")
+            raise ClientClosed(
+                f"this {type(self).__name__} was closed at the end of an `async with` block and cannot be reused: "
+                "make another one"
+            )
         return await self
 
     async def __aexit__(self, *_: object) -> None:
@@ -99,7 +102,10 @@ class AsyncReusable(AsyncResource):
 
     async def __aenter__(self) -> Self:
         if self._within:
-            raise RuntimeError(f"this {type(self).__name__} is in another `async with` now: make one for each")
+            raise RuntimeError(
+                f"this {type(self).__name__} is already in use by another `async with` block. "
+                "Create a separate object for each block"
+            )
         self._within = True
         try:
             return await self
@@ -479,7 +485,7 @@ class AsyncLiveMapping(Readable[V], AsyncReusable):
         Raises:
             TypeError: If ``predicate`` is an ``async def`` function.
         """
-        ordinary(predicate, "the condition")
+        ordinary(predicate, "predicate")
         self._session.check_process()
         try:
             async with asyncio.timeout(timeout):

@@ -42,18 +42,18 @@ class AsyncStream:
 
     async def read(self) -> bytes:
         if self._ended:
-            raise CallFailed(CANCELLED, "cancelled")
+            raise CallFailed(CANCELLED, "the stream was canceled")
         try:
             answer = await self._answers.read()
         except asyncio.CancelledError:
             self._ended = True
             if is_cancelled():
                 raise
-            raise CallFailed(CANCELLED, "cancelled") from None
+            raise CallFailed(CANCELLED, "the stream was canceled") from None
         except grpc.RpcError as error:
             raise failure_of(error, self._target) from None
         if not isinstance(answer, bytes):
-            raise CallFailed(UNAVAILABLE, f"{self._target.endpoint} ended the call")
+            raise CallFailed(UNAVAILABLE, f"{self._target.endpoint} closed the stream")
         return answer
 
     def cancel(self) -> None:

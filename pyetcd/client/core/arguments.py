@@ -18,9 +18,15 @@ def whole(value: SupportsIndex, name: str, least: int = INT64.start) -> int:
     except TypeError:
         number = None
     if number is None or isinstance(value, bool):
-        raise TypeError(f"{name} is a whole number, not {short(value)} ({type(value).__name__})")
+        raise TypeError(
+            f"wrong argument type: a valid value for {name} is a whole number, not {short(value)} "
+            f"({type(value).__name__})"
+        )
     if number < least or number not in INT64:
-        raise ValueError(f"{name} is a number from {least} to {INT64[-1]}, not {short(number)}")
+        raise ValueError(
+            f"argument out of range: a valid value for {name} is a number from {least} to {INT64[-1]}, not "
+            f"{short(number)}"
+        )
     return number
 
 
@@ -34,17 +40,22 @@ def seconds(value: object, name: str) -> float:
     if value is None:
         return inf
     if isinstance(value, bool) or not isinstance(value, Real):
-        raise TypeError(f"{name} is a number of seconds, or None for no limit, not {short(value)}")
+        raise TypeError(
+            f"wrong argument type: a valid value for {name} is a number of seconds, or None for no limit, not "
+            f"{short(value)}"
+        )
     if isnan(value):
-        raise ValueError(f"{name} is a number of seconds, or None for no limit, not {value}")
+        raise ValueError(
+            f"invalid argument: a valid value for {name} is a number of seconds, or None for no limit, not {value}"
+        )
     return float(value)
 
 
 def text(value: str | bytes, name: str) -> str:
     """Return the argument ``name`` as a string. Raises TypeError or ValueError, without the possibly secret value."""
     if not isinstance(value, str | bytes):
-        raise TypeError(f"{name} is text, not {type(value).__name__}")
+        raise TypeError(f"{name} must be str or bytes, got {type(value).__name__}")
     try:
         return (value if isinstance(value, bytes) else value.encode()).decode()
     except UnicodeError:
-        raise ValueError(f"{name} is text that UTF-8 can express") from None
+        raise ValueError(f"{name} must be valid UTF-8") from None

@@ -56,7 +56,9 @@ class Tokens:
         try:
             return await self._transport.share(("login", endpoint), work, seconds)
         except TimeoutError:
-            raise NotSent(DEADLINE_EXCEEDED, f"{endpoint} did not answer the login within {seconds:.3g} s") from None
+            raise NotSent(
+                DEADLINE_EXCEEDED, f"{endpoint} did not respond to the authentication request within {seconds:.3g} s"
+            ) from None
 
     async def _log_in(self, login: Login, endpoint: str, refused: str | None) -> str:
         token = self._token

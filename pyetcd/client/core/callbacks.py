@@ -13,7 +13,9 @@ F = TypeVar("F", bound=Callable[..., object])
 def ordinary(function: F, name: str) -> F:
     """Return ``function``. Raises TypeError if it is an ``async def`` function."""
     if iscoroutinefunction(function) or iscoroutinefunction(type(function).__call__):
-        raise TypeError(f"{name} is an `async def` here, and would never run: it has to be an ordinary function")
+        raise TypeError(
+            f"{name} must be a regular function, not an `async def` function, because the client does not await it"
+        )
     return function
 
 
@@ -28,7 +30,9 @@ def answered(on_change: Callable[[str, A], object]) -> Callable[[str, A], None]:
         if isawaitable(result):
             if iscoroutine(result):
                 result.close()
-            raise TypeError("on_change returned something to be awaited, which only AsyncClient does")
+            raise TypeError(
+                "on_change returned an awaitable, which the synchronous Client cannot await. Use AsyncClient"
+            )
 
     ordinary(on_change, "on_change")
     return call

@@ -74,7 +74,7 @@ class Candidate:
 
     def _check_open(self) -> None:
         if self._closed:
-            raise NotAcquired("the place in line was given up")
+            raise NotAcquired("the lock or campaign was closed before it was acquired")
 
     async def close(self) -> None:
         """Leave the queue or release the lock. This interrupts ``open``, even on another thread."""
@@ -141,4 +141,7 @@ class Candidate:
             watching.close()
         self._check_open()
         if until is not None and self._session.transport.now() >= until:
-            raise NotAcquired(f"{self._names.short(older.kvs[0].key)} came first")
+            raise NotAcquired(
+                "timed out waiting for the lock or leadership: "
+                f"{self._names.short(older.kvs[0].key)} is ahead in the queue"
+            )

@@ -37,9 +37,9 @@ class NotAcquired(errors.EtcdError):
 class RetryAction(Enum):
     """The action to take after a failed request."""
 
-    RAISE = "another attempt would end in the same way, or do the same twice"
-    LOG_IN = "nothing was done, because the login has run out"
-    GO_ON = "another member may answer"
+    RAISE = "raise the error, because a retry would fail again or could apply a write twice"
+    LOG_IN = "authenticate again and retry, because the auth token has expired"
+    GO_ON = "retry on another member"
 
 
 KNOWN: dict[str, type[errors.EtcdError]] = {

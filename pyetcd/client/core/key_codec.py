@@ -23,7 +23,10 @@ def encoded(text: Text) -> bytes:
     try:
         return text.encode("utf-8", "surrogateescape")
     except UnicodeEncodeError as error:
-        reason = "keys and values are text that UTF-8 can express, or bytes"
+        reason = (
+            "valid keys and values are text that UTF-8 can express, or bytes. "
+            "Remove the surrogate character, or pass bytes"
+        )
         raise UnicodeEncodeError("utf-8", text, error.start, error.end, reason) from None
 
 
@@ -33,7 +36,10 @@ def _copied(given: object) -> bytes:
         return memoryview(given).tobytes()  # type: ignore[arg-type]
     except TypeError:
         what = f"{short(given)} ({type(given).__name__})"
-        raise TypeError(f"keys and values are str or bytes, not {what}: str(…) or json.dumps(…) makes text") from None
+        raise TypeError(
+            f"wrong argument type: valid keys and values are str or bytes, not {what}: "
+            "str(…) or json.dumps(…) makes text from other types"
+        ) from None
 
 
 def one_key(key: Text | None) -> bytes:

@@ -23,7 +23,10 @@ PATIENCE = 2.0  # timeout in seconds for revoking a lease, which otherwise expir
 def begun(grant: Grant | None) -> Grant:
     """Return ``grant``. Raises NotHeld if the lease has not been granted yet."""
     if grant is None:
-        raise NotHeld("this lease has not begun: enter it with `with` or `async with`, or call `open`")
+        raise NotHeld(
+            "this lease has not begun because it has not been granted yet. "
+            "Use it in a `with` or `async with` statement, or call `open`"
+        )
     return grant
 
 

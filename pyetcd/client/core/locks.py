@@ -29,15 +29,15 @@ class Gate(Protocol):
 
 
 E = TypeVar("E", bound=Event)
-NEVER_TAKEN = "this lock was never taken: enter it with `with` or `async with`, or call `acquire`"
+NEVER_TAKEN = "this lock was never taken. Acquire it first in a `with` or `async with` statement, or call `acquire`"
 
 
 def waiting(blocking: bool, timeout: float | None, usual: float | None) -> float | None:
     """Return the timeout for ``acquire``, whose arguments match those of ``threading.Lock``. Raises ValueError."""
     if not blocking and timeout is not None and timeout != -1:
-        raise ValueError("there is no timeout without blocking")
+        raise ValueError("cannot specify a timeout when blocking=False")
     if timeout is not None and timeout < 0 and timeout != -1:
-        raise ValueError("timeout is a number of seconds, or -1 for any time")
+        raise ValueError(f"timeout must be a non-negative number of seconds, or -1 for no limit, got {timeout}")
     if not blocking:
         return 0.0
     return usual if timeout is None else None if timeout == -1 else timeout
@@ -101,7 +101,7 @@ class Locking(Generic[E]):
         now, closings = self._space.session.transport.now, self._closings
         until = now() + seconds(wait, "wait")
         if not await self._gate.enter(wait):
-            raise NotAcquired("another thread or task has this lock")
+            raise NotAcquired("timed out waiting for the lock: another thread or task is using this lock object")
         try:
             await self._stand_in_line(closings, None if wait is None else until - now())
         except BaseException:
@@ -119,7 +119,7 @@ class Locking(Generic[E]):
         self._standing = candidate = Candidate(self._space, self._name, self._value, lose)
         try:
             if self._closings != closings:
-                raise NotAcquired("the lock was given up while it was waited for")
+                raise NotAcquired("the lock was closed before it was acquired")
             await candidate.open(self._ttl, wait)
             self._latest, self.is_taken, self._lost = candidate, True, lost
         finally:
@@ -139,7 +139,7 @@ class Locking(Generic[E]):
         """Release the lock. Raises NotHeld if it is not held, or LeaseLost if it was already lost."""
         leader = self.leader
         if not self.is_taken:
-            raise NotHeld("this lock is not held")
+            raise NotHeld("cannot release a lock that is not held")
         was_lost = not leader.leads_now
         await self.give_back()
         if was_lost:

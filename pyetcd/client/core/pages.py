@@ -49,7 +49,9 @@ class Selection(NamedTuple):
     def request(self, names: Names, prefix: Text) -> rpc.RangeRequest:
         """Return the Range request for a prefix. Raises TypeError or ValueError."""
         if self.order not in get_args(Order):
-            raise ValueError(f"order is one of {', '.join(get_args(Order))}, not {self.order!r}")
+            raise ValueError(
+                f"invalid argument: a valid value for order is one of {', '.join(get_args(Order))}, not {self.order!r}"
+            )
         key, end = names.under(prefix)
         limit = 0 if self.limit is None else whole(self.limit, "limit", least=1)
         request = rpc.RangeRequest(key=key, range_end=end, limit=limit)

@@ -66,7 +66,7 @@ class PrefixCache(Generic[V]):
             try:
                 self.data[key] = self._load(item.value)
             except SkipValue as error:
-                log.warning("%s is passed over: %s", item.key, error)
+                log.warning("skipping key %s: %s", item.key, error)
         self._revisions = {key: item.mod_revision for key, item in found.items()}
         self._watch(revision)
 
@@ -116,7 +116,7 @@ class PrefixCache(Generic[V]):
             except errors.Compacted:
                 await self._read_again()
             except errors.EtcdError as error:
-                log.warning("watching %r: %s", self._prefix, error)
+                log.warning("the watch on prefix %r failed; retrying: %s", self._prefix, error)
                 await self._space.session.transport.pause(next(self._retries))
 
     async def _read_again(self) -> None:
@@ -124,7 +124,7 @@ class PrefixCache(Generic[V]):
         try:
             found, revision = await self._read()
         except errors.EtcdError as error:
-            log.warning("reading %r: %s", self._prefix, error)
+            log.warning("reading prefix %r failed; retrying: %s", self._prefix, error)
             await self._space.session.transport.pause(next(self._retries))
             return
         gone = [(key, Item(key, b"", 0, 0, revision, 0)) for key in self._revisions if key not in found]
@@ -147,7 +147,12 @@ class PrefixCache(Generic[V]):
             try:
                 data[key] = self._load(item.value)
             except Exception as error:  # keep the last valid value
-                log.warning("%s: revision %d cannot be used: %s", item.key, item.mod_revision, error)
+                log.warning(
+                    "ignoring the update of key %s at revision %d because its value cannot be loaded: %s",
+                    item.key,
+                    item.mod_revision,
+                    error,
+                )
                 continue
             told.append((key, data[key]))
         self.data = data
@@ -161,7 +166,7 @@ class PrefixCache(Generic[V]):
                 if isawaitable(result):
                     await result
             except Exception:
-                log.exception("on_change failed for %s", key)
+                log.exception("the on_change callback failed for key %s", key)
 
 
 class Readable(Mapping[str, V]):
@@ -172,7 +177,10 @@ class Readable(Mapping[str, V]):
     @property
     def _data(self) -> dict[str, V]:
         if self._copy is None:
-            raise NotHeld("this mapping has not begun: enter it with `async with`, or await it")
+            raise NotHeld(
+                "cannot read this mapping because it has not begun loading. "
+                "Await it first, or use it in an `async with` statement"
+            )
         return self._copy.present()
 
     def __getitem__(self, key: str) -> V:

@@ -37,13 +37,13 @@ class Instance:
 
 
 def instance_of(value: bytes) -> Instance:
-    """Parse a stored instance. Raises Foreign for a value that no etcd client would recognize as an instance."""
+    """Parse a stored instance. Raises SkipValue for a value that no etcd client would recognize as an instance."""
     try:
         fields = json.loads(value)
     except ValueError:
         fields = None
     if not isinstance(fields, dict) or not isinstance(fields.get("Addr"), str):
-        raise SkipValue("it is no instance of a service")
+        raise SkipValue("the value is not a service registration (a JSON object with an Addr string)")
     return Instance(fields["Addr"], fields.get("Metadata"))
 
 

@@ -54,7 +54,9 @@ class Session:
     def check_process(self) -> None:
         """Raise ClientClosed in a forked child, where the client receives no responses and renews no leases."""
         if self.is_inherited:
-            raise ClientClosed("this client belongs to the parent process: make another one after the fork")
+            raise ClientClosed(
+                "a forked child process cannot use the client of its parent: make another one after the fork"
+            )
 
     async def call(
         self,
@@ -119,7 +121,7 @@ class Session:
             return await stream.read()
         except CallFailed:
             if late:
-                raise CallFailed(DEADLINE_EXCEEDED, f"{target.endpoint} did not answer in time") from None
+                raise CallFailed(DEADLINE_EXCEEDED, f"{target.endpoint} did not respond before the timeout") from None
             raise
         finally:
             ending.cancel()

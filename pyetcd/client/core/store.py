@@ -126,7 +126,7 @@ class Store:
         if ttl is None:
             return await write(None)
         if put.lease:
-            raise ValueError("a key ends with its lease or after its ttl: give one of the two")
+            raise ValueError("cannot specify both lease and ttl: a key expires either with its lease or after its ttl")
         now = self._session.transport.now
         end = now() + self._session.timeout
         grant = Grant(self._session)

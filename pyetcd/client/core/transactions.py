@@ -39,9 +39,12 @@ def lease_id(lease: LeaseOrId) -> int:
     Raises NotHeld if the lease is not granted yet, or LeaseLost if it has ended.
     """
     if lease is None or not hasattr(lease, "id"):
-        return 0 if lease is None else whole(lease, "the id of a lease")
+        return 0 if lease is None else whole(lease, "the lease ID")
     if not getattr(lease, "left", True):  # an application's own lease class may not have ``left``
-        raise LeaseLost(f"lease {lease.id:x} has ended: this key would end at once, or not at all")
+        raise LeaseLost(
+            f"cannot attach a key to lease {lease.id:x}: the lease has ended (it expired or was revoked). "
+            "Grant a new lease"
+        )
     return lease.id
 
 
@@ -285,7 +288,10 @@ class Outcome:
 
 
 F = TypeVar("F", bound=Callable[[Names], object])
-OPERATION = "an operation is made by the functions get, items, count, put, delete or delete_all of pyetcd.client"
+OPERATION = (
+    "invalid argument: an operation is made by the functions get, items, count, put, delete and delete_prefix of "
+    "pyetcd.client. Pass the result of one of those functions"
+)
 
 
 def callables(given: Sequence[F], sentence: str) -> Sequence[F]:
@@ -316,7 +322,11 @@ class RequestDraft:
         Raises:
             TypeError: If an argument is not a condition.
         """
-        self._when += callables(conditions, "a condition is made by version, value, create_revision or mod_revision")
+        self._when += callables(
+            conditions,
+            "invalid argument: a condition is made by comparing version, value, create_revision or mod_revision of "
+            "pyetcd.client. Pass a comparison such as version('a') == 0",
+        )
         return self
 
     def then(self, *operations: Operation) -> Self:

@@ -36,7 +36,10 @@ class Resource:
 
     def __enter__(self) -> Self:
         if self._was_left:
-            raise ClientClosed(f"this {type(self).__name__} was closed by its `with`: make another one")
+            raise ClientClosed(
+                f"this {type(self).__name__} was closed at the end of a `with` block and cannot be reused: "
+                "make another one"
+            )
         return self
 
     def __exit__(self, *_: object) -> None:
@@ -79,7 +82,10 @@ class Reusable(Resource):
 
     def __enter__(self) -> Self:
         if not self._within.acquire(blocking=False):
-            raise RuntimeError(f"this {type(self).__name__} is in another `with` now: make one for each")
+            raise RuntimeError(
+                f"this {type(self).__name__} is already in use by another `with` block. "
+                "Create a separate object for each block"
+            )
         try:
             return self.open()
         except BaseException:
@@ -416,7 +422,7 @@ class LiveMapping(Readable[V], Reusable):
         Raises:
             TypeError: If ``predicate`` is an ``async def`` function.
         """
-        ordinary(predicate, "the condition")
+        ordinary(predicate, "predicate")
         self._session.check_process()
         with self._changed:
             return self._changed.wait_for(predicate, timeout)

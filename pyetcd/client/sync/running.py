@@ -15,4 +15,4 @@ def run(steps: Awaitable[T]) -> T:
     except StopIteration as end:
         result: T = end.value
         return result
-    raise RuntimeError("this coroutine needs an event loop")
+    raise RuntimeError("the synchronous client cannot run a coroutine that requires an event loop. Use AsyncClient")

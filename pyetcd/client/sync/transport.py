@@ -38,7 +38,7 @@ class SyncStream:
         try:
             return next(self._answers)
         except StopIteration:
-            raise CallFailed(UNAVAILABLE, f"{self._target.endpoint} ended the call") from None
+            raise CallFailed(UNAVAILABLE, f"{self._target.endpoint} closed the stream") from None
         except grpc.RpcError as error:
             raise failure_of(error, self._target) from None
 
