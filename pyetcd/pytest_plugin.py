@@ -17,9 +17,23 @@ RELEASE = "3.7"
 
 def pytest_addoption(parser: pytest.Parser) -> None:
     group = parser.getgroup("etcd")
-    group.addoption("--etcd-endpoint", metavar="URL", help="use the etcd there; each test has a prefix of its own")
-    group.addoption("--etcd-release", metavar="3.5,3.6,3.7", help="run each test that uses an etcd once per release")
-    group.addoption("--etcd-command", metavar="COMMAND", help="what etcd_process starts, instead of pyetcd")
+    group.addoption(
+        "--etcd-endpoint",
+        metavar="URL",
+        help="Use the existing server at URL for the etcd fixture, with a separate key prefix for each test (default: "
+        "start a new server for each test).",
+    )
+    group.addoption(
+        "--etcd-release",
+        metavar="3.5,3.6,3.7",
+        help="Run each test that uses an etcd fixture once for each of these comma-separated etcd versions (default: "
+        f"{RELEASE}).",
+    )
+    group.addoption(
+        "--etcd-command",
+        metavar="COMMAND",
+        help="Command that the etcd_process fixture runs, such as the path of an etcd binary (default: pyetcd).",
+    )
 
 
 def pytest_generate_tests(metafunc: pytest.Metafunc) -> None:
@@ -84,13 +98,18 @@ def etcd(_reachable: None, etcd_release: str, request: pytest.FixtureRequest) ->
 
 def _needs_its_own(request: pytest.FixtureRequest) -> None:
     if request.config.getoption("--etcd-endpoint"):
-        pytest.skip("starts an etcd of its own")
+        pytest.skip("this test starts its own server, so it cannot run with --etcd-endpoint")
 
 
 def _existing(url: str) -> Iterator[Any]:
     from pyetcd.testing.existing import ExistingEtcd
 
-    with ExistingEtcd(url, lambda name: pytest.skip(f"etcd.{name} needs an etcd of the test's own")) as etcd:
+    with ExistingEtcd(
+        url,
+        lambda name: pytest.skip(
+            f"cannot run with --etcd-endpoint: etcd.{name} needs an etcd of the test's own, not a shared server"
+        ),
+    ) as etcd:
         yield etcd
 
 

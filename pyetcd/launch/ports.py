@@ -51,7 +51,7 @@ class _Ports:
         if len(guards) < BLOCKS and (guard := next(filter(None, map(_bound, PORTS[::BLOCK])), None)):
             guards.append(guard)
         if not guards:
-            raise OSError(f"no port from {PORTS.start} to {PORTS.stop} is free")
+            raise OSError(f"no free port found between {PORTS.start} and {PORTS.stop}")
         first: int = guards[next(self._turns) % len(guards)].getsockname()[1]
         return iter(range(first + 1, first + BLOCK))
 

@@ -88,7 +88,9 @@ class EtcdCluster(AnyEtcd):
             if leader.leading_term:
                 return leader
             time.sleep(POLL_SECONDS)
-        raise NotReady(f"no member was elected within {READY_SECONDS:g} s")
+        raise NotReady(
+            f"no leader was elected within {READY_SECONDS:g} s. Check that a quorum of the members is running"
+        )
 
     def advance(self, seconds: float) -> None:
         """Advance the clock of every running member. See ``Etcd.advance``.

@@ -26,7 +26,10 @@ def read_contents(path: Path) -> Iterator[tuple[bytes, bytes]]:
     """
     for found in _documents(path):
         if not isinstance(found, dict):
-            raise ValueError(f"{path}: a mapping of keys to values is wanted")
+            raise ValueError(
+                f"invalid seed file {path}: a mapping of keys to values is wanted at the top level, such as "
+                "'/app/color: red'"
+            )
         for key, value in found.items():
             yield _bytes(key), _bytes(value if isinstance(value, (str, bytes)) else _json(value))
 
@@ -51,7 +54,7 @@ def _json(value: object) -> str:
     if isinstance(value, list):
         return "[" + ", ".join(map(_json, value)) + "]"
     if isinstance(value, bytes):
-        raise ValueError("binary data can be a value, and not a part of one")
+        raise ValueError("invalid seed file: binary data (!!binary) cannot be nested in a list or a mapping")
     if isinstance(value, PlainScalar):
         return WORDS.get(value) or (str(value) if NUMBER.fullmatch(value) else json.dumps(value))
     return json.dumps(value)

@@ -128,7 +128,9 @@ class ControlRequest(BaseHTTPRequestHandler):
                 return
             work(body)
         except LookupError:
-            self._answer(404, {"error": f"{self.path} is none of {' '.join(self._control.paths())}"})
+            self._answer(
+                404, {"error": f"unknown path {self.path}. The valid paths are: {' '.join(self._control.paths())}"}
+            )
         except errors.EtcdError as error:
             self._answer(400, {"error": status(error)[1]})
         except (TypeError, ValueError, OSError, RuntimeError) as error:
@@ -140,7 +142,7 @@ class ControlRequest(BaseHTTPRequestHandler):
         """Return the request body. Raises ValueError if it is too large or is not valid UTF-8."""
         size = int(self.headers.get("Content-Length", 0))
         if not 0 <= size <= BODY_BYTES:
-            raise ValueError(f"arguments of {size} bytes are not taken")
+            raise ValueError(f"invalid request body size {size}: the limit is {BODY_BYTES} bytes")
         return self.rfile.read(size).decode()
 
     def _answer(self, code: int, content: dict[str, object]) -> None:

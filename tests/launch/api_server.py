@@ -1,4 +1,7 @@
-"""Stands in for kube-apiserver, which takes half an hour to build: its certificate, its administrator, /readyz."""
+"""A fake kube-apiserver with a certificate, token authentication and /readyz.
+
+The real API server takes half an hour to build.
+"""
 
 from __future__ import annotations
 

@@ -18,7 +18,7 @@ PATIENCE = 60
 
 
 def ask(kubeconfig: Path, token: str = "") -> str:
-    """Return the answer of /readyz to the administrator of ``kubeconfig``, or to another ``token``."""
+    """Request /readyz with the administrator's token from ``kubeconfig``, or with ``token``, and return the body."""
     config = json.loads(kubeconfig.read_text())
     cluster = config["clusters"][0]["cluster"]
     token = token or config["users"][0]["user"]["token"]

@@ -43,7 +43,7 @@ def of_the_page(programs: Path) -> int:
 
 
 def by_envtest(programs: Path) -> int:
-    """Its folder of assets, with pyetcd under the name etcd."""
+    """Run the Go envtest example with an assets directory in which ``etcd`` is a link to pyetcd."""
     with tempfile.TemporaryDirectory() as folder:
         for name, program in (
             ("etcd", our_command()[0]),

@@ -1,4 +1,4 @@
-"""gRPC without a client library: every refusal shows as it came, and nothing is tried again."""
+"""Plain gRPC requests without an etcd client, so that errors arrive unchanged and nothing is retried."""
 
 from __future__ import annotations
 
@@ -13,11 +13,11 @@ from pyetcd.pb import rpc_pb2 as rpc
 
 PATIENCE = 60
 HAS_LEADER = (("hasleader", "true"),)
-OPTIONS = (("grpc.enable_retries", 0), ("grpc.use_local_subchannel_pool", 1))  # no connection of another channel
+OPTIONS = (("grpc.enable_retries", 0), ("grpc.use_local_subchannel_pool", 1))  # channels never share a connection
 
 
 class Raw:
-    """One connection."""
+    """A dedicated gRPC connection to a server."""
 
     def __init__(self, endpoint: str) -> None:
         self.channel = grpc.insecure_channel(endpoint, OPTIONS)
@@ -29,7 +29,7 @@ class Raw:
         self.channel.close()
 
     def start(self, path: str, request: Any, answer: Any, metadata: Any = ()) -> Any:
-        """A call under way; ``path`` like ``KV/Put``."""
+        """Send a request and return its future. An example of ``path`` is ``KV/Put``."""
         call = self.channel.unary_unary(f"/etcdserverpb.{path}", type(request).SerializeToString, answer.FromString)
         return call.future(request, timeout=PATIENCE, metadata=metadata, wait_for_ready=True)
 
@@ -46,7 +46,7 @@ class Raw:
 
 
 class Watching:
-    """A stream with one watcher; iterates its responses."""
+    """An iterator over the responses of a stream with a single watch."""
 
     def __init__(self, channel: grpc.Channel, create: rpc.WatchCreateRequest, metadata: Any) -> None:
         self._asked: queue.SimpleQueue[rpc.WatchRequest | None] = queue.SimpleQueue()
@@ -71,7 +71,7 @@ class Watching:
 
 
 def error_of(call: Any) -> str:
-    """The text of a call that fails."""
+    """Wait for a request that must fail, and return its error message."""
     failure = call.exception()
     assert isinstance(failure, grpc.RpcError)
     return str(failure.details())  # type: ignore[attr-defined]

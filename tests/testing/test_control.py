@@ -21,7 +21,7 @@ COMMAND = [sys.executable, "-m", "pyetcd.testing", "--port=0", "--control=0"]
 
 
 class Controlled:
-    """The process, and requests to it."""
+    """A ``python -m pyetcd.testing`` subprocess, with methods that call its control API."""
 
     def __init__(self, *flags: str) -> None:
         self.process = subprocess.Popen([*COMMAND, *flags], stdout=subprocess.PIPE, text=True)
@@ -106,7 +106,7 @@ def test_get_request_changes_nothing(etcd: Controlled) -> None:
 @pytest.mark.parametrize(
     "headers",
     [
-        {"Content_Type": "text/plain;charset=UTF-8", "Sec_Fetch_Mode": "cors"},  # fetch() of Node
+        {"Content_Type": "text/plain;charset=UTF-8", "Sec_Fetch_Mode": "cors"},  # Node.js fetch()
         {"Host": "host.docker.internal:2380"},  # from a container
         {"Host": ""},
     ],
@@ -116,7 +116,7 @@ def test_control_api_accepts_non_browser_clients(etcd: Controlled, headers: dict
 
 
 def allowed_origin(etcd: Controlled, **headers: str) -> str:
-    """Whose pages may read what /version says."""
+    """Return the Access-Control-Allow-Origin header of a cross-origin request for /version."""
     request = urllib.request.Request(etcd.url + "/version", headers={"Origin": "http://other.example", **headers})
     with urllib.request.urlopen(request, timeout=PATIENCE) as answer:
         return str(answer.headers["Access-Control-Allow-Origin"])

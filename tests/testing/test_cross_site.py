@@ -47,5 +47,5 @@ def test_cross_site_page_cannot_read_files_or_keys(browser: Browser, tmp_path: P
 
 
 def named(url: str) -> str:
-    """The same address as another site of a browser."""
+    """Return the URL with another host name for the same address, so that a browser treats it as another site."""
     return url.replace("127.0.0.1", "localhost")

@@ -128,7 +128,7 @@ def test_two_hundred_servers_leak_no_threads_descriptors_or_objects() -> None:
     """Each server serves one client. The first servers fill caches and reserve the ports of this process."""
 
     def left() -> tuple[int, int, int]:
-        """Threads; files, sockets among them; objects."""
+        """Return the number of threads, file descriptors (including sockets) and Python objects."""
         gc.collect()
         return threading.active_count(), len(os.listdir("/proc/self/fd")), len(gc.get_objects())
 
@@ -142,4 +142,4 @@ def test_two_hundred_servers_leak_no_threads_descriptors_or_objects() -> None:
     some(120)
     after = left()
     assert after[:2] == (threads, files)
-    assert after[2] - objects < 120, "one for each server"
+    assert after[2] - objects < 120, "at least one object leaked per server"

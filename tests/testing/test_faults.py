@@ -132,7 +132,7 @@ def test_lose_answer_fault_applies_write_but_fails_request(etcd: Etcd, raw: Raw)
     etcd.faults.lose_answer("Put")
     raw.get("a").result()
     assert raw.put("a", "2").exception().code() is grpc.StatusCode.UNAVAILABLE
-    with Raw(etcd.endpoint) as another:  # a connection that was cut may swallow the next call, too
+    with Raw(etcd.endpoint) as another:  # the next request on the reset connection could also fail
         assert another.get("a").result().kvs[0].value == b"2"
 
 
@@ -144,7 +144,7 @@ def test_refuse_fault_fails_request_without_applying_it(etcd: Etcd, raw: Raw) ->
 
 def test_random_faults_are_reproducible_by_seed(etcd: Etcd) -> None:
     def outcome() -> str:
-        """On a connection of its own."""
+        """Send a put on a new connection. Return its error code, or "" if it succeeds."""
         with Raw(etcd.endpoint) as raw:
             failure = raw.put("a").exception()
             return str(failure.code()) if failure else ""

@@ -25,7 +25,7 @@ pytestmark = pytest.mark.filterwarnings("ignore:.*fork.*:DeprecationWarning")
 
 
 def fork(work: Callable[[], object]) -> int:
-    """A child that does ``work`` and ends at once, whatever becomes of it."""
+    """Fork a child that runs ``work`` and then exits, even if ``work`` raises. Return the child's PID."""
     child = os.fork()
     if child:
         return child
@@ -87,7 +87,7 @@ def test_server_stops_after_fork_with_many_open_descriptors() -> None:
 
 def test_cut_connections_works_while_forked_child_is_alive() -> None:
     with Etcd() as etcd, socket.create_connection(("127.0.0.1", etcd.port), 60) as connection:
-        etcd.client().put("a", "1")  # the server has taken the connection before
+        etcd.client().put("a", "1")  # ensures that the server has accepted the earlier connection
         with living_child():
             etcd.faults.cut_connections()
             assert connection.recv(1) == b""

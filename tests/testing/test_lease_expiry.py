@@ -22,7 +22,7 @@ HOUR = 3600
 
 
 class Renewals:
-    """A stream on which leases are renewed, as clients in Go, Java and Node keep one open."""
+    """A long-lived keepalive stream, like the streams that the Go, Java and Node.js clients use."""
 
     def __init__(self, raw: Raw) -> None:
         self._asked: queue.SimpleQueue[rpc.LeaseKeepAliveRequest | None] = queue.SimpleQueue()
@@ -40,7 +40,7 @@ class Renewals:
         self._asked.put(rpc.LeaseKeepAliveRequest(ID=lease))
 
     def hear(self) -> tuple[int, int]:
-        """Return id and TTL of the next answer."""
+        """Return the lease ID and the TTL of the next response."""
         answer = next(self._answers)
         assert answer.header.cluster_id
         return answer.ID, answer.TTL

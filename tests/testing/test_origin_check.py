@@ -27,8 +27,8 @@ def headers(**given: str) -> Message:
         {"Host": "[::1]"},
         {"Host": "Build-7"},
         {"Host": "host.docker.internal:2380"},
-        {"Sec_Fetch_Mode": "cors"},  # fetch of Node
-        {"Sec_Fetch_Site": "none"},  # an address that was typed
+        {"Sec_Fetch_Mode": "cors"},  # Node.js fetch()
+        {"Sec_Fetch_Site": "none"},  # the user typed the address
         {"Origin": "http://localhost:2380", "Sec_Fetch_Site": "same-origin"},
     ],
 )
@@ -41,10 +41,10 @@ def test_non_browser_and_same_origin_requests_are_accepted(sent: dict[str, str])
     [
         {"Origin": "http://other.example"},
         {"Origin": "http://localhost:8000"},
-        {"Origin": "null"},  # a file, a sandboxed frame, a page that hides where it is from
-        {"Sec_Fetch_Site": "cross-site"},  # an image, a link
-        {"Sec_Fetch_Site": "same-site"},  # a page of another port
-        {"Host": "other.example:2380", "Origin": "http://other.example:2380"},  # a name that was made to point here
+        {"Origin": "null"},  # a local file, a sandboxed frame, or a page that hides its origin
+        {"Sec_Fetch_Site": "cross-site"},  # an image or a link
+        {"Sec_Fetch_Site": "same-site"},  # a page that is served on another port
+        {"Host": "other.example:2380", "Origin": "http://other.example:2380"},  # DNS rebinding
         {"Host": "other.example:2380"},
         {"Host": "internal:2380"},
         {"Host": "127.0.0.1.other.example:2380"},

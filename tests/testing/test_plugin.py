@@ -63,7 +63,7 @@ def test_nothing_is_imported():
 
 
 def run(folder: Path, source: str, *options: str) -> str:
-    """What pytest says about one file of tests."""
+    """Run pytest on a file that contains ``source``, and return the output."""
     (folder / "test_file.py").write_text(source)
     command = [sys.executable, "-m", "pytest", "-p", "pyetcd.pytest_plugin", "-p", "no:cacheprovider", "-rs", *options]
     environment = {**os.environ, "PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1"}

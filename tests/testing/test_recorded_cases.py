@@ -14,11 +14,11 @@ from pyetcd.conformance.wire.client import Credentials
 from pyetcd.launch.etcd_process import LOCALHOST
 from pyetcd.testing import Etcd
 
-AT_ONCE = 8  # most of them wait
+AT_ONCE = 8  # the cases spend most of their time waiting
 
 
 class EmbeddedSession:
-    """Implements conformance.target.Session."""
+    """An embedded server that implements the conformance suite's ``Session`` protocol."""
 
     credentials: Credentials | None = None
 
@@ -36,7 +36,7 @@ class EmbeddedSession:
         self._etcd.restart()
 
     def change(self, step: Step) -> None:
-        raise AssertionError("of several members")
+        raise AssertionError("an embedded single-node server cannot run a step that changes cluster members")
 
     def disturbed(self) -> bool:
         return False
@@ -46,7 +46,7 @@ class EmbeddedSession:
 
 
 class Embedded:
-    """Implements conformance.target.Target: a new server in memory for every case."""
+    """A conformance suite ``Target`` that starts a new in-memory server for every case."""
 
     name = "pyetcd.testing"
     managed = True
@@ -67,7 +67,7 @@ def test_embedded_server_passes_every_single_node_case() -> None:
 
 def differences(result: CaseResult) -> list[str]:
     return [
-        f"line {played.step.line} {difference.where}: recorded {difference.recorded}, here {difference.actual}"
+        f"line {played.step.line} {difference.where}: recorded {difference.recorded}, actual {difference.actual}"
         for played in result.judged
         if played.comparison is not None
         for difference in played.comparison.differences

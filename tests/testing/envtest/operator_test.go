@@ -1,4 +1,4 @@
-// An operator's test as controller-runtime's documentation has it; KUBEBUILDER_ASSETS decides which etcd it runs on.
+// An operator test that follows controller-runtime's documentation. KUBEBUILDER_ASSETS selects the etcd binary.
 package envtest
 
 import (
