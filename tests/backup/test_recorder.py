@@ -12,11 +12,11 @@ import pytest
 
 from pyetcd.launch.etcd_process import EtcdProcess
 from pyetcd.pb import rpc_pb2 as rpc
-from pyetcd.pb.kv_pb2 import KeyValue
 from pyetcd.state.lease.lease import from_record
 from pyetcd.state.mvcc.backend import Bucket
 from pyetcd.storage.bbolt.reader import BboltReader
-from tests.backup.archiver import Archiver, backup, contents
+from tests.backup.archiver import Archiver, contents
+from tests.backup.restored_data import restore, values_in
 from tests.migrate.cluster_contents import furnish
 from tests.migrate.proxy import Proxy
 from tests.migrate.workload import Client, until
@@ -29,26 +29,6 @@ AUTH = "/etcdserverpb.Auth/"
 def source(tmp_path: Path) -> Iterator[EtcdProcess]:
     with EtcdProcess(str(need("etcd")), tmp_path / "source") as etcd:
         yield etcd
-
-
-def restore(archive: Path, moment: str, *flags: str) -> Path:
-    """Run ``pyetcd backup restore`` with an ``--at`` or ``--revision`` option, and return the snapshot file."""
-    target = archive.with_name(moment.strip("-") + ".db")
-    done = backup("restore", str(archive), moment, *flags, f"--output={target}")
-    assert done.returncode == 0, done.stderr
-    return target
-
-
-def values_in(snapshot: Path) -> dict[bytes, bytes]:
-    """Return the current value of each key in a snapshot file."""
-    found = {}
-    with BboltReader(str(snapshot)) as reader:
-        for key, body in reader.rows(Bucket.KEY):
-            kv = KeyValue.FromString(body)
-            found.pop(kv.key, None)
-            if len(key) == 17:
-                found[kv.key] = kv.value
-    return found
 
 
 def test_backup_continues_without_gap_after_source_restart(source: EtcdProcess, tmp_path: Path) -> None:

@@ -20,7 +20,7 @@ from pyetcd.pb.backup_pb2 import SourceHash
 from pyetcd.remote_cluster.error_tracker import ErrorTracker
 from pyetcd.state.lease.lease import from_record
 from tests.backup.recorded import NOON, Recording, Source
-from tests.backup.test_random_histories import restored
+from tests.backup.restored_data import restored
 
 SECOND = 1000
 YEAR = 365 * 86400

@@ -7,7 +7,7 @@ from pathlib import Path
 
 from pyetcd.launch.etcd_process import PYETCD
 from tests.backup.archiver import Archiver
-from tests.backup.test_recorder import restore, values_in
+from tests.backup.restored_data import restore, values_in
 from tests.migrate.test_connection_options import Guarded
 
 

@@ -14,10 +14,10 @@ import pytest
 
 from pyetcd.launch.etcd_process import PYETCD
 from tests.backup.recorded import NOON, Recording, Source
+from tests.backup.ui_actions import KEYS, drag, press
 from tests.browser import Browser, need_chromium
 
 ODD = b'odd <b>&amp;"\n\x1b[31m'
-KEYS = "document.getElementById('keys')"
 
 
 def object_of(colour: str) -> bytes:
@@ -76,23 +76,6 @@ def ask(url: str, path: str, known: bool = True, **given: str) -> tuple[int, str
     connection.request("GET", f"{path}?{urlencode(given)}", headers=headers)
     answer = connection.getresponse()
     return answer.status, answer.read().decode()
-
-
-def press(browser: Browser, name: str) -> None:
-    """Wait for the list entry that begins with ``name``, and click it."""
-    browser.wait(
-        f"(found => found && (found.click(), true))([...{KEYS}.querySelectorAll('button')]"
-        f".find(each => each.textContent.startsWith({json.dumps(name)})))"
-    )
-
-
-def drag(browser: Browser, second: int) -> None:
-    """Drag the timeline to ``second`` seconds after NOON."""
-    browser.run(
-        f"(line => {{ line.value = {NOON + 1000 * second}; line.dispatchEvent(new Event('input')); }})"
-        "(document.getElementById('moment'))"
-    )
-    browser.wait(f"place.at === {NOON + 1000 * second}")
 
 
 def listed(browser: Browser) -> list[str]:

@@ -19,8 +19,8 @@ from pyetcd.backup.ui.listing import COUNTED, PAGE, Question, entries, only_fold
 from pyetcd.cli.backup.run import PlainLog
 from pyetcd.remote_cluster.error_tracker import ErrorTracker
 from pyetcd.server.datadir.state_at_revision import key_at, key_rows
+from tests.backup.random_histories import STEPS, replay
 from tests.backup.recorded import Recording, Source, State
-from tests.backup.test_random_histories import STEPS, replay
 from tests.examples import examples
 
 

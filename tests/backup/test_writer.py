@@ -16,7 +16,7 @@ from pyetcd.backup.restore_point import past
 from pyetcd.pb.rpc_pb2 import WatchResponse
 from pyetcd.server.datadir.state_at_revision import key_rows
 from tests.backup.recorded import Recording, Source
-from tests.backup.test_random_histories import restored
+from tests.backup.restored_data import restored
 
 
 @pytest.fixture

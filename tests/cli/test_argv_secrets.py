@@ -6,29 +6,14 @@ import json
 import os
 import subprocess
 import sys
-import urllib.request
 from pathlib import Path
 
 import pytest
 
+from tests.cli.exposed_arguments import shown_by
 from tests.servers import Server, our_command
 
 SECRET = "geheim"
-
-
-def shown_by(server: Server) -> dict[str, str]:
-    """Return the contents of each source that could reveal the command line, by name."""
-    assert server.process is not None
-    pages = {
-        name: urllib.request.urlopen(f"http://{server.endpoint}/debug/{name}").read().decode()
-        for name in ("vars", "pprof/cmdline")
-    }
-    return {
-        "ps": Path(f"/proc/{server.process.pid}/cmdline").read_text(),
-        "environment": Path(f"/proc/{server.process.pid}/environ").read_text(),
-        "log": server.log_text(),
-        **pages,
-    }
 
 
 @pytest.mark.skipif("PYETCD_UNDER_TEST" in os.environ, reason="upstream etcd does not redact its command line")

@@ -27,7 +27,7 @@ from pyetcd.storage.file_ops import Files
 from pyetcd.storage.rocks import RocksBackend
 from pyetcd.storage.wal import create_wal
 from pyetcd.storage.wal_reader import SnapshotRecord, read_wal
-from tests.cli.test_snapshot import restore, rows
+from tests.cli.snapshot_files import restore, rows
 from tests.server.history import FLAGS, fill, fingerprint, without_reserve
 from tests.servers import Server, etcdctl, our_command
 from tests.state.mvcc.encoding import encode_kv

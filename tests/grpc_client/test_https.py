@@ -12,23 +12,11 @@ from pyetcd.grpc_client.credentials import BadCertificate
 from pyetcd.grpc_client.https import https_context
 from pyetcd.launch.certificates import Authority
 from pyetcd.testing import Etcd
+from tests.grpc_client.strict_ssl import strict  # noqa: F401  # pytest fixture
 from tests.repository.test_architecture import ROOT, modules
 
 OWN_AUTHORITY = {"compat/kubernetes/api.py", "pyetcd/launch/kube_apiserver.py"}
 """These modules connect to an API server that has just generated its own certificate."""
-
-
-@pytest.fixture
-def strict(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Make default SSL contexts require an Authority Key Identifier, as they do in Python 3.13 and later."""
-    usual = ssl.create_default_context
-
-    def as_of_3_13(*arguments: object, **named: object) -> ssl.SSLContext:
-        context = usual(*arguments, **named)  # type: ignore[arg-type]
-        context.verify_flags |= ssl.VERIFY_X509_STRICT
-        return context
-
-    monkeypatch.setattr(ssl, "create_default_context", as_of_3_13)
 
 
 def http_status(url: str, context: ssl.SSLContext) -> int:

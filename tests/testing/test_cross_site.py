@@ -10,7 +10,7 @@ import pytest
 from pyetcd.client import Client
 from pyetcd.testing import Etcd
 from tests.browser import Browser, need_chromium
-from tests.testing.test_control import Controlled
+from tests.testing.control_process import Controlled
 
 TRY = """(async () => {{
   const form = new URLSearchParams({{path: '{file}'}});

@@ -13,8 +13,8 @@ from pyetcd.cli.backup.check.archive import hash_of, is_comparable
 from pyetcd.pb import rpc_pb2 as rpc
 from tests.backup.archiver import backup
 from tests.backup.faults.environment import World
+from tests.backup.restored_data import restored
 from tests.backup.storage.bad_gateway import GOOD
-from tests.backup.test_random_histories import restored
 
 SAMPLES = 8
 

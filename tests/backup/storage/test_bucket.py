@@ -19,9 +19,9 @@ from pyetcd.backup.storage.location import ArchiveLocation
 
 from pyetcd.launch.etcd_process import EtcdProcess
 from tests.backup.archiver import KEY, PATIENCE, Archiver, backup
+from tests.backup.restored_data import restored
 from tests.backup.storage.bad_gateway import DOWN, FLAKY, GOOD, BadGateway
 from tests.backup.storage.object_store import ObjectStore
-from tests.backup.test_random_histories import restored
 from tests.migrate.workload import Client, until
 from tests.upstream_tools import need
 

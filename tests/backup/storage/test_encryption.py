@@ -19,7 +19,7 @@ from pyetcd.cli.backup.base_snapshot import BaseMaker
 from pyetcd.cli.main import main
 from tests.backup.archiver import KEY, key_flags
 from tests.backup.recorded import NOON, Recording, Source
-from tests.backup.test_random_histories import restored
+from tests.backup.restored_data import restored
 
 CIPHER = Cipher(KEY, "archive")
 HEX = KEY.hex()

@@ -1,0 +1,48 @@
+"""Read restored data from archives and snapshot files, to compare it with the expected state."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+from pyetcd.backup.archive import Archive
+from pyetcd.backup.restore_point import past
+
+from pyetcd.pb.kv_pb2 import KeyValue
+from pyetcd.server.datadir.state_at_revision import PastState
+from pyetcd.state.mvcc.backend import Bucket
+from pyetcd.storage.bbolt.reader import BboltReader
+from tests.backup.archiver import backup
+from tests.backup.recorded import State
+
+
+def restored(archive: Archive, revision: int, moment: int = 0) -> State:
+    """Restore a revision from the archive, and return the keys that exist in it."""
+    with past(archive, archive.timeline.way_to(revision, moment=moment)) as found:
+        state = PastState(found.base, found.changes, found.revision, found.compacted)
+        living: State = {}
+        for row, body in state.rows(Bucket.KEY):
+            kv = KeyValue.FromString(body)
+            living.pop(kv.key, None)
+            if len(row) == 17:
+                living[kv.key] = kv
+        return living
+
+
+def restore(archive: Path, moment: str, *flags: str) -> Path:
+    """Run ``pyetcd backup restore`` with an ``--at`` or ``--revision`` option, and return the snapshot file."""
+    target = archive.with_name(moment.strip("-") + ".db")
+    done = backup("restore", str(archive), moment, *flags, f"--output={target}")
+    assert done.returncode == 0, done.stderr
+    return target
+
+
+def values_in(snapshot: Path) -> dict[bytes, bytes]:
+    """Return the current value of each key in a snapshot file."""
+    found = {}
+    with BboltReader(str(snapshot)) as reader:
+        for key, body in reader.rows(Bucket.KEY):
+            kv = KeyValue.FromString(body)
+            found.pop(kv.key, None)
+            if len(key) == 17:
+                found[kv.key] = kv.value
+    return found
