@@ -28,9 +28,9 @@ class Archive:
     def __init__(self, storage: Storage) -> None:
         must_exist(storage)
         self.storage = storage
-        quiet = read_quiet(storage)  # read first, so that the listing includes the changes that precede it
+        idle_marker = read_quiet(storage)  # read first, so that the listing includes the changes that precede it
         self.sizes = storage.sizes()
-        self.timeline = Timeline(self.sizes, quiet)
+        self.timeline = Timeline(self.sizes, idle_marker)
 
     def blocks(self, changes: Changes) -> Iterator[tuple[str, ArchiveBlock]]:
         """Yield each block of a change file, together with the file's path for error messages.

@@ -16,7 +16,7 @@ from pyetcd.pb.kv_pb2 import Event
 
 from .errors import DamagedArchive
 
-HEADING = b"pyetcd backup 1\n"
+FILE_HEADER = b"pyetcd backup 1\n"
 FRAME = struct.Struct(">II")
 """The size of the compressed block in bytes, and its CRC-32."""
 LEVEL = 3  # zlib level; the output is 10% larger than with level 6 and takes half the time
@@ -29,34 +29,34 @@ Change = tuple[int, list[Event]]
 def encode(block: ArchiveBlock) -> bytes:
     """Return a file with one block."""
     packed = zlib.compress(block.SerializeToString(), LEVEL)
-    return b"".join((HEADING, FRAME.pack(len(packed), zlib.crc32(packed)), packed))
+    return b"".join((FILE_HEADER, FRAME.pack(len(packed), zlib.crc32(packed)), packed))
 
 
 def join(files: Iterable[bytes]) -> bytes:
     """Merge several files into one file that has all of their blocks."""
-    return HEADING + b"".join(each[len(HEADING) :] for each in files)
+    return FILE_HEADER + b"".join(each[len(FILE_HEADER) :] for each in files)
 
 
 def decode(data: bytes, name: str) -> Iterator[ArchiveBlock]:
     """Yield the blocks of a file. Raises DamagedArchive with the file's name."""
-    if not data.startswith(HEADING):
+    if not data.startswith(FILE_HEADER):
         raise DamagedArchive(f"cannot read {name}: it is not a change file, or a later version of pyetcd wrote it")
-    at = len(HEADING)
-    while at < len(data):
-        end = at + FRAME.size
-        size, checksum = FRAME.unpack(data[at:end]) if end <= len(data) else (0, -1)
+    offset = len(FILE_HEADER)
+    while offset < len(data):
+        end = offset + FRAME.size
+        size, checksum = FRAME.unpack(data[offset:end]) if end <= len(data) else (0, -1)
         packed = data[end : end + size]
         if zlib.crc32(packed) != checksum:
-            raise DamagedArchive(f"{name} is corrupt at offset {at}: truncated block or checksum mismatch")
-        yield _unpacked(packed, name, at)
-        at = end + size
+            raise DamagedArchive(f"{name} is corrupt at offset {offset}: truncated block or checksum mismatch")
+        yield _decode_block(packed, name, offset)
+        offset = end + size
 
 
-def _unpacked(packed: bytes, name: str, at: int) -> ArchiveBlock:
+def _decode_block(packed: bytes, name: str, offset: int) -> ArchiveBlock:
     try:
         return ArchiveBlock.FromString(zlib.decompress(packed))
     except (zlib.error, DecodeError) as problem:
-        raise DamagedArchive(f"{name} is corrupt at offset {at}: {problem}") from None
+        raise DamagedArchive(f"{name} is corrupt at offset {offset}: {problem}") from None
 
 
 def changes_of(block: ArchiveBlock, name: str) -> Iterator[Change]:

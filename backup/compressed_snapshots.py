@@ -12,7 +12,7 @@ from pathlib import Path
 from .errors import DamagedArchive
 from .storage.temp_snapshots import temporary_copy
 
-PIECE_BYTES = 1 << 16
+CHUNK_BYTES = 1 << 16
 
 
 def unpacked(path: Path) -> AbstractContextManager[Path]:
@@ -22,36 +22,36 @@ def unpacked(path: Path) -> AbstractContextManager[Path]:
     """
     with path.open("rb") as file:
         beginning = file.read(2)
-    for magic, unpack in ((b"PK", _of_zip), (b"\x1f\x8b", _of_gzip), (b"\x78", _of_zlib)):
+    for magic, unpack in ((b"PK", _read_zip), (b"\x1f\x8b", _read_gzip), (b"\x78", _read_zlib)):
         if beginning.startswith(magic):
-            return temporary_copy(path.name, _checked(path, unpack))
+            return temporary_copy(path.name, _decompress(path, unpack))
     return nullcontext(path)
 
 
-def _checked(path: Path, unpack: Callable[[Path], Iterator[bytes]]) -> Iterator[bytes]:
+def _decompress(path: Path, unpack: Callable[[Path], Iterator[bytes]]) -> Iterator[bytes]:
     try:
         yield from unpack(path)
     except (zipfile.BadZipFile, gzip.BadGzipFile, zlib.error, EOFError, RuntimeError) as problem:
         raise DamagedArchive(f"cannot decompress {path}: {problem}") from None
 
 
-def _of_zip(path: Path) -> Iterator[bytes]:
+def _read_zip(path: Path) -> Iterator[bytes]:
     with zipfile.ZipFile(path) as packed:
         names = [name for name in packed.namelist() if not name.endswith("/") and not name.startswith("__MACOSX/")]
         if len(names) != 1:
             raise DamagedArchive(f"expected one snapshot file in {path}, found {len(names)} files")
         with packed.open(names[0]) as file:
-            yield from iter(lambda: file.read(PIECE_BYTES), b"")
+            yield from iter(lambda: file.read(CHUNK_BYTES), b"")
 
 
-def _of_gzip(path: Path) -> Iterator[bytes]:
+def _read_gzip(path: Path) -> Iterator[bytes]:
     with gzip.open(path) as file:
-        yield from iter(lambda: file.read(PIECE_BYTES), b"")
+        yield from iter(lambda: file.read(CHUNK_BYTES), b"")
 
 
-def _of_zlib(path: Path) -> Iterator[bytes]:
+def _read_zlib(path: Path) -> Iterator[bytes]:
     stream = zlib.decompressobj()
     with path.open("rb") as file:
-        yield from map(stream.decompress, iter(lambda: file.read(PIECE_BYTES), b""))
+        yield from map(stream.decompress, iter(lambda: file.read(CHUNK_BYTES), b""))
     if not stream.eof:
         raise EOFError("the compressed data is truncated")

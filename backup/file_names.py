@@ -85,11 +85,11 @@ def read_names(names: Iterable[str]) -> tuple[list[Base], list[Changes], list[Ch
     """Return three sorted lists: snapshots, change files, and redundant change files that a merged file contains."""
     named = [parse_name(name) for name in names]
     changes = [each for each in named if isinstance(each, Changes)]
-    needed = _without_joined(changes)
+    needed = _drop_merged(changes)
     return sorted(each for each in named if isinstance(each, Base)), needed, sorted(set(changes) - set(needed))
 
 
-def _without_joined(changes: list[Changes]) -> list[Changes]:
+def _drop_merged(changes: list[Changes]) -> list[Changes]:
     """Sort by revision and then by time, and drop each file that the preceding file contains."""
     kept: list[Changes] = []
     for each in sorted(changes, key=lambda c: (c.history, c.first, c.since, -c.last, -c.until)):

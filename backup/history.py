@@ -30,34 +30,34 @@ class KeyChange(NamedTuple):
 def history_of(archive: Archive, wanted: Callable[[bytes], bool], rows: Rows) -> Iterator[KeyChange]:
     """Yield all changes to the selected keys, oldest first. Raises DamagedArchive, FileGone or OSError."""
     for history in sorted({base.history for base in archive.timeline.bases}):
-        found = list(_in_changes(archive, history, wanted))
+        found = list(_read_change_files(archive, history, wanted))
         known = {(each.revision, each.kv.key) for each in found}
-        older = (each for base in archive.timeline.origins(history) for each in _in_base(archive, base, wanted, rows))
+        older = (each for base in archive.timeline.origins(history) for each in _read_base(archive, base, wanted, rows))
         found += [each for each in older if (each.revision, each.kv.key) not in known]
         yield from sorted(found, key=lambda each: each.revision)
 
 
-def _in_base(archive: Archive, base: Base, wanted: Callable[[bytes], bool], rows: Rows) -> Iterator[KeyChange]:
+def _read_base(archive: Archive, base: Base, wanted: Callable[[bytes], bool], rows: Rows) -> Iterator[KeyChange]:
     with archive.storage.opened(base.name) as path:
         for is_delete, kv in rows(path):
             if wanted(kv.key):
                 yield KeyChange(base.history, kv.mod_revision, 0, is_delete, kv)
 
 
-def _in_changes(archive: Archive, history: int, wanted: Callable[[bytes], bool]) -> Iterator[KeyChange]:
+def _read_change_files(archive: Archive, history: int, wanted: Callable[[bytes], bool]) -> Iterator[KeyChange]:
     known = 0  # files may overlap
     for changes in archive.timeline.changes:
         if changes.history == history:
             for path, block in archive.blocks(changes):
-                yield from (each for each in _in_block(history, path, block, wanted) if each.revision > known)
+                yield from (each for each in _read_block(history, path, block, wanted) if each.revision > known)
                 known = max(known, block.last)
 
 
-def _in_block(history: int, path: str, block: ArchiveBlock, wanted: Callable[[bytes], bool]) -> Iterator[KeyChange]:
-    for revision, moment, events in dated_changes(block, path):
+def _read_block(history: int, path: str, block: ArchiveBlock, wanted: Callable[[bytes], bool]) -> Iterator[KeyChange]:
+    for revision, timestamp, events in dated_changes(block, path):
         for event in events:
             if wanted(event.kv.key):
-                yield KeyChange(history, revision, moment, event.type == Event.DELETE, event.kv)
+                yield KeyChange(history, revision, timestamp, event.type == Event.DELETE, event.kv)
 
 
 def dated_changes(block: ArchiveBlock, path: str) -> Iterator[tuple[int, int, list[Event]]]:

@@ -19,13 +19,13 @@ def metrics_at(address: str) -> Iterator[CollectorRegistry]:
     registry = CollectorRegistry()
     with ExitStack() as serving:
         if address:
-            server = _listening(address, registry)
+            server = _start_server(address, registry)
             serving.callback(server.server_close)
             serving.callback(server.shutdown)
         yield registry
 
 
-def _listening(address: str, registry: CollectorRegistry) -> BaseServer:
+def _start_server(address: str, registry: CollectorRegistry) -> BaseServer:
     try:
         host, port = parse(address)
         return start_http_server(port, host, registry)[0]

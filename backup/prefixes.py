@@ -11,6 +11,6 @@ PARTS = 2
 def place_of(key: bytes) -> str:
     """Return the prefix under which a key is counted. For Kubernetes, this is the resource type."""
     text = shown_key(key)
-    pieces = text.split("/")
-    has_api_group = text.startswith("/registry/") and "." in pieces[2]
-    return "/".join(pieces[:-1][: PARTS + text.startswith("/") + has_api_group]) or "(no slash)"
+    components = text.split("/")
+    has_api_group = text.startswith("/registry/") and "." in components[2]
+    return "/".join(components[:-1][: PARTS + text.startswith("/") + has_api_group]) or "(no slash)"

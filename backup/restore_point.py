@@ -37,9 +37,9 @@ class Leases:
         self.living.difference_update(block.ended_leases)
         self.ended.update(block.ended_leases)
 
-    def living_after(self, of_base: Set[int]) -> Set[int]:
+    def living_after(self, base_leases: Set[int]) -> Set[int]:
         """Return the IDs of the leases that were live, given the IDs in the base snapshot."""
-        return self.living if self.are_all else self.living | (of_base - self.ended)
+        return self.living if self.are_all else self.living | (base_leases - self.ended)
 
 
 @dataclass(frozen=True)
@@ -74,27 +74,27 @@ class RestorePoint:
 
 
 @contextmanager
-def past(archive: Archive, way: RestorePlan) -> Iterator[RestorePoint]:
-    """Open the restore point that ``way`` describes. Raises DamagedArchive, FileGone or OSError."""
-    compacted, leases = way.base.compacted, Leases()
-    for _, block in _blocks(archive, way):
-        if min(block.first, block.last) <= way.revision:
+def past(archive: Archive, plan: RestorePlan) -> Iterator[RestorePoint]:
+    """Open the restore point that ``plan`` describes. Raises DamagedArchive, FileGone or OSError."""
+    compacted, leases = plan.base.compacted, Leases()
+    for _, block in _blocks(archive, plan):
+        if min(block.first, block.last) <= plan.revision:
             leases.take(block)
         else:  # a later block may have the TTL of a lease that had just been granted
             leases.seconds = {each.ID: each.TTL for each in block.leases} | leases.seconds
-        if block.first <= way.revision and block.compacted <= way.revision:
+        if block.first <= plan.revision and block.compacted <= plan.revision:
             compacted = max(compacted, block.compacted)
-    with archive.storage.opened(way.base.name) as base:
-        yield RestorePoint(archive, way, base, compacted, leases)
+    with archive.storage.opened(plan.base.name) as base:
+        yield RestorePoint(archive, plan, base, compacted, leases)
 
 
-def _blocks(archive: Archive, way: RestorePlan) -> Iterator[tuple[str, ArchiveBlock]]:
+def _blocks(archive: Archive, plan: RestorePlan) -> Iterator[tuple[str, ArchiveBlock]]:
     """Yield the blocks from the base snapshot up to the revision, plus one more block."""
-    is_there = False
-    for changes in way.changes:
+    has_reached_revision = False
+    for changes in plan.changes:
         for path, block in archive.blocks(changes):
-            if block.last >= way.base.revision:
+            if block.last >= plan.base.revision:
                 yield path, block
-            if is_there:
+            if has_reached_revision:
                 return
-            is_there = block.last > way.revision
+            has_reached_revision = block.last > plan.revision

@@ -12,11 +12,11 @@ from .times import next_second, shown, shown_in_utc
 def as_dict(archive: Archive) -> dict[str, Any]:
     """Return the summary for JSON output. Times are in UTC."""
     timeline = archive.timeline
-    stretches = timeline.stretches()
+    ranges = timeline.stretches()
     return {
         "bytes": sum(archive.sizes.values()),
-        "safe_until": shown_in_utc(stretches[-1].until) if stretches else None,
-        "restorable": [_as_dict(each) for each in stretches],
+        "safe_until": shown_in_utc(ranges[-1].until) if ranges else None,
+        "restorable": [_as_dict(each) for each in ranges],
         "gaps": [_as_dict(each) | {"cause": each.cause} for each in timeline.gaps()],
         "snapshots": [
             {"revision": base.revision, "at": shown_in_utc(base.moment), "bytes": archive.sizes[base.name]}

@@ -44,20 +44,20 @@ class TimeIndex:
         self._all = [*marks, *arrivals]
         self._lost = lost
 
-    def revision_at(self, moment: int) -> int | None:
-        """Return the revision that was current at ``moment``, or None if it is unknown."""
-        revision = max((each.revision for each in self._all if each.moment <= moment), default=-1)
-        without_next = max((each.moment for each in self.marks if each.revision <= revision), default=moment)
-        if revision < 0 or without_next >= moment:
+    def revision_at(self, timestamp: int) -> int | None:
+        """Return the revision that was current at ``timestamp``, or None if it is unknown."""
+        revision = max((each.revision for each in self._all if each.moment <= timestamp), default=-1)
+        without_next = max((each.moment for each in self.marks if each.revision <= revision), default=timestamp)
+        if revision < 0 or without_next >= timestamp:
             return revision if revision >= 0 else None
-        with_next = min((each.moment for each in self._all if each.revision > revision), default=moment)
-        is_sure = revision >= self._lost and with_next - without_next <= SURE_MILLISECONDS
-        return revision if is_sure else None
+        with_next = min((each.moment for each in self._all if each.revision > revision), default=timestamp)
+        is_certain = revision >= self._lost and with_next - without_next <= SURE_MILLISECONDS
+        return revision if is_certain else None
 
-    def nearest(self, moment: int) -> tuple[int, int]:
-        """Return the nearest restorable times before and after ``moment``, as whole seconds if possible."""
-        before = [each.moment for each in reversed(self.marks) if each.moment <= moment] or [moment]
-        after = [each.moment for each in self.marks if each.moment > moment] or [moment]
+    def nearest(self, timestamp: int) -> tuple[int, int]:
+        """Return the nearest restorable times before and after ``timestamp``, as whole seconds if possible."""
+        before = [each.moment for each in reversed(self.marks) if each.moment <= timestamp] or [timestamp]
+        after = [each.moment for each in self.marks if each.moment > timestamp] or [timestamp]
         return (
             next(
                 (each for each in (at // 1000 * 1000 for at in before) if self.revision_at(each) is not None), before[0]
@@ -66,24 +66,24 @@ class TimeIndex:
         )
 
 
-def revision_at(archive: Archive, moment: int) -> ResolvedRevision:
-    """Return the revision that was current at ``moment``. Raises NotArchived with the nearest restorable times."""
-    found, files = archive.timeline.around(moment)
+def revision_at(archive: Archive, timestamp: int) -> ResolvedRevision:
+    """Return the revision that was current at ``timestamp``. Raises NotArchived with the nearest restorable times."""
+    found, files = archive.timeline.around(timestamp)
     blocks = [block for each in files for _, block in archive.blocks(each)]
     marks = marks_of(blocks)
-    if (quiet := archive.timeline.quiet) and quiet.history == found.history:
-        marks.append(RevisionTimestamp(quiet.until, quiet.revision))
-    facts = TimeIndex(marks, arrivals_of(blocks), found.first - 1 if archive.timeline.is_behind_gap(found) else 0)
-    revision = facts.revision_at(moment)
+    if (idle_marker := archive.timeline.quiet) and idle_marker.history == found.history:
+        marks.append(RevisionTimestamp(idle_marker.until, idle_marker.revision))
+    index = TimeIndex(marks, arrivals_of(blocks), found.first - 1 if archive.timeline.is_behind_gap(found) else 0)
+    revision = index.revision_at(timestamp)
     if revision is None:
-        before, after = facts.nearest(moment)
+        before, after = index.nearest(timestamp)
         raise NotArchived(
-            f"cannot restore to {shown(moment)}: the archive has a gap from {shown(before)} to {shown(after)}. "
+            f"cannot restore to {shown(timestamp)}: the archive has a gap from {shown(before)} to {shown(after)}. "
             "Use --at with one of those times, or use --revision",
             before,
             after,
         )
-    return ResolvedRevision(revision, found.history, moment)
+    return ResolvedRevision(revision, found.history, timestamp)
 
 
 def marks_of(blocks: Iterable[ArchiveBlock]) -> list[RevisionTimestamp]:
@@ -105,10 +105,10 @@ def arrivals_of(blocks: Iterable[ArchiveBlock]) -> list[RevisionTimestamp]:
 def is_late(block: ArchiveBlock) -> bool:
     """Return whether any change arrived long after the last mark that lacks it."""
     marks, known, newest = marks_of([block]), block.first - 1, 0
-    for moment, revision in arrivals_of([block]):
+    for timestamp, revision in arrivals_of([block]):
         while newest + 1 < len(marks) and marks[newest + 1].revision <= known:
             newest += 1
-        if moment - marks[newest].moment > SURE_MILLISECONDS:
+        if timestamp - marks[newest].moment > SURE_MILLISECONDS:
             return True
         known = revision
     return False

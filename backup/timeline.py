@@ -60,11 +60,11 @@ class Gap(NamedTuple):
 
 
 class Timeline:
-    """The contents of an archive. ``quiet`` extends the timeline if nothing has changed since the last file."""
+    """The contents of an archive. ``idle_marker`` extends the timeline if nothing has changed since the last file."""
 
-    def __init__(self, names: Iterable[str], quiet: IdleMarker | None = None) -> None:
+    def __init__(self, names: Iterable[str], idle_marker: IdleMarker | None = None) -> None:
         self.bases, self.changes, self.spare = read_names(names)
-        self.quiet = quiet
+        self.quiet = idle_marker
         self.runs = _runs(self.changes)
 
     @property
@@ -91,14 +91,14 @@ class Timeline:
         """
         histories = [history] if history else sorted({each.history for each in self.bases}, reverse=True)
         for each in histories:
-            if way := self._way_in(each, revision, moment):
-                return way
-        raise NotArchived(f"revision {revision} is not in the archive: {self._nearest(revision)}")
+            if plan := self._plan_in_timeline(each, revision, moment):
+                return plan
+        raise NotArchived(f"revision {revision} is not in the archive: {self._describe_nearest(revision)}")
 
-    def _way_in(self, history: int, revision: int, moment: int) -> RestorePlan | None:
+    def _plan_in_timeline(self, history: int, revision: int, timestamp: int) -> RestorePlan | None:
         bases = [base for base in self.bases if base.history == history]
         before = [base for base in bases if base.revision <= revision]
-        for base in sorted(before, key=lambda base: (not moment or base.moment <= moment, base), reverse=True):
+        for base in sorted(before, key=lambda base: (not timestamp or base.moment <= timestamp, base), reverse=True):
             if (changes := self._changes_between(base, revision)) is not None:
                 return RestorePlan(base, changes, revision)
         return next(
@@ -116,7 +116,7 @@ class Timeline:
                 return run[begin : end + 1]
         return [] if revision == base.revision else None
 
-    def _nearest(self, revision: int) -> str:
+    def _describe_nearest(self, revision: int) -> str:
         known = [(each.first, each.last) for each in self.stretches() if each.history == self.history]
         if not known:
             return "the archive has no snapshot yet"
@@ -138,7 +138,7 @@ class Timeline:
     def stretches(self) -> list[RestorableRange]:
         """Return the restorable ranges, oldest first."""
         found: list[RestorableRange] = []
-        for each in sorted([*self._followed(), *self._alone()]):
+        for each in sorted([*self._ranges_with_changes(), *self._snapshot_only_ranges()]):
             if found and found[-1].history == each.history and each.first <= found[-1].last + 1:
                 before = found.pop()
                 last, until = max(before.last, each.last), max(before.until, each.until)
@@ -146,7 +146,7 @@ class Timeline:
             found.append(each)
         return found
 
-    def _followed(self) -> Iterator[RestorableRange]:
+    def _ranges_with_changes(self) -> Iterator[RestorableRange]:
         """Yield each gapless run of changes that has a snapshot. A range starts at its oldest snapshot."""
         for run in self.runs:
             history, last = run[0].history, run[-1].last
@@ -158,7 +158,7 @@ class Timeline:
                 until = self.until if run is self.runs[-1] else run[-1].until
                 yield RestorableRange(history, min(base.oldest for base in bases), last, since, until)
 
-    def _alone(self) -> Iterator[RestorableRange]:
+    def _snapshot_only_ranges(self) -> Iterator[RestorableRange]:
         """Yield the range that each snapshot can restore without any change files."""
         for base in self.bases:
             yield RestorableRange(base.history, base.oldest, base.revision, base.moment, base.moment)
@@ -166,25 +166,25 @@ class Timeline:
     def gaps(self) -> list[Gap]:
         """Return the gaps, oldest first."""
         late = {Gap(each.since, self._mark_after(each.since)) for each in self.changes if each.late}
-        stretches = self.stretches()
-        return sorted([*late, *(gap for pair in pairwise(stretches) if (gap := _between(*pair)))])
+        ranges = self.stretches()
+        return sorted([*late, *(gap for pair in pairwise(ranges) if (gap := _gap_between(*pair)))])
 
-    def _mark_after(self, moment: int) -> int:
+    def _mark_after(self, timestamp: int) -> int:
         """Return the next time at which a file ends. A long backlog spans several files with the same start time."""
-        at = bisect_right(self.changes, moment, key=lambda each: each.until)
+        at = bisect_right(self.changes, timestamp, key=lambda each: each.until)
         return self.changes[at].until if at < len(self.changes) else self.until
 
     # -- restoring a point in time -----------------------------------------------------------------------------------
 
-    def around(self, moment: int) -> tuple[Changes, list[Changes]]:
-        """Return the file that covers ``moment``, and all files that are needed to resolve it. Raises NotArchived."""
-        at = bisect_right(self.changes, moment, key=lambda each: each.since) - 1
+    def around(self, timestamp: int) -> tuple[Changes, list[Changes]]:
+        """Return the file that covers ``timestamp``, and all files needed to resolve it. Raises NotArchived."""
+        at = bisect_right(self.changes, timestamp, key=lambda each: each.since) - 1
         if at < 0:
             beginning = f"begins at {shown(next_second(self.changes[0].since))}" if self.changes else "is empty"
-            raise NotArchived(f"cannot restore to {shown(moment)}: the archive {beginning}")
-        if moment > self.until:
+            raise NotArchived(f"cannot restore to {shown(timestamp)}: the archive {beginning}")
+        if timestamp > self.until:
             raise NotArchived(
-                f"cannot restore to {shown(moment)}: the archive ends at {shown(self.until)}. "
+                f"cannot restore to {shown(timestamp)}: the archive ends at {shown(self.until)}. "
                 "Use an earlier time or --at latest"
             )
         found = self.changes[at]
@@ -207,7 +207,7 @@ def _runs(changes: list[Changes]) -> list[list[Changes]]:
     return runs
 
 
-def _between(before: RestorableRange, after: RestorableRange) -> Gap | None:
+def _gap_between(before: RestorableRange, after: RestorableRange) -> Gap | None:
     if before.history != after.history:
         return Gap(before.until, after.since)
     return Gap(before.until, after.since, before.last + 1, after.first - 1)

@@ -10,7 +10,7 @@ from itertools import pairwise
 from .errors import BackupError
 
 UNITS = {"s": 1, "m": 60, "h": 3600, "d": 86400, "w": 604800}
-_LENGTH = re.compile(r"(\d+(?:\.\d+)?)\s*((?i:(?:second|sec|minute|min|hour|day|week)s?|[shdw])|m)\s*")
+_DURATION = re.compile(r"(\d+(?:\.\d+)?)\s*((?i:(?:second|sec|minute|min|hour|day|week)s?|[shdw])|m)\s*")
 """Matches one number and its unit. A capital M is not accepted, because it sometimes means months."""
 _MINUTES_OR_MONTHS = re.compile(r"(\d+)\s*[mM]")
 _CLOCK = re.compile(r"(?:(today|yesterday)\s+)?(\d{1,2}):(\d{2})(?::(\d{2}(?:\.\d+)?))?", re.IGNORECASE)
@@ -27,20 +27,20 @@ def steady() -> int:
     return time.monotonic_ns() // 1_000_000
 
 
-def parse_moment(text: str, present: int) -> int:
+def parse_moment(text: str, current_time: int) -> int:
     """Parse a point in time. Raises BackupError.
 
     Examples are "2026-12-23 10:31:05" (local time, unless followed by Z, UTC or +01:00), "10:31", "10 minutes ago" and
-    "now". A time of day means its latest occurrence before ``present``.
+    "now". A time of day means its latest occurrence before ``current_time``.
     """
     if text.strip().lower() == "now":
-        return present
-    if (length := _length(re.sub(r"(?i)\sago\s*$", "", text))) is not None:
-        return present - length
+        return current_time
+    if (length := _parse_duration(re.sub(r"(?i)\sago\s*$", "", text))) is not None:
+        return current_time - length
     try:
-        return _by_the_clock(*_split_zone(text), present)
+        return _parse_absolute_time(*_split_zone(text), current_time)
     except (ValueError, OverflowError, OSError):
-        raise BackupError(_not_understood(text)) from None
+        raise BackupError(_invalid_time_message(text)) from None
 
 
 def _split_zone(text: str) -> tuple[str, timezone | None]:
@@ -52,19 +52,19 @@ def _split_zone(text: str) -> tuple[str, timezone | None]:
     return before.strip(), timezone(timedelta(seconds=offsets[last.upper()]))
 
 
-def _by_the_clock(text: str, zone: timezone | None, present: int) -> int:
+def _parse_absolute_time(text: str, zone: timezone | None, current_time: int) -> int:
     if clock := _CLOCK.fullmatch(text):
-        return _time_of_day(clock, datetime.fromtimestamp(present / 1000, zone))
+        return _time_of_day(clock, datetime.fromtimestamp(current_time / 1000, zone))
     found = datetime.fromisoformat(text)
     return _milliseconds(found.replace(tzinfo=found.tzinfo or zone))
 
 
-def _time_of_day(clock: re.Match[str], present: datetime) -> int:
+def _time_of_day(clock: re.Match[str], current_time: datetime) -> int:
     seconds = float(clock[4] or 0)
-    found = present.replace(hour=int(clock[2]), minute=int(clock[3]), second=int(seconds), microsecond=0)
+    found = current_time.replace(hour=int(clock[2]), minute=int(clock[3]), second=int(seconds), microsecond=0)
     found += timedelta(seconds=seconds % 1)
     is_yesterday = (clock[1] or "").lower() == "yesterday"
-    if is_yesterday or (not clock[1] and _milliseconds(found) > _milliseconds(present)):
+    if is_yesterday or (not clock[1] and _milliseconds(found) > _milliseconds(current_time)):
         found -= timedelta(days=1)
     return _milliseconds(found)
 
@@ -74,49 +74,49 @@ def parse_retention(text: str) -> int:
 
     "6m" is rejected because it means minutes in etcd and months in other backup tools, and a mistake would delete data.
     """
-    if unclear := _MINUTES_OR_MONTHS.fullmatch(text.strip()):
+    if ambiguous := _MINUTES_OR_MONTHS.fullmatch(text.strip()):
         raise BackupError(
             f"ambiguous retention period {text!r}: it could mean minutes or months. "
-            f"Use {unclear[1]}min or {int(unclear[1]) * 31}d"
+            f"Use {ambiguous[1]}min or {int(ambiguous[1]) * 31}d"
         )
-    if (length := _length(text)) is None:
+    if (length := _parse_duration(text)) is None:
         raise BackupError(f"invalid retention period {text!r}: expected a duration such as 30d, 12h or 90min")
     return length
 
 
-def _length(text: str) -> int | None:
+def _parse_duration(text: str) -> int | None:
     """Parse "90 minutes" or "1h30m", with the largest unit first, into milliseconds. Return None for other input."""
-    parts = [(float(number), UNITS[unit[0].lower()]) for number, unit in _LENGTH.findall(text)]
-    if not parts or _LENGTH.sub("", text).strip() or any(one[1] <= other[1] for one, other in pairwise(parts)):
+    parts = [(float(number), UNITS[unit[0].lower()]) for number, unit in _DURATION.findall(text)]
+    if not parts or _DURATION.sub("", text).strip() or any(one[1] <= other[1] for one, other in pairwise(parts)):
         return None
     return round(1000 * sum(number * seconds for number, seconds in parts))
 
 
-def _not_understood(text: str) -> str:
+def _invalid_time_message(text: str) -> str:
     return (
         f'invalid time "{text}": expected a time such as "2026-12-23 10:31:05", "2026-12-23T09:31:05Z", "10:31" or '
         '"10 minutes ago"'
     )
 
 
-def _milliseconds(moment: datetime) -> int:
+def _milliseconds(timestamp: datetime) -> int:
     """Return Unix time in milliseconds. A naive datetime is treated as local time."""
-    return round(moment.timestamp() * 1000)
+    return round(timestamp.timestamp() * 1000)
 
 
-def next_second(moment: int) -> int:
+def next_second(timestamp: int) -> int:
     """Round a time up to a whole second, because users do not type milliseconds."""
-    return -(-moment // 1000) * 1000
+    return -(-timestamp // 1000) * 1000
 
 
-def shown(moment: int) -> str:
+def shown(timestamp: int) -> str:
     """Format a time in the local time zone: "2026-12-23 10:31:05 CET"."""
-    return datetime.fromtimestamp(moment / 1000).astimezone().strftime("%Y-%m-%d %H:%M:%S %Z")
+    return datetime.fromtimestamp(timestamp / 1000).astimezone().strftime("%Y-%m-%d %H:%M:%S %Z")
 
 
-def shown_in_utc(moment: int) -> str:
+def shown_in_utc(timestamp: int) -> str:
     """Format a time in UTC: "2026-12-23T09:31:05Z"."""
-    return datetime.fromtimestamp(moment // 1000, UTC).strftime("%Y-%m-%dT%H:%M:%SZ")
+    return datetime.fromtimestamp(timestamp // 1000, UTC).strftime("%Y-%m-%dT%H:%M:%SZ")
 
 
 def shown_length(milliseconds: int) -> str:
@@ -128,9 +128,9 @@ def shown_length(milliseconds: int) -> str:
     return f"{seconds} second{'' if seconds == 1 else 's'}"
 
 
-def stamp(moment: int) -> str:
+def stamp(timestamp: int) -> str:
     """Format a time for a file name: "20261223T093105.123Z"."""
-    return f"{datetime.fromtimestamp(moment // 1000, UTC).strftime(_STAMP)}.{moment % 1000:03}Z"
+    return f"{datetime.fromtimestamp(timestamp // 1000, UTC).strftime(_STAMP)}.{timestamp % 1000:03}Z"
 
 
 def from_stamp(text: str) -> int:

@@ -16,7 +16,7 @@ from .kubernetes.fields import MAGIC, object_lines
 _SECRETS = re.compile(rb"/?[^/]+/secrets/")
 """Matches Kubernetes Secrets, which API servers store under /registry or under their ``--etcd-prefix``."""
 HIDDEN = "(a Secret: --show-secrets shows it)"
-AROUND = 3
+CONTEXT_LINES = 3
 """The number of context lines before and after each difference."""
 COMPARED_LINES = 3000
 """If the differing section has more lines than this, it is not searched for common lines, which would take minutes."""
@@ -30,7 +30,7 @@ def is_secret(key: bytes) -> bool:
 
 def shown_key(key: bytes) -> str:
     """Format a key on one line."""
-    return _plain(key.decode(errors="backslashreplace"))
+    return _escape_unprintable(key.decode(errors="backslashreplace"))
 
 
 def readable(key: bytes, value: bytes, *, show_secrets: bool = False) -> list[str]:
@@ -38,8 +38,11 @@ def readable(key: bytes, value: bytes, *, show_secrets: bool = False) -> list[st
     if is_secret(key) and not show_secrets:
         return [HIDDEN]
     if value.startswith(MAGIC):
-        lines = [_plain(line) for line in object_lines(value)]
-        return lines or [f"({len(value)} bytes of protobuf data; its printable strings follow)", *_words_in(value)]
+        lines = [_escape_unprintable(line) for line in object_lines(value)]
+        return lines or [
+            f"({len(value)} bytes of protobuf data; its printable strings follow)",
+            *_printable_strings(value),
+        ]
     try:
         text = value.decode()
     except UnicodeDecodeError:
@@ -47,20 +50,20 @@ def readable(key: bytes, value: bytes, *, show_secrets: bool = False) -> list[st
     if text[:1] in ("{", "["):
         with suppress(ValueError, RecursionError):
             text = json.dumps(json.loads(text), indent=1, ensure_ascii=False)
-    return [_plain(line) for line in text.split("\n")] if text else ["(empty)"]
+    return [_escape_unprintable(line) for line in text.split("\n")] if text else ["(empty)"]
 
 
-def _plain(text: str) -> str:
+def _escape_unprintable(text: str) -> str:
     if text.isprintable():
         return text
-    return "".join(each if each.isprintable() or each == "\t" else _escaped(each) for each in text)
+    return "".join(each if each.isprintable() or each == "\t" else _escape_character(each) for each in text)
 
 
-def _escaped(character: str) -> str:
+def _escape_character(character: str) -> str:
     return character.encode("unicode_escape").decode()
 
 
-def _words_in(value: bytes) -> list[str]:
+def _printable_strings(value: bytes) -> list[str]:
     """Return the printable strings in an object whose schema is unknown."""
     return [word.decode() for word in re.findall(rb"[ -~]{4,}", value)]
 
@@ -78,29 +81,29 @@ def changed_lines(before: list[str], after: list[str]) -> Iterator[str]:
 
     "…" marks omitted lines.
     """
-    begin = _common(before, after)
-    end = _common(before[begin:][::-1], after[begin:][::-1])
-    head = before[max(0, begin - AROUND) : begin]
+    begin = _common_prefix_length(before, after)
+    end = _common_prefix_length(before[begin:][::-1], after[begin:][::-1])
+    head = before[max(0, begin - CONTEXT_LINES) : begin]
     old, new = before[begin : len(before) - end], after[begin : len(after) - end]
     if not (old or new):
         return
-    tail = before[len(before) - end :][:AROUND]
-    if begin > AROUND:
+    tail = before[len(before) - end :][:CONTEXT_LINES]
+    if begin > CONTEXT_LINES:
         yield "…"
     yield from (f" {line}" for line in head)
-    yield from _between(old, new)
+    yield from _diff_lines(old, new)
     yield from (f" {line}" for line in tail)
-    if end > AROUND:
+    if end > CONTEXT_LINES:
         yield "…"
 
 
-def _common(one: list[str], other: list[str]) -> int:
+def _common_prefix_length(one: list[str], other: list[str]) -> int:
     """Return the number of leading lines that are equal."""
     pairs = enumerate(zip(one, other, strict=False))
-    return next((at for at, (left, right) in pairs if left != right), min(len(one), len(other)))
+    return next((at for at, (omitted, right) in pairs if omitted != right), min(len(one), len(other)))
 
 
-def _between(old: list[str], new: list[str]) -> Iterator[str]:
+def _diff_lines(old: list[str], new: list[str]) -> Iterator[str]:
     is_long = max(len(old), len(new)) > COMPARED_LINES
     matcher = SequenceMatcher(None, [] if is_long else old, [] if is_long else new, autojunk=False)
     parts = matcher.get_opcodes() or [("replace", 0, len(old), 0, len(new))]
@@ -113,20 +116,20 @@ def _between(old: list[str], new: list[str]) -> Iterator[str]:
 
 
 def _unchanged(lines: list[str]) -> Iterator[str]:
-    if len(lines) > 2 * AROUND:
-        yield from (f" {line}" for line in lines[:AROUND])
+    if len(lines) > 2 * CONTEXT_LINES:
+        yield from (f" {line}" for line in lines[:CONTEXT_LINES])
         yield "…"
-        lines = lines[-AROUND:]
+        lines = lines[-CONTEXT_LINES:]
     yield from (f" {line}" for line in lines)
 
 
-def cut(lines: list[str], most: int) -> list[str]:
-    """Truncate to ``most`` lines, and add a line that says how many were omitted."""
-    shown = [_cut_line(line) for line in lines[:most]]
-    left = len(lines) - most
-    return [*shown, f"(and {left} more lines)"] if left > 0 else shown
+def cut(lines: list[str], max_lines: int) -> list[str]:
+    """Truncate to ``max_lines`` lines, and add a line that says how many were omitted."""
+    shown = [_cut_line(line) for line in lines[:max_lines]]
+    omitted = len(lines) - max_lines
+    return [*shown, f"(and {omitted} more lines)"] if omitted > 0 else shown
 
 
 def _cut_line(line: str) -> str:
-    left = len(line) - LINE_LENGTH
-    return f"{line[:LINE_LENGTH]} (and {left} more characters)" if left > 0 else line
+    omitted = len(line) - LINE_LENGTH
+    return f"{line[:LINE_LENGTH]} (and {omitted} more characters)" if omitted > 0 else line

@@ -22,7 +22,7 @@ from .prefixes import place_of
 
 LABELS, OTHERS = 1000, "(others)"
 """The metrics distinguish up to LABELS prefixes, and count all further prefixes as OTHERS."""
-AGAIN_SECONDS = 1.0
+RETRY_SECONDS = 1.0
 FAMILIES = (
     ("writes", CounterMetricFamily, "writes", "Number of keys written."),
     ("deletes", CounterMetricFamily, "deletes", "Number of keys deleted."),
@@ -63,14 +63,14 @@ class ChurnCounter:
         self._lock = threading.Lock()
         self._counts, self._totals = defaultdict[str, Churn](Churn), defaultdict[str, Churn](Churn)
         self._since = time.monotonic()
-        self._has_stood = False
+        self._has_connected = False
         self._tried = threading.Event()
         threading.Thread(target=self._run, name="watch", daemon=True).start()
 
     def wait(self, seconds: float) -> None:
         """Wait until the watch is established. Raises SourceError."""
         self._tried.wait(seconds)
-        if not self._has_stood:
+        if not self._has_connected:
             raise SourceError(self.problem)
 
     def take(self) -> tuple[float, dict[str, Churn]]:
@@ -84,22 +84,22 @@ class ChurnCounter:
     def totals(self) -> dict[str, Churn]:
         """Return the counts since the start."""
         with self._lock:
-            return {place: replace(churn) for place, churn in self._totals.items()}
+            return {prefix: replace(stats) for prefix, stats in self._totals.items()}
 
     def count(self, events: Iterable[Event]) -> None:
         with self._lock:
             for event in events:
-                place = place_of(event.kv.key)
-                self._counts[place].count(event)
-                self._totals[place if place in self._totals or len(self._totals) < LABELS else OTHERS].count(event)
+                prefix = place_of(event.kv.key)
+                self._counts[prefix].count(event)
+                self._totals[prefix if prefix in self._totals or len(self._totals) < LABELS else OTHERS].count(event)
 
     def _run(self) -> None:
         """Try each endpoint once. After a watch has been established, reconnect indefinitely."""
         for _ in self.source.endpoints:
             self._watch_until_lost()
         self._tried.set()
-        while self._has_stood:
-            time.sleep(AGAIN_SECONDS)
+        while self._has_connected:
+            time.sleep(RETRY_SECONDS)
             self._watch_until_lost()
 
     def _watch_until_lost(self) -> None:
@@ -119,7 +119,7 @@ class ChurnCounter:
                 raise SourceLost(
                     f"the server canceled the watch: {response.cancel_reason or 'unread revisions were compacted'}"
                 )
-            self.problem, self._has_stood = "", True
+            self.problem, self._has_connected = "", True
             self._tried.set()
             self.count(response.events)
 
@@ -132,8 +132,8 @@ class ChurnMetrics(Collector):
         totals = self._counter.totals()
         for field, kind, name, text in FAMILIES:
             family = kind(f"pyetcd_top_{name}", text, labels=["prefix"])
-            for place, churn in totals.items():
-                family.add_metric([place], getattr(churn, field))
+            for prefix, stats in totals.items():
+                family.add_metric([prefix], getattr(stats, field))
             yield family
         yield GaugeMetricFamily(
             "pyetcd_top_watching",

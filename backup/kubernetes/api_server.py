@@ -19,10 +19,10 @@ class PastAPIServer(KubeAPIServer):
     def __init__(self, etcd_url: str, program: str, flags: Sequence[str]) -> None:
         super().__init__(etcd_url, [program])
         egress = self.folder / "egress.json"
-        egress.write_text(json.dumps(self._dead_ends()))
+        egress.write_text(json.dumps(self._blocked_egress_config()))
         self.flags = (f"--egress-selector-config-file={egress}", f"--disable-admission-plugins={WEBHOOKS}", *flags)
 
-    def _dead_ends(self) -> dict[str, object]:
+    def _blocked_egress_config(self) -> dict[str, object]:
         nowhere = {"proxyProtocol": "HTTPConnect", "transport": {"uds": {"udsName": str(self.folder / "no-way-out")}}}
         return {
             "apiVersion": "apiserver.k8s.io/v1beta1",

@@ -11,7 +11,7 @@ from google.protobuf.message import DecodeError
 from google.protobuf.unknown_fields import UnknownFieldSet
 
 MAGIC = b"k8s\0"
-DEEPEST = 20
+MAX_DEPTH = 20
 METADATA = {
     1: "name", 2: "generateName", 3: "namespace", 5: "uid", 7: "generation", 8: "creationTimestamp",
     9: "deletionTimestamp", 11: "labels", 12: "annotations", 13: "ownerReferences", 14: "finalizers",
@@ -33,7 +33,7 @@ def _lines(path: str, data: Any) -> Iterator[str]:
         return
     if text := _text(data):
         yield from (f"{path}: {line}" for line in text.splitlines())
-    elif path.count(".") < DEEPEST and (fields := _fields(data)):
+    elif path.count(".") < MAX_DEPTH and (fields := _fields(data)):
         for number, inner in fields:
             below = f"{path}.{number}".removeprefix(".")
             yield from _lines(NAMES.get(below, below), inner)

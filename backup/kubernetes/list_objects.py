@@ -12,8 +12,8 @@ from pyetcd.launch.kube_apiserver import KubeAPIServer
 from ..errors import BackupError
 
 GROUPS = ("/api/v1", "/apis/apps/v1", "/apis/apiextensions.k8s.io/v1")
-PAGE = 500
-ANSWER_SECONDS = 90.0
+PAGE_SIZE = 500
+TIMEOUT_SECONDS = 90.0
 
 
 def count_objects(server: KubeAPIServer) -> int:
@@ -29,14 +29,14 @@ def count_objects(server: KubeAPIServer) -> int:
 def _count(server: KubeAPIServer, path: str) -> int:
     count, token = 0, ""
     while True:
-        page = _get(server, f"{path}?{urlencode({'limit': PAGE, 'continue': token})}")
+        page = _get(server, f"{path}?{urlencode({'limit': PAGE_SIZE, 'continue': token})}")
         count, token = count + len(page["items"]), page["metadata"].get("continue")
         if not token:
             return count
 
 
 def _get(server: KubeAPIServer, path: str) -> Any:
-    status, body = server.get(path, ANSWER_SECONDS)
+    status, body = server.get(path, TIMEOUT_SECONDS)
     if status != HTTPStatus.OK:
         raise BackupError(
             f"the Kubernetes API server failed to list {path}: {body[:1000].decode(errors='replace').strip()}"

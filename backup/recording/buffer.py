@@ -49,7 +49,7 @@ class Draft:
 
     # -- input -------------------------------------------------------------------------------------------------------
 
-    def add(self, moment: int, last: int, body: bytes) -> None:
+    def add(self, timestamp: int, last: int, body: bytes) -> None:
         """Add a WatchResponse with all revisions up to ``last``. Blocks while the buffer is full."""
         with self.changed:
             self.changed.wait_for(lambda: self.bytes < 2 * FULL_BYTES or self.closed)
@@ -57,7 +57,7 @@ class Draft:
                 return
             self._bodies.append(body)
             self._newest = body
-            self._arrivals.append(RevisionTimestamp(moment, last))
+            self._arrivals.append(RevisionTimestamp(timestamp, last))
             self.last = last
             self.bytes += len(body)
             if self.bytes >= FULL_BYTES:
@@ -69,9 +69,9 @@ class Draft:
         ``events`` may be a subsequence, because a compaction at that revision can drop events at the source.
         """
         known = rpc.WatchResponse.FromString(self._newest).events
-        here = [event for event in known if event.kv.mod_revision == self.last]
-        rest = iter(here)
-        return not here or all(event in rest for event in events if event.kv.mod_revision == self.last)
+        buffered = [event for event in known if event.kv.mod_revision == self.last]
+        rest = iter(buffered)
+        return not buffered or all(event in rest for event in events if event.kv.mod_revision == self.last)
 
     def mark(self, mark: RevisionTimestamp) -> None:
         """Record the source's revision at a point in time."""
@@ -90,10 +90,10 @@ class Draft:
             self._ended = self._ended.difference(granted).union(ended)
             self._has_all_leases |= are_all
 
-    def hash(self, answer: SourceHash) -> None:
+    def hash(self, source_hash: SourceHash) -> None:
         """Record a hash that the source returned."""
         with self.changed:
-            self._hashes.append(answer)
+            self._hashes.append(source_hash)
 
     def close(self) -> None:
         """Unblock ``add`` and discard further input. The next watch receives the discarded changes again."""
@@ -118,9 +118,9 @@ class Draft:
             marks = [self.opening, *(each for each in self._marks if each.revision <= self.last)]
             self._marks = self._marks[len(marks) - 1 :]
             self.opening = marks[-1]
-            facts = self._compacted, self._leases, self._ended, self._has_all_leases, self._hashes
+            metadata = self._compacted, self._leases, self._ended, self._has_all_leases, self._hashes
             has_length = marks[-1].moment > marks[0].moment  # otherwise a neighboring file's range would contain it
-            if not (always or self._bodies or (has_length and any(facts))):
+            if not (always or self._bodies or (has_length and any(metadata))):
                 return None
             block = self._block(marks)
             self._clear()

@@ -31,25 +31,23 @@ class OtherHistory(Exception):
 
 
 class Watching:
-    """Fills ``draft`` on its own thread until ``stop`` is called, or until ``ending`` shows that a new base is needed.
+    """Fills ``buffer`` on its own thread until ``stop`` is called, or until ``ending`` shows that a new base is needed.
 
     ``cluster`` is the cluster ID that every response must have. ``clock`` returns the current time.
     """
 
     def __init__(
-        self, source: ClusterClient, cluster: int, draft: Draft, clock: Callable[[], int], troubles: ErrorTracker
+        self, source: ClusterClient, cluster: int, buffer: Draft, clock: Callable[[], int], errors: ErrorTracker
     ) -> None:
         self.source = source
         self.cluster = cluster
-        self.draft = draft
+        self.draft = buffer
         self.clock = clock
         self.ending: WatchCompacted | OtherHistory | None = None
         self._call: BulkCall | None = None
-        self._is_sure = True
-        self._begun: list[Any] = []
-        self._work = Supervised(
-            "watching the source cluster", self._watch_until_it_ends, troubles, on_failure=self._go_elsewhere
-        )
+        self._is_known_complete = True
+        self._partial_events: list[Any] = []
+        self._work = Supervised("watching the source cluster", self._run_watch, errors, on_failure=self._prepare_retry)
         self._work.start()
 
     def stop(self) -> None:
@@ -60,7 +58,7 @@ class Watching:
             self._call.cancel()
         self._work.has_ended(10)
 
-    def _watch_until_it_ends(self) -> None:
+    def _run_watch(self) -> None:
         endpoint = self.source.endpoint
         try:
             self._watch(endpoint)
@@ -70,12 +68,12 @@ class Watching:
         except (grpc.RpcError, SourceLost) as problem:
             if not self._work.stopped.is_set():
                 self.source.next_endpoint(endpoint)
-                raise _named(problem, endpoint) from None
+                raise _with_endpoint(problem, endpoint) from None
         finally:
             if self._call is not None:
                 self._call.cancel()
 
-    def _go_elsewhere(self, problem: Exception) -> float:
+    def _prepare_retry(self, problem: Exception) -> float:
         self.source.forget_login()  # the auth token may be the cause
         return AGAIN_SECONDS
 
@@ -85,7 +83,7 @@ class Watching:
         The watch starts at the last received revision and not after it. If that revision is compacted, the next
         revision may be incomplete.
         """
-        self._is_sure, self._begun = True, []
+        self._is_known_complete, self._partial_events = True, []
         create = rpc.WatchCreateRequest(
             key=EVERYTHING, range_end=EVERYTHING, start_revision=max(self.draft.last, 1), fragment=True
         )
@@ -93,40 +91,40 @@ class Watching:
         if self._work.stopped.is_set():  # ``stop`` ran before there was a watch to cancel
             return
         for bodies in self._call:
-            moment = self.clock()
+            timestamp = self.clock()
             for body in bodies:
                 if self._work.stopped.is_set():
                     return
-                self._take(endpoint, moment, body)
+                self._handle_response(endpoint, timestamp, body)
 
-    def _take(self, endpoint: str, moment: int, body: bytes) -> None:
+    def _handle_response(self, endpoint: str, timestamp: int, body: bytes) -> None:
         response = rpc.WatchResponse.FromString(body)
         events: Sequence[Any] = response.events
         if not events:
-            self._take_notice(endpoint, response)
+            self._handle_notification(endpoint, response)
             return
-        if response.fragment or self._begun:
-            events = self._whole_revisions(events, response.fragment)
+        if response.fragment or self._partial_events:
+            events = self._complete_revisions(events, response.fragment)
         elif events[0].kv.mod_revision == events[-1].kv.mod_revision == self.draft.last + 1:
-            self.draft.add(moment, self.draft.last + 1, body)
+            self.draft.add(timestamp, self.draft.last + 1, body)
             events = []
         if events:
-            if not self._is_sure:
-                self._refuse_compacted(endpoint)
-            self._take_many(moment, events)
-        self._is_sure = response.fragment  # the member may read the next response from its history
+            if not self._is_known_complete:
+                self._check_not_compacted(endpoint)
+            self._buffer_revisions(timestamp, events)
+        self._is_known_complete = response.fragment  # the member may read the next response from its history
 
-    def _whole_revisions(self, events: Sequence[Any], is_fragment: bool) -> Sequence[Any]:
+    def _complete_revisions(self, events: Sequence[Any], is_fragment: bool) -> Sequence[Any]:
         """Return the events of complete revisions.
 
         If a fragment ends within a revision, keep those events for later.
         """
-        events = [*self._begun, *events]
+        events = [*self._partial_events, *events]
         end = events[-1].kv.mod_revision if is_fragment else events[-1].kv.mod_revision + 1
-        self._begun = [event for event in events if event.kv.mod_revision >= end]
+        self._partial_events = [event for event in events if event.kv.mod_revision >= end]
         return [event for event in events if event.kv.mod_revision < end]
 
-    def _refuse_compacted(self, endpoint: str) -> None:
+    def _check_not_compacted(self, endpoint: str) -> None:
         """Raise SourceLost if compaction may have truncated the received revisions. A new watch then finds the gap.
 
         A member serves a lagging watcher from its history. If the history was just compacted up to the watcher's next
@@ -140,7 +138,7 @@ class Watching:
                 raise SourceLost("the revision history was compacted before the watch caught up") from None
             raise
 
-    def _take_many(self, moment: int, events: Sequence[Any]) -> None:
+    def _buffer_revisions(self, timestamp: int, events: Sequence[Any]) -> None:
         """Buffer several revisions.
 
         Revisions that were already received are used to check that the history is the same.
@@ -158,9 +156,9 @@ class Watching:
         if known and not self.draft.ends_with(known):
             raise OtherHistory
         if fresh:
-            self.draft.add(moment, last, rpc.WatchResponse(events=fresh).SerializeToString())
+            self.draft.add(timestamp, last, rpc.WatchResponse(events=fresh).SerializeToString())
 
-    def _take_notice(self, endpoint: str, response: rpc.WatchResponse) -> None:
+    def _handle_notification(self, endpoint: str, response: rpc.WatchResponse) -> None:
         if response.header.cluster_id != self.cluster:
             raise WrongCluster(
                 f"{endpoint} now belongs to cluster {response.header.cluster_id:x}, but the archive belongs to "
@@ -173,6 +171,6 @@ class Watching:
         self._work.goes_on()
 
 
-def _named(problem: Exception, endpoint: str) -> SourceLost:
+def _with_endpoint(problem: Exception, endpoint: str) -> SourceLost:
     text = details(problem) if isinstance(problem, grpc.RpcError) else str(problem)
     return SourceLost(text if endpoint in text else f"{endpoint}: {text}")

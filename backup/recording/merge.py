@@ -10,13 +10,13 @@ from ..storage.storage import Storage
 from ..timeline import Timeline
 
 COUNT = 100
-FEWEST = 10
+MIN_FILES = 10
 """The minimum number of files to merge in a group that cannot grow any more."""
 SMALL_BYTES = 1 << 17
 """Files up to this size are merged repeatedly."""
 SECOND_BYTES, SECOND_MILLISECONDS = 1 << 20, 5000
 """Larger files, up to this size and duration, are merged only once, as the backup process wrote them."""
-JOINED_BYTES = 12 << 20
+MAX_MERGED_BYTES = 12 << 20
 
 
 def join_small(storage: Storage) -> None:
@@ -30,9 +30,9 @@ def join_small(storage: Storage) -> None:
         storage.remove(each.name)
     for run in timeline.runs:
         for small in _groups(run, sizes):
-            if _is_full(small, sizes) or (len(small) >= FEWEST and small[-1] is not timeline.last):
-                joined = small[0]._replace(last=small[-1].last, until=small[-1].until)
-                storage.write(joined.name, join(storage.read(each.name) for each in small))
+            if _is_full(small, sizes) or (len(small) >= MIN_FILES and small[-1] is not timeline.last):
+                merged = small[0]._replace(last=small[-1].last, until=small[-1].until)
+                storage.write(merged.name, join(storage.read(each.name) for each in small))
 
 
 def _groups(run: list[Changes], sizes: dict[str, int]) -> Iterator[list[Changes]]:
@@ -51,9 +51,9 @@ def _groups(run: list[Changes], sizes: dict[str, int]) -> Iterator[list[Changes]
 
 
 def _is_small(changes: Changes, size: int) -> bool:
-    most = SECOND_BYTES if changes.until - changes.since <= SECOND_MILLISECONDS else SMALL_BYTES
-    return size <= most and not changes.late
+    max_bytes = SECOND_BYTES if changes.until - changes.since <= SECOND_MILLISECONDS else SMALL_BYTES
+    return size <= max_bytes and not changes.late
 
 
 def _is_full(group: list[Changes], sizes: dict[str, int]) -> bool:
-    return len(group) >= COUNT or sum(sizes[each.name] for each in group) >= JOINED_BYTES
+    return len(group) >= COUNT or sum(sizes[each.name] for each in group) >= MAX_MERGED_BYTES

@@ -23,14 +23,14 @@ HASH_SECONDS = 15.0
 
 
 class SourcePoller:
-    """Polls ``source`` and records the results in ``draft``.
+    """Polls ``source`` and records the results in ``buffer``.
 
     ``compacted`` is the source's last known compact revision. ``clock`` returns the current time.
     """
 
-    def __init__(self, source: OneCluster, draft: Draft, clock: Callable[[], int], compacted: int) -> None:
+    def __init__(self, source: OneCluster, buffer: Draft, clock: Callable[[], int], compacted: int) -> None:
         self.source = source
-        self.draft = draft
+        self.draft = buffer
         self.clock = clock
         self.compacted = compacted
         self._leases: set[int] | None = None
@@ -38,19 +38,19 @@ class SourcePoller:
     def ask(self) -> None:
         """Poll everything except the auth state. Raises OtherHistory, SourceError or grpc.RpcError."""
         self._mark()
-        self._ask_for_leases()
+        self._poll_leases()
 
     def _mark(self) -> None:
         """Record the source's revision.
 
         A slow response is ignored if it may include changes from long after the request.
         """
-        moment, reached = self.clock(), self.draft.last
+        timestamp, reached = self.clock(), self.draft.last
         revision = self._revision()
         if revision < reached:
             raise OtherHistory
-        if revision == reached or self.clock() - moment <= PROMPT_MILLISECONDS:
-            self.draft.mark(RevisionTimestamp(moment, revision))
+        if revision == reached or self.clock() - timestamp <= PROMPT_MILLISECONDS:
+            self.draft.mark(RevisionTimestamp(timestamp, revision))
 
     def _revision(self) -> int:
         """Return the source's revision, using a read that also detects a new compaction."""
@@ -74,21 +74,21 @@ class SourcePoller:
         request = rpc.WatchRequest(create_request=create).SerializeToString()
         call = self.source.stream(WATCH, iter([request]), timeout=WATCH_SECONDS)
         try:
-            answers = map(rpc.WatchResponse.FromString, call)
-            return next((each.compact_revision for each in answers if each.compact_revision), self.compacted)
+            responses = map(rpc.WatchResponse.FromString, call)
+            return next((each.compact_revision for each in responses if each.compact_revision), self.compacted)
         finally:
             call.cancel()
 
     def ask_for_hash(self) -> None:
         """Record the hash at the newest revision, for which the source reads all its data. Raises like ``ask``."""
         revision = self.draft.last
-        answer = self.source.call(
+        response = self.source.call(
             HASH_KV, rpc.HashKVRequest(revision=revision), rpc.HashKVResponse.FromString, timeout=HASH_SECONDS
         )
-        compacted = max(answer.compact_revision, 0)
-        self.draft.hash(SourceHash(revision=revision, compacted=compacted, hash=answer.hash))
+        compacted = max(response.compact_revision, 0)
+        self.draft.hash(SourceHash(revision=revision, compacted=compacted, hash=response.hash))
 
-    def _ask_for_leases(self) -> None:
+    def _poll_leases(self) -> None:
         ids = set(lease_ids(self.source))
         known = self._leases or set()
         new = describe_leases(self.source, sorted(ids - known))

@@ -41,32 +41,32 @@ class Recorder:
         cluster: int,
         storage: Storage,
         revisions_of: Callable[[Path], Revisions],
-        troubles: ErrorTracker,
+        errors: ErrorTracker,
         stopped: Event,
     ) -> None:
         self.source = source
         self.cluster = cluster
         self.storage = storage
         self.revisions_of = revisions_of
-        self.troubles = troubles
+        self.troubles = errors
         self.writer = Writer(storage, self._report_late)
         self.gaps = 0
         self.safe_until = 0
         self.stopped = stopped
         self._latest = self._late_since = 0
-        self.session = self._resumed()
+        self.session = self._resume_session()
 
-    def run(self, tell: Callable[[], object]) -> None:
-        """Run the backup until ``stopped`` is set. ``tell`` is called about once a second."""
+    def run(self, on_progress: Callable[[], object]) -> None:
+        """Run the backup until ``stopped`` is set. ``on_progress`` is called about once a second."""
         while not self.stopped.is_set():
             self._wait()
             self.troubles.attempt(ARCHIVE, self._write)
             if self.session.ending:
-                self.troubles.attempt("resuming the backup after a gap", self._begin_anew)
-            tell()
+                self.troubles.attempt("resuming the backup after a gap", self._start_next_session)
+            on_progress()
         self.session.stop()
         self._write()
-        tell()
+        on_progress()
 
     def clock(self) -> int:
         """Return the current time. If the system clock is set back, the result stays constant until it catches up."""
@@ -75,7 +75,7 @@ class Recorder:
 
     # -- sessions ----------------------------------------------------------------------------------------------------
 
-    def _resumed(self) -> Session:
+    def _resume_session(self) -> Session:
         """Return a session that resumes after the last file, or that starts a new backup."""
         archive = Archive(self.storage)
         timeline, newest = archive.timeline, archive.timeline.last
@@ -85,18 +85,18 @@ class Recorder:
         self._latest, self.gaps = timeline.until, len(timeline.gaps())
         blocks = [block for _, block in archive.blocks(newest)]
         opening = marks_of(blocks)[-1]
-        if (quiet := timeline.quiet) and quiet[:2] == (newest.history, newest.last):
-            opening = max(opening, RevisionTimestamp(quiet.until, newest.last))
-        has_base = any(stretch.last == newest.last for stretch in timeline.stretches()[-1:])
+        if (idle_marker := timeline.quiet) and idle_marker[:2] == (newest.history, newest.last):
+            opening = max(opening, RevisionTimestamp(idle_marker.until, newest.last))
+        has_base = any(span.last == newest.last for span in timeline.stretches()[-1:])
         auth = timeline.bases[-1].auth if has_base else None
         return self._session(Draft(newest.history, newest.last, opening, _last_changes(archive)), auth)
 
-    def _session(self, draft: Draft, auth: int | None) -> Session:
+    def _session(self, buffer: Draft, auth: int | None) -> Session:
         return Session(
-            self.source, self.cluster, draft, self.storage, auth, self.clock, self.revisions_of, self.troubles
+            self.source, self.cluster, buffer, self.storage, auth, self.clock, self.revisions_of, self.troubles
         )
 
-    def _begin_anew(self) -> None:
+    def _start_next_session(self) -> None:
         """Write the remaining data of the ended session, and start the next session.
 
         Raises OSError, SourceError or grpc.RpcError.
@@ -106,20 +106,20 @@ class Recorder:
         self.writer.write(ended.draft, ends=True)
         last, opening = ended.draft.last, ended.draft.opening
         if isinstance(ending, WatchCompacted):
-            draft = Draft(ended.draft.history, ending.compacted, opening)
+            buffer = Draft(ended.draft.history, ending.compacted, opening)
             cause = (
                 f"revisions {last + 1} to {ending.compacted - 1} are lost: "
                 "they were compacted before the backup received them"
             )
         else:
-            draft = Draft(ended.draft.history + 1, self.source.revision(), RevisionTimestamp(opening.moment, 0))
+            buffer = Draft(ended.draft.history + 1, self.source.revision(), RevisionTimestamp(opening.moment, 0))
             cause = (
                 "the source cluster was restored from an older backup, so the archive starts a new timeline at "
-                f"revision {draft.last}"
+                f"revision {buffer.last}"
             )
-        self.session = self._session(draft, None)
+        self.session = self._session(buffer, None)
         # If only one revision was missed, the new snapshot contains it.
-        if (draft.history, draft.last) != (ended.draft.history, last + 1):
+        if (buffer.history, buffer.last) != (ended.draft.history, last + 1):
             self._report_gap(cause)
 
     def _report_late(self, changes: Changes) -> None:
@@ -142,9 +142,9 @@ class Recorder:
         if self.troubles.why(ARCHIVE):  # while writes fail, the full buffer would end every wait immediately
             self.stopped.wait(WRITE_SECONDS)
             return
-        draft = self.session.draft
-        with draft.changed:
-            draft.changed.wait_for(lambda: draft.bytes >= FULL_BYTES or self.stopped.is_set(), WRITE_SECONDS)
+        buffer = self.session.draft
+        with buffer.changed:
+            buffer.changed.wait_for(lambda: buffer.bytes >= FULL_BYTES or self.stopped.is_set(), WRITE_SECONDS)
 
     def _write(self) -> None:
         self.writer.write(self.session.draft)

@@ -32,7 +32,7 @@ def add_base(storage: Storage, before: int, auth: int | None, make_base: MakeBas
     if base is not None and base.auth == auth:
         newest = archive.timeline.bases[-1]
         if base.history == newest.history and base.revision >= newest.revision + BASE_REVISIONS:
-            _made(archive, base, make_base)
+            _build_base(archive, base, make_base)
 
 
 def thin_out(storage: Storage, oldest: int, leeway: int, make_base: MakeBase) -> None:
@@ -44,7 +44,7 @@ def thin_out(storage: Storage, oldest: int, leeway: int, make_base: MakeBase) ->
     begin = _newest_before(archive.timeline, oldest)
     if begin is not None and archive.timeline.changes[0].since < oldest - leeway:
         if not any(base.moment == begin.moment and base.revision == begin.revision for base in archive.timeline.bases):
-            begin = _made(archive, begin, make_base)
+            begin = _build_base(archive, begin, make_base)
         _remove_before(archive, begin)
 
 
@@ -53,30 +53,30 @@ def _newest_before(timeline: Timeline, oldest: int) -> Base | None:
     for changes, following in reversed([pair for run in timeline.runs for pair in pairwise(run)]):
         if following.since <= oldest and changes.last > 0:
             try:
-                way = timeline.way_to(changes.last, changes.history, changes.until)
+                plan = timeline.way_to(changes.last, changes.history, changes.until)
             except NotArchived:
                 return None
-            return Base(changes.history, changes.last, 0, way.base.auth, changes.until)
+            return Base(changes.history, changes.last, 0, plan.base.auth, changes.until)
     return None
 
 
-def _made(archive: Archive, base: Base, make_base: MakeBase) -> Base:
+def _build_base(archive: Archive, base: Base, make_base: MakeBase) -> Base:
     """Build the snapshot and add it to the archive."""
     incoming = archive.storage.incoming(f"made-{base.moment}")
     incoming.unlink(missing_ok=True)
     try:
-        made = base._replace(compacted=make_base(base, incoming))
-        archive.storage.take(incoming, made.name)
+        new_base = base._replace(compacted=make_base(base, incoming))
+        archive.storage.take(incoming, new_base.name)
     finally:
         incoming.unlink(missing_ok=True)
-    return made
+    return new_base
 
 
 def _remove_before(archive: Archive, base: Base) -> None:
     """Delete the files that ``base`` replaces. Snapshots go first, oldest first, so that readers never see a gap."""
-    timeline, place = archive.timeline, (base.history, base.revision)
-    bases = [each for each in timeline.bases if (each.history, each.revision) <= place and each.moment < base.moment]
+    timeline, position = archive.timeline, (base.history, base.revision)
+    bases = [each for each in timeline.bases if (each.history, each.revision) <= position and each.moment < base.moment]
     files = [*timeline.spare, *timeline.changes]
-    changes = [each for each in files if (each.history, each.last) <= place and each.until <= base.moment]
+    changes = [each for each in files if (each.history, each.last) <= position and each.until <= base.moment]
     for name in [each.name for each in bases] + [each.name for each in changes]:
         archive.storage.remove(name)

@@ -6,23 +6,23 @@ from collections import deque
 
 
 class Horizon:
-    """The retention cutoff, before which all data is older than ``keep`` milliseconds.
+    """The retention cutoff, before which all data is older than ``retention`` milliseconds.
 
     If the system clock jumped a year ahead, the entire archive would look expired. A jump therefore takes effect only
-    after it has lasted for ``keep``. Until then, the cutoff follows the monotonic clock.
+    after it has lasted for ``retention``. Until then, the cutoff follows the monotonic clock.
     """
 
-    def __init__(self, keep: int) -> None:
-        self._keep = keep
-        self._leads: deque[tuple[int, int]] = deque()
+    def __init__(self, retention: int) -> None:
+        self._retention = retention
+        self._offsets: deque[tuple[int, int]] = deque()
         """Pairs of a monotonic time and the system clock's offset from it, with the smallest offset first."""
 
-    def at(self, present: int, steady: int) -> int:
+    def at(self, current_time: int, monotonic: int) -> int:
         """Return the cutoff for a reading of the system clock and the monotonic clock, in milliseconds."""
-        lead, leads = present - steady, self._leads
-        while leads and leads[-1][1] >= lead:
-            leads.pop()
-        leads.append((steady, lead))
-        while leads[0][0] < steady - self._keep:
-            leads.popleft()
-        return steady + leads[0][1] - self._keep
+        offset, offsets = current_time - monotonic, self._offsets
+        while offsets and offsets[-1][1] >= offset:
+            offsets.pop()
+        offsets.append((monotonic, offset))
+        while offsets[0][0] < monotonic - self._retention:
+            offsets.popleft()
+        return monotonic + offsets[0][1] - self._retention

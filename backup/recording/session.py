@@ -22,8 +22,8 @@ from .change_stream import OtherHistory, WatchCompacted, Watching
 from .pinned_client import OneCluster
 from .polling import SourcePoller, auth_state
 
-ASK_SECONDS = 1.0
-END_SECONDS = 1.0
+POLL_SECONDS = 1.0
+STOP_SECONDS = 1.0
 """How long ``stop`` waits for a request. A request that is waiting for an unreachable source is abandoned."""
 HASH_SECONDS = 6 * 3600.0
 
@@ -41,16 +41,16 @@ class Revisions(Protocol):
 class _Download(Progress):
     """A progress tracker that aborts the download once it is no longer needed."""
 
-    is_given_up = False
+    is_canceled = False
 
     def add(self, count: int, left_before: int) -> None:
         super().add(count, left_before)
-        if self.is_given_up:
+        if self.is_canceled:
             raise SourceError("the snapshot download was canceled because the snapshot is no longer needed")
 
 
 class Session:
-    """Records into ``draft`` until ``stop`` is called, or until ``ending`` shows that a new session is needed.
+    """Records into ``buffer`` until ``stop`` is called, or until ``ending`` shows that a new session is needed.
 
     ``auth`` is the auth state in the last base snapshot, or None if this session has no base yet. ``auth_of_source`` is
     the auth state that the source last reported. ``revisions_of`` reads a snapshot file.
@@ -60,34 +60,36 @@ class Session:
         self,
         source: OneCluster,
         cluster: int,
-        draft: Draft,
+        buffer: Draft,
         storage: Storage,
         auth: int | None,
         clock: Callable[[], int],
         revisions_of: Callable[[Path], Revisions],
-        troubles: ErrorTracker,
+        errors: ErrorTracker,
     ) -> None:
         self.source = source
-        self.draft = draft
+        self.draft = buffer
         self.storage = storage
         self.auth = self.auth_of_source = auth
         self.clock = clock
         self.revisions_of = revisions_of
-        self.troubles = troubles
+        self.troubles = errors
         self.progress = _Download()
-        self._begin = draft.last
-        self._other: OtherHistory | None = None
+        self._begin = buffer.last
+        self._timeline_change: OtherHistory | None = None
         self._hash_due = 0.0
-        self._watching = Watching(source, cluster, draft, clock, troubles)
-        self._questions = SourcePoller(source, draft, clock, 0)
-        self._asking = Supervised("polling the source cluster", self._ask, troubles, every=ASK_SECONDS)
-        self._basing = Supervised("downloading a base snapshot", self._have_proof, troubles, every=ASK_SECONDS)
-        self._asking.start()
-        self._basing.start()
+        self._watching = Watching(source, cluster, buffer, clock, errors)
+        self._poller = SourcePoller(source, buffer, clock, 0)
+        self._polling_thread = Supervised("polling the source cluster", self._poll, errors, every=POLL_SECONDS)
+        self._snapshot_thread = Supervised(
+            "downloading a base snapshot", self._ensure_base_and_hash, errors, every=POLL_SECONDS
+        )
+        self._polling_thread.start()
+        self._snapshot_thread.start()
 
     @property
     def ending(self) -> WatchCompacted | OtherHistory | None:
-        return self._watching.ending or self._other
+        return self._watching.ending or self._timeline_change
 
     @property
     def has_base(self) -> bool:
@@ -95,43 +97,43 @@ class Session:
 
     def stop(self) -> None:
         """Stop receiving data, and abort any snapshot download."""
-        self._asking.stop()
-        self._basing.stop()
-        self.progress.is_given_up = True
+        self._polling_thread.stop()
+        self._snapshot_thread.stop()
+        self.progress.is_canceled = True
         self._watching.stop()
-        for work in (self._asking, self._basing):
-            work.has_ended(END_SECONDS)
+        for work in (self._polling_thread, self._snapshot_thread):
+            work.has_ended(STOP_SECONDS)
 
-    def _ask(self) -> None:
+    def _poll(self) -> None:
         try:
-            self._questions.ask()
+            self._poller.ask()
         except OtherHistory as ending:
-            self._other = ending
-            self._asking.stop()
+            self._timeline_change = ending
+            self._polling_thread.stop()
 
-    def _have_proof(self) -> None:
+    def _ensure_base_and_hash(self) -> None:
         """Ensure that a base snapshot exists, and periodically record a hash for ``pyetcd backup check`` to verify."""
-        self._have_base()
+        self._ensure_base()
         if time.monotonic() >= self._hash_due:
             self._hash_due = time.monotonic() + HASH_SECONDS
             with suppress(grpc.RpcError):  # a member that lags slightly does not have the revision yet
-                self._questions.ask_for_hash()
+                self._poller.ask_for_hash()
 
-    def _have_base(self) -> None:
+    def _ensure_base(self) -> None:
         """Download a snapshot if there is none yet or if users have changed. Only snapshots contain the passwords."""
         auth = self.auth_of_source = auth_state(self.source)
         if self.auth is not None and auth in (self.auth, 0):
             return
-        moment = self.clock()
-        incoming = self.storage.incoming(f"base-{moment}")
+        timestamp = self.clock()
+        incoming = self.storage.incoming(f"base-{timestamp}")
         self.progress.begin("snapshot")
         download(self.source, incoming, self.progress)
         try:
-            self._take(incoming, auth, moment)
+            self._store_base(incoming, auth, timestamp)
         finally:
             incoming.unlink(missing_ok=True)
 
-    def _take(self, incoming: Path, auth: int, moment: int) -> None:
+    def _store_base(self, incoming: Path, auth: int, timestamp: int) -> None:
         found = self.revisions_of(incoming)
         if found.revision < self._begin:  # the snapshot came from a lagging member
             self.source.next_endpoint(self.source.endpoint)
@@ -139,5 +141,5 @@ class Session:
                 f"the snapshot came from a lagging member: it ends at revision {found.revision}, but the backup "
                 f"requires revision {self._begin} or later"
             )
-        self.storage.take(incoming, Base(self.draft.history, found.revision, found.compacted, auth, moment).name)
+        self.storage.take(incoming, Base(self.draft.history, found.revision, found.compacted, auth, timestamp).name)
         self.auth = auth

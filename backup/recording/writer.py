@@ -17,39 +17,39 @@ class Writer:
     """Writes buffers to a storage that is locked for writing.
 
     ``bytes`` counts the bytes written since startup. ``safe_until`` is the latest time that has been written.
-    ``tell_late`` is called for changes that arrived long after they happened.
+    ``on_late`` is called for changes that arrived long after they happened.
     """
 
-    def __init__(self, storage: Storage, tell_late: Callable[[Changes], object]) -> None:
+    def __init__(self, storage: Storage, on_late: Callable[[Changes], object]) -> None:
         self.storage = storage
-        self.tell_late = tell_late
+        self.on_late = on_late
         self.bytes = 0
         self.safe_until = 0
-        self._waiting: tuple[Changes, bytes] | None = None  # a file that has not been written successfully yet
+        self._pending: tuple[Changes, bytes] | None = None  # a file that has not been written successfully yet
 
-    def write(self, draft: Draft, *, ends: bool = False) -> None:
+    def write(self, buffer: Draft, *, ends: bool = False) -> None:
         """Write all buffered data. If ``ends`` is true, also write until when the source stayed at the last revision.
 
         Raises OSError, in which case the next call writes this data first.
         """
-        self._write_waiting()
-        if cut := draft.cut(always=ends):
-            self._waiting = cut[0], encode(cut[1])
-            self._write_waiting()
-        elif draft.opening.revision == draft.last:
-            self._note_quiet(IdleMarker(draft.history, draft.opening.revision, draft.opening.moment))
+        self._write_pending()
+        if cut := buffer.cut(always=ends):
+            self._pending = cut[0], encode(cut[1])
+            self._write_pending()
+        elif buffer.opening.revision == buffer.last:
+            self._write_idle_marker(IdleMarker(buffer.history, buffer.opening.revision, buffer.opening.moment))
 
-    def _write_waiting(self) -> None:
-        if self._waiting:
-            changes, data = self._waiting
+    def _write_pending(self) -> None:
+        if self._pending:
+            changes, data = self._pending
             self.storage.write(changes.name, data)
-            self._waiting, self.safe_until = None, changes.until
+            self._pending, self.safe_until = None, changes.until
             self.bytes += len(data)
             if changes.late:
-                self.tell_late(changes)
+                self.on_late(changes)
 
-    def _note_quiet(self, quiet: IdleMarker) -> None:
+    def _write_idle_marker(self, idle_marker: IdleMarker) -> None:
         """Write the idle marker, because no change file covers a period without changes."""
-        if quiet.until > self.safe_until:
-            self.storage.note(LATEST, json.dumps(quiet._asdict()).encode() + b"\n")
-            self.safe_until = quiet.until
+        if idle_marker.until > self.safe_until:
+            self.storage.note(LATEST, json.dumps(idle_marker._asdict()).encode() + b"\n")
+            self.safe_until = idle_marker.until

@@ -29,39 +29,39 @@ class Cipher:
     @property
     def key_check(self) -> str:
         """A public value that distinguishes a wrong key from a corrupt file."""
-        return self._derived(None, "key check").hex()
+        return self._derive_key(None, "key check").hex()
 
     def encrypted(self, name: str, plain: BinaryIO) -> Iterator[bytes]:
         salt = os.urandom(SALT_BYTES)
-        aes = AESGCM(self._derived(salt, name))
+        aes = AESGCM(self._derive_key(salt, name))
         yield HEADING + salt
-        for nonce, piece in _pieces(plain, PIECE_BYTES):
-            yield aes.encrypt(nonce, piece, HEADING)
+        for nonce, chunk in _read_chunks(plain, PIECE_BYTES):
+            yield aes.encrypt(nonce, chunk, HEADING)
 
-    def decrypted(self, name: str, file: BinaryIO, place: object) -> Iterator[bytes]:
+    def decrypted(self, name: str, file: BinaryIO, location: object) -> Iterator[bytes]:
         """Yield the decrypted chunks of a file.
 
-        ``place`` is its location, for error messages. Raises DamagedArchive.
+        ``location`` is its location, for error messages. Raises DamagedArchive.
         """
-        heading = file.read(len(HEADING))
-        aes = AESGCM(self._derived(file.read(SALT_BYTES), name))
+        header = file.read(len(HEADING))
+        aes = AESGCM(self._derive_key(file.read(SALT_BYTES), name))
         try:
-            for nonce, piece in _pieces(file, PIECE_BYTES + TAG_BYTES):
-                yield aes.decrypt(nonce, piece, heading)
+            for nonce, chunk in _read_chunks(file, PIECE_BYTES + TAG_BYTES):
+                yield aes.decrypt(nonce, chunk, header)
         except InvalidTag:
             raise DamagedArchive(
-                f"cannot decrypt {place}/{name}: the file was modified, truncated or renamed"
+                f"cannot decrypt {location}/{name}: the file was modified, truncated or renamed"
             ) from None
 
-    def _derived(self, salt: bytes | None, name: str) -> bytes:
+    def _derive_key(self, salt: bytes | None, name: str) -> bytes:
         return HKDF(SHA256(), KEY_BYTES, salt, f"{self._archive}/{name}".encode()).derive(self._key)
 
 
-def _pieces(file: BinaryIO, size: int) -> Iterator[tuple[bytes, bytes]]:
+def _read_chunks(file: BinaryIO, size: int) -> Iterator[tuple[bytes, bytes]]:
     """Yield each chunk with its nonce. The last chunk is shorter and is flagged, so that truncation is detected."""
     for number in count():
-        piece = file.read(size)
-        is_last = len(piece) < size
-        yield number.to_bytes(11, "big") + bytes([is_last]), piece
+        chunk = file.read(size)
+        is_last = len(chunk) < size
+        yield number.to_bytes(11, "big") + bytes([is_last]), chunk
         if is_last:
             return

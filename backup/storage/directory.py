@@ -14,7 +14,7 @@ from pyetcd.errors import naming
 from ..errors import ArchiveInUse, FileGone
 from .storage import INCOMING, LOCK
 
-OF_FILE_SYSTEMS = frozenset(("lost+found",))
+FILE_SYSTEM_ENTRIES = frozenset(("lost+found",))
 """Names that exist on an empty file system."""
 
 
@@ -33,7 +33,7 @@ class Folder:
             for entry in entries:
                 with suppress(FileNotFoundError):  # the file was merged and deleted
                     found[entry.name] = entry.stat().st_size
-        return {name: size for name, size in found.items() if name not in OF_FILE_SYSTEMS}
+        return {name: size for name, size in found.items() if name not in FILE_SYSTEM_ENTRIES}
 
     def read(self, name: str) -> bytes:
         try:

@@ -8,7 +8,7 @@ from base64 import b64decode
 
 from ..errors import WrongKey
 
-LONGEST = 4096
+MAX_FILE_BYTES = 4096
 _HEX = re.compile(r"[0-9a-fA-F]{64}")
 _BASE64 = re.compile(r"[0-9a-zA-Z+/_-]{43}=")
 
@@ -16,7 +16,7 @@ _BASE64 = re.compile(r"[0-9a-zA-Z+/_-]{43}=")
 def read_key(path: str) -> bytes:
     """Return the 32-byte key that a file contains in hex or base64. Raises WrongKey or OSError."""
     with open(path, "rb") as file:
-        text = "".join(_decoded(file.read(LONGEST)).split())
+        text = "".join(_decode(file.read(MAX_FILE_BYTES)).split())
     if _HEX.fullmatch(text):
         return bytes.fromhex(text)
     if _BASE64.fullmatch(text):
@@ -27,6 +27,6 @@ def read_key(path: str) -> bytes:
     )
 
 
-def _decoded(content: bytes) -> str:
+def _decode(content: bytes) -> str:
     is_wide = content.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE))  # PowerShell's > writes UTF-16
     return content.decode("utf-16" if is_wide else "utf-8-sig", errors="replace")

@@ -39,15 +39,15 @@ class Writable(NamedTuple):
 class ArchiveLocation:
     """An archive location, which is a directory or a bucket URL. Raises BackupError or OSError.
 
-    ``key`` is the encryption key, if any. ``spool`` is the writer's local directory. ``tell`` receives a message when a
-    writer has to wait.
+    ``key`` is the encryption key, if any. ``spool`` is the writer's local directory. ``notify`` receives a message when
+    a writer has to wait.
     """
 
-    def __init__(self, name: str, key: bytes = b"", spool: str = "", tell: Callable[[str], object] = print) -> None:
+    def __init__(self, name: str, key: bytes = b"", spool: str = "", notify: Callable[[str], object] = print) -> None:
         self.name = name.rstrip("/") if "://" in name else os.path.abspath(name)
         self.key = key
         self._local = SpoolFolder(Path(spool) if spool else default_spool(self.name))
-        self._bucket = _bucket(self.name, self._local, tell) if "://" in name else None
+        self._bucket = _bucket(self.name, self._local, notify) if "://" in name else None
         self._files: Storage = self._bucket or Folder(Path(name))
 
     def readable(self) -> Storage:
@@ -60,10 +60,13 @@ class ArchiveLocation:
 
     @contextmanager
     def writable(
-        self, cluster: int, limit: int, troubles: ErrorTracker, give_up: Callable[[], object]
+        self, cluster: int, limit: int, errors: ErrorTracker, on_lock_lost: Callable[[], object]
     ) -> Iterator[Writable]:
-        """Lock the archive for writing. ``limit`` goes to Spool and ``give_up`` to Uploading. Raises like ``owned``."""
-        with self._owned(cluster):
+        """Lock the archive for writing.
+
+        ``limit`` is passed to the spool and ``on_lock_lost`` to the uploader. Raises the same errors as ``owned``.
+        """
+        with self._lock_archive(cluster):
             archive = self.readable()
             if self._bucket is None:
                 yield Writable(archive, archive)
@@ -71,11 +74,11 @@ class ArchiveLocation:
             from .bucket.uploader import Uploading
 
             spool = Spool(self._bucket, self._local, limit)
-            with Uploading(spool, self._bucket.lock, troubles, give_up).running():
+            with Uploading(spool, self._bucket.lock, errors, on_lock_lost).running():
                 yield Writable(archive, unlocked(spool, self.key, self._local), spool)
 
     @contextmanager
-    def _owned(self, cluster: int) -> Iterator[None]:
+    def _lock_archive(self, cluster: int) -> Iterator[None]:
         self.refuse_other(cluster)
         with ExitStack() as held:
             if self._bucket or self.key:
@@ -86,7 +89,7 @@ class ArchiveLocation:
             yield
 
 
-def _bucket(url: str, local: SpoolFolder, tell: Callable[[str], object]) -> Bucket:
+def _bucket(url: str, local: SpoolFolder, notify: Callable[[str], object]) -> Bucket:
     if "@" in url or "?" in url:
         raise BackupError(
             "an archive URL must not contain credentials or a query string. "
@@ -101,4 +104,4 @@ def _bucket(url: str, local: SpoolFolder, tell: Callable[[str], object]) -> Buck
         raise BackupError(f"cannot open {url}: object storage requires the obstore package. Run 'pip install obstore'")
     from .bucket.bucket import Bucket
 
-    return Bucket(url, local, tell)
+    return Bucket(url, local, notify)

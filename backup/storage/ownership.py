@@ -31,10 +31,10 @@ class Record(NamedTuple):
 def record_of(storage: Storage) -> Record | None:
     """Return the archive's metadata, or None for an empty location. Raises ForeignArchive or DamagedArchive."""
     with suppress(FileGone):
-        return _parsed(storage.read(RECORD), f"{storage}/{RECORD}")
-    if stranger := stranger_among(storage.sizes(), RECORD):
+        return _parse_metadata(storage.read(RECORD), f"{storage}/{RECORD}")
+    if unrelated_file := stranger_among(storage.sizes(), RECORD):
         raise ForeignArchive(
-            f"{storage} is not a backup archive and contains unrelated files, such as {stranger}. "
+            f"{storage} is not a backup archive and contains unrelated files, such as {unrelated_file}. "
             "Check the path, or use an empty location for a new archive"
         )
     return None
@@ -51,7 +51,7 @@ def cluster_of(storage: Storage) -> int | None:
     return record.cluster if record else None
 
 
-def _parsed(data: bytes, where: str) -> Record:
+def _parse_metadata(data: bytes, where: str) -> Record:
     try:
         fields = json.loads(data)
         if (version := int(fields["format"])) not in (PLAIN, ENCRYPTED):
@@ -96,12 +96,12 @@ def owned(storage: Storage, cluster: int, key: bytes = b"") -> Iterator[Record]:
     """
     refuse_other(storage, cluster, key)
     with storage.claimed():
-        record = refuse_other(storage, cluster, key) or _begin(storage, cluster, key)
+        record = refuse_other(storage, cluster, key) or _create_archive(storage, cluster, key)
         storage.remove_leftovers()
         yield record
 
 
-def _begin(storage: Storage, cluster: int, key: bytes) -> Record:
+def _create_archive(storage: Storage, cluster: int, key: bytes) -> Record:
     archive = secrets.token_hex(16)
     record = Record(cluster, archive, Cipher(key, archive).key_check if key else "")
     kind = {"format": ENCRYPTED, "key_check": record.key_check} if key else {"format": PLAIN}

@@ -25,7 +25,7 @@ class Spool(Layer):
         self.has_news = Event()
         self._limit = limit
         self._lock = Lock()
-        self._bases, self._changes = _waiting(local, Base), _waiting(local, Changes)
+        self._bases, self._changes = _queued_files(local, Base), _queued_files(local, Changes)
         self._notes: dict[str, bytes] = {}
         self._sent_notes: dict[str, bytes] = {}
         self._reached = 0
@@ -49,7 +49,7 @@ class Spool(Layer):
             return self.inner.read(name)
 
     def write(self, name: str, data: bytes) -> None:
-        self._refuse_when_full(self._changes)
+        self._check_capacity(self._changes)
         self.local.write(name, data)
         with self._lock:
             self._changes[name] = len(data)
@@ -65,30 +65,30 @@ class Spool(Layer):
             self._bases[name] = size
 
     def incoming(self, name: str) -> Path:
-        self._refuse_when_full(self._bases)
+        self._check_capacity(self._bases)
         return self.local.incoming(name)
 
-    def _refuse_when_full(self, waiting: dict[str, int]) -> None:
+    def _check_capacity(self, waiting: dict[str, int]) -> None:
         with self._lock:
             if waiting and sum(waiting.values()) >= self._limit:
                 raise OSError(ENOSPC, f"the upload queue is full (--spool-bytes={self._limit})", str(self.local.path))
 
-    def reached(self, moment: int) -> None:
-        """Record that all files needed to restore ``moment`` have been written to the spool."""
-        self._reached = moment
+    def reached(self, timestamp: int) -> None:
+        """Record that all files needed to restore ``timestamp`` have been written to the spool."""
+        self._reached = timestamp
         self.has_news.set()
 
     def send_changes(self) -> None:
         """Upload the change files in order, so that the archive never has a gap. Then upload the idle marker."""
         with self._lock:
-            moment, names = self._reached, list(self._changes)
+            timestamp, names = self._reached, list(self._changes)
             notes = dict(self._notes.items() - self._sent_notes.items())
         self._send(names, self._changes)
         for name, data in notes.items():
             self.inner.note(name, data)
             self._sent_notes[name] = data
         if not self._bases:
-            self.safe_until = moment
+            self.safe_until = timestamp
 
     def send_bases(self) -> None:
         with self._lock:
@@ -102,7 +102,7 @@ class Spool(Layer):
                 del waiting[name]
 
 
-def _waiting(local: SpoolFolder, kind: type[Base | Changes]) -> dict[str, int]:
+def _queued_files(local: SpoolFolder, kind: type[Base | Changes]) -> dict[str, int]:
     """Return the sizes of the files of one kind that an earlier run left in the spool, oldest first."""
     sizes = local.waiting()
     return {

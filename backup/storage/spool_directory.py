@@ -36,9 +36,9 @@ class SpoolFolder(Folder):
     @contextmanager
     def claimed(self) -> Iterator[None]:
         """Lock the directory. Raises ArchiveInUse, ForeignArchive or DamagedArchive."""
-        if stranger := stranger_among(self.sizes(), RECORD):
+        if unrelated_file := stranger_among(self.sizes(), RECORD):
             raise ForeignArchive(
-                f"{self} contains unrelated files, such as {stranger}. Pass an empty directory to --spool"
+                f"{self} contains unrelated files, such as {unrelated_file}. Pass an empty directory to --spool"
             )
         with super().claimed():
             self._load()

@@ -14,12 +14,12 @@ from .storage import Layer, Storage
 
 
 @contextmanager
-def temporary_copy(name: str, pieces: Iterable[bytes]) -> Iterator[Path]:
-    """Yield the path of a temporary file that contains ``pieces`` and that only this user can read."""
-    with TemporaryDirectory(prefix="pyetcd-backup-") as folder:
-        path = Path(folder, name)
+def temporary_copy(name: str, chunks: Iterable[bytes]) -> Iterator[Path]:
+    """Yield the path of a temporary file that contains ``chunks`` and that only this user can read."""
+    with TemporaryDirectory(prefix="pyetcd-backup-") as directory:
+        path = Path(directory, name)
         with naming(path), path.open("wb") as file:
-            file.writelines(pieces)
+            file.writelines(chunks)
         yield path
 
 

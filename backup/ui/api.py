@@ -25,7 +25,7 @@ NEAREST = """
 SELECT changes.step FROM changes CROSS JOIN keys ON keys.id = changes.key
 WHERE changes.step {towards} AND keys.key >= :begin {until} ORDER BY changes.step {order} LIMIT 1
 """
-Given = Mapping[str, str]
+Params = Mapping[str, str]
 """The parameters of a request."""
 
 
@@ -43,15 +43,15 @@ class Answers:
 
     # -- timeline ----------------------------------------------------------------------------------------------------
 
-    def timeline(self, given: Given) -> dict[str, Any]:
+    def timeline(self, params: Params) -> dict[str, Any]:
         """Return a histogram of the changes between ``since`` and ``until``, which default to the entire archive."""
         timeline, last = self.reading.archive.timeline, self.index.last
-        stretches = timeline.stretches()
-        if not stretches:
+        ranges = timeline.stretches()
+        if not ranges:
             raise BackupError(f"the archive {self.name} has no restorable data yet")
-        begin, end = stretches[0].since, max(timeline.until, stretches[0].since + 1000)
-        since = max(begin, int(given.get("since") or begin))
-        until = max(since + 1000, min(end, int(given.get("until") or end)))
+        begin, end = ranges[0].since, max(timeline.until, ranges[0].since + 1000)
+        since = max(begin, int(params.get("since") or begin))
+        until = max(since + 1000, min(end, int(params.get("until") or end)))
         return {
             **{"name": self.name, "begin": begin, "end": end, "since": since, "until": until},
             "counts": self._counts(since, until),
@@ -69,69 +69,69 @@ class Answers:
 
     # -- keys at a point in time -------------------------------------------------------------------------------------
 
-    def _place(self, given: Given) -> tuple[Step, dict[str, Any]]:
+    def _select_position(self, params: Params) -> tuple[Step, dict[str, Any]]:
         """Return the step that ``step``, ``at`` or the user-typed ``time`` selects, and its JSON description."""
-        if given.get("step"):
-            step = self.index.step(int(given["step"]))
-            return step, self._told(step, step.moment, None)
-        moment = parse_moment(given["time"], now()) if given.get("time") else int(given["at"])
-        gap = next((gap for gap in self.reading.archive.timeline.gaps() if gap.since < moment < gap.until), None)
-        step = self.index.step_at(gap.since if gap else moment)
-        return step, self._told(step, moment, gap)
+        if params.get("step"):
+            step = self.index.step(int(params["step"]))
+            return step, self._describe_position(step, step.moment, None)
+        timestamp = parse_moment(params["time"], now()) if params.get("time") else int(params["at"])
+        gap = next((gap for gap in self.reading.archive.timeline.gaps() if gap.since < timestamp < gap.until), None)
+        step = self.index.step_at(gap.since if gap else timestamp)
+        return step, self._describe_position(step, timestamp, gap)
 
-    def _told(self, step: Step, moment: int, gap: Gap | None) -> dict[str, Any]:
+    def _describe_position(self, step: Step, timestamp: int, gap: Gap | None) -> dict[str, Any]:
         timeline = self.reading.archive.timeline
         is_newest = step.history == timeline.history
         return {
             **{"step": step.number, "revision": step.revision, "since": step.moment, "is_dated": bool(step.is_dated)},
-            "at": max(moment, timeline.stretches()[0].since),
+            "at": max(timestamp, timeline.stretches()[0].since),
             "gap": {"since": gap.since, "until": gap.until, "cause": gap.cause} if gap else None,
             "words": f"--revision {step.revision}" if is_newest else f"--at {shown_in_utc(step.moment)}",
-            "is_read": self.reading.is_done or moment <= self.index.last.moment,
+            "is_read": self.reading.is_done or timestamp <= self.index.last.moment,
         }
 
-    def keys(self, given: Given) -> dict[str, Any]:
+    def keys(self, params: Params) -> dict[str, Any]:
         """Return a page of the keys at a point in time, or of the keys that changed between it and step ``since``."""
-        step, place = self._place(given)
-        question = _question(given, step.number)
-        if not question.text:
-            question = replace(question, prefix=only_folder(self.index, question))
-        found, following = entries(self.index, question, _bytes(given.get("from", "")))
+        step, position = self._select_position(params)
+        key_query = _parse_key_query(params, step.number)
+        if not key_query.text:
+            key_query = replace(key_query, prefix=only_folder(self.index, key_query))
+        found, following = entries(self.index, key_query, _bytes(params.get("from", "")))
         return {
-            "place": place,
-            "path": _path(question.prefix),
-            "entries": [_entry(each, 0 if question.text else len(question.prefix)) for each in found],
+            "place": position,
+            "path": _path(key_query.prefix),
+            "entries": [_entry(each, 0 if key_query.text else len(key_query.prefix)) for each in found],
             "next": _text(following) if following else "",
         }
 
-    def nearest(self, given: Given) -> dict[str, Any]:
+    def nearest(self, params: Params) -> dict[str, Any]:
         """Return the step of the next or ``earlier`` change to a ``key``, or to any key with a ``prefix``."""
-        prefix, key = _bytes(given.get("prefix", "")), _bytes(given.get("key", ""))
+        prefix, key = _bytes(params.get("prefix", "")), _bytes(params.get("key", ""))
         begin, end = (key, key + b"\0") if key else (prefix, end_of(prefix))
-        towards, order = ("< :step", "DESC") if given.get("earlier") else ("> :step", "ASC")
-        query = NEAREST.format(towards=towards, order=order, until="AND keys.key < :end" if end else "")
-        found = self.index.ask(query, {"step": int(given["step"]), "begin": begin, "end": end})
+        comparison, order = ("< :step", "DESC") if params.get("earlier") else ("> :step", "ASC")
+        query = NEAREST.format(towards=comparison, order=order, until="AND keys.key < :end" if end else "")
+        found = self.index.ask(query, {"step": int(params["step"]), "begin": begin, "end": end})
         return {"step": found[0][0] if found else 0}
 
     # -- history of one key ------------------------------------------------------------------------------------------
 
-    def versions(self, given: Given) -> dict[str, Any]:
+    def versions(self, params: Params) -> dict[str, Any]:
         """Return the changes of a key up to a step, newest first."""
-        key = _bytes(given["key"])
-        found = versions(self.index, key, int(given["step"]), PAGE + 1)
+        key = _bytes(params["key"])
+        found = versions(self.index, key, int(params["step"]), PAGE + 1)
         return {
             "name": shown_key(key),
             "versions": [_version(each) for each in found[:PAGE]],
             "next": found[PAGE].step.number if len(found) > PAGE else 0,
         }
 
-    def value(self, given: Given) -> dict[str, Any]:
+    def value(self, params: Params) -> dict[str, Any]:
         """Return the value that a step wrote to a key, and a diff against the previous value.
 
         For a deleted key, return its last value.
         """
-        key, show_secrets = _bytes(given["key"]), bool(given.get("secrets"))
-        found = [each for each in versions(self.index, key, int(given["step"]), 3) if not each.is_deleted][:2]
+        key, show_secrets = _bytes(params["key"]), bool(params.get("secrets"))
+        found = [each for each in versions(self.index, key, int(params["step"]), 3) if not each.is_deleted][:2]
         lines = [self._lines(key, each, show_secrets) for each in found]
         changed = list(changed_lines(lines[1], lines[0])) if len(found) == 2 else []
         return {
@@ -150,11 +150,11 @@ class Answers:
         return readable(key, kv.value, show_secrets=show_secrets)
 
 
-def _question(given: Given, step: int) -> Question:
-    since = int(given.get("since") or step)
-    changed = {"since": min(step, since)} if given.get("since") else {}
-    text, prefix = given.get("text", "").encode(), _bytes(given.get("prefix", ""))
-    return Question(max(step, since), prefix, text, bool(given.get("gone")), **changed)
+def _parse_key_query(params: Params, step: int) -> Question:
+    since = int(params.get("since") or step)
+    changed = {"since": min(step, since)} if params.get("since") else {}
+    text, prefix = params.get("text", "").encode(), _bytes(params.get("prefix", ""))
+    return Question(max(step, since), prefix, text, bool(params.get("gone")), **changed)
 
 
 def _bytes(text: str) -> bytes:

@@ -41,7 +41,7 @@ DELETE FROM changes AS now WHERE step = ? AND (revision, size, checksum) = (
   SELECT revision, size, checksum FROM changes WHERE key = now.key AND step < now.step ORDER BY step DESC LIMIT 1
 )
 """
-ADD_GONE = """
+ADD_DELETED = """
 INSERT INTO changes SELECT key, :step, :revision, -1, 0 FROM changes AS last
 WHERE size >= 0 AND step = (SELECT max(step) FROM changes WHERE key = last.key)
   AND NOT EXISTS (SELECT 1 FROM present WHERE key = last.key)
@@ -77,8 +77,8 @@ class Index:
         self._lock = Lock()
         self._rows = sqlite3.connect(UNNAMED, check_same_thread=False, isolation_level=None)
         self._rows.executescript(f"PRAGMA journal_mode = OFF; PRAGMA cache_size = -{CACHE_KIB}; {TABLES}")
-        self._give_up = 0.0
-        self._rows.set_progress_handler(self._takes_too_long, INSTRUCTIONS)
+        self._deadline = 0.0
+        self._rows.set_progress_handler(self._is_past_deadline, INSTRUCTIONS)
         self.last = Step(0, 0, 0, 0)
 
     def close(self) -> None:
@@ -114,7 +114,7 @@ class Index:
                 rows = []
         self._insert_locked(rows)
         if self.last.number:
-            self._drop_what_is_known(number, step.revision)
+            self._keep_only_differences(number, step.revision)
         with self._lock:
             self._insert([step._replace(number=number)], [])
         self.last = step._replace(number=number)
@@ -124,30 +124,30 @@ class Index:
             self._insert([], changes)
 
     def _insert(self, steps: list[Step], changes: list[tuple[Any, ...]]) -> None:
-        self._give_up = 0.0
+        self._deadline = 0.0
         self._rows.execute("BEGIN")
         self._rows.executemany("INSERT OR IGNORE INTO keys (key) VALUES (?)", (each[-1:] for each in changes))
         self._rows.executemany(ADD_CHANGE, changes)
         self._rows.executemany("INSERT OR REPLACE INTO steps VALUES (?, ?, ?, ?, ?)", steps)
         self._rows.execute("COMMIT")
 
-    def _drop_what_is_known(self, number: int, revision: int) -> None:
+    def _keep_only_differences(self, number: int, revision: int) -> None:
         with self._lock:
-            self._give_up = 0.0
+            self._deadline = 0.0
             self._rows.execute("CREATE TEMP TABLE present (key INTEGER PRIMARY KEY)")
             self._rows.execute("INSERT INTO present SELECT key FROM changes WHERE step = ?", (number,))
             self._rows.execute(DROP_UNCHANGED, (number,))
-            self._rows.execute(ADD_GONE, {"step": number, "revision": revision})
+            self._rows.execute(ADD_DELETED, {"step": number, "revision": revision})
             self._rows.execute("DROP TABLE present")
 
     # -- queries -----------------------------------------------------------------------------------------------------
 
-    def ask(self, query: str, given: dict[str, Any]) -> list[Any]:
+    def ask(self, query: str, params: dict[str, Any]) -> list[Any]:
         """Return all rows of a query. Raises BackupError if the query times out."""
         with self._lock:
-            self._give_up = time.monotonic() + QUERY_SECONDS
+            self._deadline = time.monotonic() + QUERY_SECONDS
             try:
-                return self._rows.execute(query, given).fetchall()
+                return self._rows.execute(query, params).fetchall()
             except sqlite3.OperationalError as problem:
                 if "interrupted" not in str(problem):
                     raise
@@ -155,13 +155,13 @@ class Index:
                     "the query timed out because it covers too many keys. Select a key prefix first"
                 ) from None
 
-    def _takes_too_long(self) -> bool:
-        return bool(self._give_up) and time.monotonic() > self._give_up
+    def _is_past_deadline(self) -> bool:
+        return bool(self._deadline) and time.monotonic() > self._deadline
 
-    def step_at(self, moment: int) -> Step:
-        """Return the last step at or before ``moment``, or the first step if there is none."""
+    def step_at(self, timestamp: int) -> Step:
+        """Return the last step at or before ``timestamp``, or the first step if there is none."""
         found = self.ask(
-            "SELECT * FROM steps WHERE moment <= :at ORDER BY moment DESC, step DESC LIMIT 1", {"at": moment}
+            "SELECT * FROM steps WHERE moment <= :at ORDER BY moment DESC, step DESC LIMIT 1", {"at": timestamp}
         )
         return Step(*found[0]) if found else self.step(1)
 

@@ -19,7 +19,7 @@ from .index import Change, Index, Step
 
 POLL_SECONDS = 2.0
 WORK = "indexing the archive"
-SLICE = 1000  # number of a snapshot's revisions that are added in one batch
+BATCH_SIZE = 1000  # number of a snapshot's revisions that are added in one batch
 Row = tuple[bool, KeyValue]
 """A change in a snapshot file, as a deletion flag and a key-value pair."""
 
@@ -31,13 +31,13 @@ class Reading:
     indexed completely.
     """
 
-    def __init__(self, storage: Storage, index: Index, rows: Rows, troubles: ErrorTracker) -> None:
+    def __init__(self, storage: Storage, index: Index, rows: Rows, errors: ErrorTracker) -> None:
         self.index = index
         self.archive = Archive(storage)
         self.is_done = False
         self._storage = storage
         self._rows = rows
-        self._work = Supervised(WORK, self.read, troubles, every=POLL_SECONDS)
+        self._work = Supervised(WORK, self.read, errors, every=POLL_SECONDS)
 
     def start(self) -> None:
         self._work.start()
@@ -55,43 +55,43 @@ class Reading:
     def read(self) -> None:
         """Index the new files. Raises FileGone if files were merged in the meantime, but keeps what was indexed."""
         self.archive = Archive(self._storage)
-        for part in parts_behind(self.archive.timeline, self.index.last):
+        for part in files_after(self.archive.timeline, self.index.last):
             if self._work.stopped.is_set():
                 return
             if isinstance(part, Base):
-                self._take_base(part)
+                self._index_base(part)
             else:
-                self._take_changes(part)
+                self._index_changes(part)
         self.is_done = True
 
-    def _take_changes(self, changes: Changes) -> None:
+    def _index_changes(self, changes: Changes) -> None:
         for path, block in self.archive.blocks(changes):
-            known = self._known_in(changes.history)
+            known = self._last_indexed_revision(changes.history)
             if block.last > known:
                 self.index.add(_steps_in(changes.history, block, path, known))
 
-    def _known_in(self, history: int) -> int:
+    def _last_indexed_revision(self, history: int) -> int:
         return self.index.last.revision if self.index.last.history == history else 0
 
-    def _take_base(self, base: Base) -> None:
+    def _index_base(self, base: Base) -> None:
         """Add the oldest state in a snapshot that is not indexed yet, and then each later revision."""
-        known, moment = self._known_in(base.history), base.moment if self.index.last.number else 0
-        goes_back = bool(moment) and not known  # the older revisions belong to the previous history
+        known, timestamp = self._last_indexed_revision(base.history), base.moment if self.index.last.number else 0
+        goes_back = bool(timestamp) and not known  # the older revisions belong to the previous history
         oldest = base.revision if goes_back else max(base.oldest, known)
         with self.archive.storage.opened(base.name) as path:
             rows, first_newer = iter(self._rows(path)), list[Row]()
             if oldest > known:
                 state = (_as_change(*row) for row in _up_to(oldest, rows, first_newer))
-                self.index.add_state(Step(0, base.history, oldest, moment, is_dated=False), state)
+                self.index.add_state(Step(0, base.history, oldest, timestamp, is_dated=False), state)
             newer = (row for row in chain(first_newer, rows) if row[1].mod_revision > oldest)
-            revisions = _by_revision(base.history, moment, newer)
-            while found := list(islice(revisions, SLICE)):
+            revisions = _by_revision(base.history, timestamp, newer)
+            while found := list(islice(revisions, BATCH_SIZE)):
                 self.index.add(found)
         if self.index.last.revision < base.revision:  # the last revisions left no rows in the snapshot
-            self.index.add([(Step(0, base.history, base.revision, moment, is_dated=False), [])])
+            self.index.add([(Step(0, base.history, base.revision, timestamp, is_dated=False), [])])
 
 
-def parts_behind(timeline: Timeline, last: Step) -> Iterator[Base | Changes]:
+def files_after(timeline: Timeline, last: Step) -> Iterator[Base | Changes]:
     """Yield the files that follow a step: change files, and a snapshot wherever changes are missing."""
     history, revision = last.history, last.revision
     for run in timeline.runs:
@@ -114,10 +114,10 @@ def parts_behind(timeline: Timeline, last: Step) -> Iterator[Base | Changes]:
 
 
 def _steps_in(history: int, block: ArchiveBlock, path: str, known: int) -> Iterator[tuple[Step, list[Change]]]:
-    for revision, moment, events in dated_changes(block, path):
+    for revision, timestamp, events in dated_changes(block, path):
         if revision > known:
             changes = [_as_change(event.type == Event.DELETE, event.kv) for event in events]
-            yield Step(0, history, revision, moment), changes
+            yield Step(0, history, revision, timestamp), changes
 
 
 def _as_change(is_delete: bool, kv: KeyValue) -> Change:
@@ -133,14 +133,14 @@ def _up_to(revision: int, rows: Iterator[Row], following: list[Row]) -> Iterator
         yield row
 
 
-def _by_revision(history: int, moment: int, rows: Iterable[Row]) -> Iterator[tuple[Step, list[Change]]]:
+def _by_revision(history: int, timestamp: int, rows: Iterable[Row]) -> Iterator[tuple[Step, list[Change]]]:
     """Group the rows by revision."""
     revision, changes = 0, list[Change]()
     for is_delete, kv in rows:
         if kv.mod_revision != revision and changes:
-            yield Step(0, history, revision, moment, is_dated=False), changes
+            yield Step(0, history, revision, timestamp, is_dated=False), changes
             changes = []
         revision = kv.mod_revision
         changes.append(_as_change(is_delete, kv))
     if changes:
-        yield Step(0, history, revision, moment, is_dated=False), changes
+        yield Step(0, history, revision, timestamp, is_dated=False), changes

@@ -58,58 +58,58 @@ class Entry(NamedTuple):
     what: str = ""
 
 
-def entries(index: Index, question: Question, begin: bytes = b"") -> tuple[list[Entry], bytes | None]:
+def entries(index: Index, key_query: Question, begin: bytes = b"") -> tuple[list[Entry], bytes | None]:
     """Return one page of the entries under a prefix, and the start of the next page or None."""
     found: list[Entry] = []
-    for entry in _entries(index, question, max(begin, question.prefix)):
+    for entry in _entries(index, key_query, max(begin, key_query.prefix)):
         if len(found) == PAGE:
             return found, entry.name
         found.append(entry)
     return found, None
 
 
-def only_folder(index: Index, question: Question) -> bytes:
+def only_folder(index: Index, key_query: Question) -> bytes:
     """Descend through folders that are the only entry of their parent, and return the resulting prefix."""
-    prefix = question.prefix
+    prefix = key_query.prefix
     while True:
-        below, _ = entries(index, Question(question.step, prefix, b"", question.with_gone, question.since))
+        below, _ = entries(index, Question(key_query.step, prefix, b"", key_query.with_gone, key_query.since))
         if len(below) != 1 or not below[0].keys:
             return prefix
         prefix = below[0].name
 
 
-def _entries(index: Index, question: Question, begin: bytes) -> Iterator[Entry]:
+def _entries(index: Index, key_query: Question, begin: bytes) -> Iterator[Entry]:
     """Yield the entries starting at the key ``begin``."""
-    end = end_of(question.prefix)
-    while found := _ask(index, question, begin, end, "keys.key, now.step, now.size, keys.id", 1):
+    end = end_of(key_query.prefix)
+    while found := _query(index, key_query, begin, end, "keys.key, now.step, now.size, keys.id", 1):
         key = found[0][0]
-        if folder := b"" if question.text else _folder_of(key, len(question.prefix)):
-            begin = end_of(folder)
-            yield Entry(folder, len(_ask(index, question, folder, begin, "1", COUNTED)))
+        if group := b"" if key_query.text else _key_group(key, len(key_query.prefix)):
+            begin = end_of(group)
+            yield Entry(group, len(_query(index, key_query, group, begin, "1", COUNTED)))
         else:
             begin = key + b"\0"
-            yield _entry(index, question, found[0])
+            yield _entry(index, key_query, found[0])
 
 
-def _ask(index: Index, question: Question, begin: bytes, end: bytes, what: str, limit: int) -> list[Any]:
+def _query(index: Index, key_query: Question, begin: bytes, end: bytes, what: str, limit: int) -> list[Any]:
     """Return the columns ``what`` of the matching keys from ``begin`` to ``end``. An empty ``end`` is unbounded."""
-    given = {"begin": begin, "end": end, "text": question.text, "limit": limit, "step": question.step}
-    with_gone = question.with_gone or question.since > 0
+    params = {"begin": begin, "end": end, "text": key_query.text, "limit": limit, "step": key_query.step}
+    with_gone = key_query.with_gone or key_query.since > 0
     query = FOUND.format(what=what, until=UNTIL if end else "")
-    return index.ask(query, {**given, "with_gone": with_gone, "since": question.since})
+    return index.ask(query, {**params, "with_gone": with_gone, "since": key_query.since})
 
 
-def _folder_of(key: bytes, length: int) -> bytes:
+def _key_group(key: bytes, length: int) -> bytes:
     """Return the key's folder directly below a prefix of this length, or b"" if the key is not in a subfolder."""
     slash = key.find(SLASH, length + 1)
     return key[: slash + 1]
 
 
-def _entry(index: Index, question: Question, row: Any) -> Entry:
+def _entry(index: Index, key_query: Question, row: Any) -> Entry:
     key, step, size, number = row
-    if not question.since:
+    if not key_query.since:
         return Entry(key, 0, step, max(size, 0), "deleted" if size == GONE else "")
-    before = index.ask(EARLIER, {"key": number, "since": question.since})
+    before = index.ask(EARLIER, {"key": number, "since": key_query.since})
     was_there = bool(before) and before[0][0] != GONE
     what = {(True, True): "changed", (True, False): "deleted", (False, True): "new", (False, False): "passing"}
     return Entry(key, 0, step, max(size, 0), what[was_there, size != GONE])

@@ -6,16 +6,16 @@ const ENDED = 'Cannot reach pyetcd backup ui. Check that the command is still ru
 const POLL_MS = 3000, READING_MS = 500;
 
 /* ---- requests ---- */
-async function ask(name, given) {
+async function ask(name, params) {
   for (;;) {
-    const chosen = Object.entries(given).filter(([, value]) => value);
-    const answer = await fetch(`/${name}?${new URLSearchParams(chosen)}`, {headers: headers()}).catch(() => null);
-    lost(answer ? '' : ENDED);
-    if (!answer) { await new Promise(done => setTimeout(done, POLL_MS)); continue; }
-    const told = await answer.json();
-    if (answer.ok) return told;
-    if (answer.status !== 403) throw new Error(told.error);
-    await askKey(told.error);
+    const chosen = Object.entries(params).filter(([, value]) => value);
+    const response = await fetch(`/${name}?${new URLSearchParams(chosen)}`, {headers: headers()}).catch(() => null);
+    lost(response ? '' : ENDED);
+    if (!response) { await new Promise(done => setTimeout(done, POLL_MS)); continue; }
+    const result = await response.json();
+    if (response.ok) return result;
+    if (response.status !== 403) throw new Error(result.error);
+    await askKey(result.error);
   }
 }
 function lost(problem) {
@@ -24,14 +24,14 @@ function lost(problem) {
   $('connection').textContent = problem ? 'not connected' : line ? line.name : '';
 }
 /* Run `work` one call at a time. Calls that arrive while it is running are merged into one later call. */
-function latest(work, tell) {
+function latest(work, report) {
   let running = false, again = false;
   return async () => {
     if (running) { again = true; return; }
     running = true;
     do {
       again = false;
-      try { await work(); tell(''); } catch (error) { tell(error.message); }
+      try { await work(); report(''); } catch (error) { report(error.message); }
     } while (again);
     running = false;
   };
@@ -61,15 +61,15 @@ const drawLine = latest(async () => {
   slider.step = end - begin > 600000 ? 1000 : 100;
   if (at === null) { at = {at: end}; draw(); }
   if (place) slider.value = place.at;
-  const most = Math.max(1, ...counts), bar = (n, x) => n ? `M${x},100V${(100 - 8 - 84 * Math.sqrt(n / most)).toFixed(1)}h.85V100z` : '';
+  const maxCount = Math.max(1, ...counts), bar = (n, x) => n ? `M${x},100V${(100 - 8 - 84 * Math.sqrt(n / maxCount)).toFixed(1)}h.85V100z` : '';
   $('bars').firstElementChild.setAttribute('d', counts.map(bar).join(''));
   const x = moment => 240 * (Math.min(end, Math.max(begin, moment)) - begin) / (end - begin);
   const marks = gaps.map(gap => ['gap', x(gap.since), Math.max(.6, x(gap.until) - x(gap.since)), gap]).filter(([, , , gap]) => gap.until > begin && gap.since < end);
   if (compared && compared.at >= begin && compared.at <= end) marks.push(['since', x(compared.at), .6]);
   $('bars').lastElementChild.replaceChildren(...marks.map(([name, from, wide]) => {
-    const made = document.createElementNS('http://www.w3.org/2000/svg', 'rect');
-    for (const [each, value] of Object.entries({class: name, x: from, width: wide, y: 0, height: 100})) made.setAttribute(each, value);
-    return made;
+    const element = document.createElementNS('http://www.w3.org/2000/svg', 'rect');
+    for (const [each, value] of Object.entries({class: name, x: from, width: wide, y: 0, height: 100})) element.setAttribute(each, value);
+    return element;
   }));
   $('first').textContent = stamp(begin);
   $('last').textContent = stamp(end);
@@ -84,12 +84,12 @@ const drawLine = latest(async () => {
 /* ---- keys at the selected time ---- */
 const question = () => ({...at, since: compared?.step, prefix: folder, text: $('text').value, gone: $('gone').checked ? '1' : ''});
 const draw = latest(async () => {
-  const told = await ask('keys', question());
-  ({place} = told);
+  const result = await ask('keys', question());
+  ({place} = result);
   show('main', true);
   drawMoment();
-  rows = told.entries;
-  drawKeys(told);
+  rows = result.entries;
+  drawKeys(result);
   if (key) await drawKey();
 }, problem);
 function drawMoment() {
@@ -111,35 +111,35 @@ function drawMoment() {
 function command(id, text) {
   $(id).replaceChildren(...text.split(' ').flatMap((word, at) => [at ? ' ' : '', make('span', word, word[0] === '-' ? 'together' : '')]));
 }
-function drawKeys(told) {
+function drawKeys(result) {
   $('keys-head').textContent = compared ? 'Changed keys' : 'Keys';
-  const last = told.path.length - 1;
-  $('path').replaceChildren(...[{name: 'all', key: ''}, ...told.path].map(({name, key: prefix}, at) => {
-    const made = make('button', name);
-    if (at > last) made.setAttribute('aria-current', 'location');
-    made.onclick = () => open(prefix);
-    return made;
+  const last = result.path.length - 1;
+  $('path').replaceChildren(...[{name: 'all', key: ''}, ...result.path].map(({name, key: prefix}, at) => {
+    const element = make('button', name);
+    if (at > last) element.setAttribute('aria-current', 'location');
+    element.onclick = () => open(prefix);
+    return element;
   }));
   $('keys').replaceChildren(...rows.map(drawEntry));
   show('none', !rows.length);
   $('none').textContent = compared ? 'No keys changed between the two times.' : 'No keys.';
-  show('more', told.next);
+  show('more', result.next);
   $('more').onclick = async () => {
-    const more = await ask('keys', {...question(), from: told.next});
+    const more = await ask('keys', {...question(), from: result.next});
     rows = [...rows, ...more.entries];
     const next = $('keys').children.length;
-    drawKeys({...told, next: more.next});
+    drawKeys({...result, next: more.next});
     $('keys').children[next]?.firstChild.focus();
   };
 }
 const WORDS = {'': '', deleted: 'deleted', new: 'new', changed: 'changed', passing: 'created and deleted'};
 function drawEntry(entry) {
-  const said = entry.count ? `${number(entry.count)}${entry.is_more ? ' or more' : ''}` : [WORDS[entry.what], size(entry.size)].filter(Boolean)[0];
+  const detail = entry.count ? `${number(entry.count)}${entry.is_more ? ' or more' : ''}` : [WORDS[entry.what], size(entry.size)].filter(Boolean)[0];
   const kind = entry.count ? 'folder' : entry.what === 'deleted' || entry.what === 'passing' ? 'deleted' : '';
-  const made = make('button', '', kind, make('span', entry.name, 'key'), make('span', said, 'soft small'));
-  if (entry.key === key) made.setAttribute('aria-current', 'true');
-  made.onclick = () => entry.count ? open(entry.key) : choose(entry.key);
-  return make('li', '', '', made);
+  const element = make('button', '', kind, make('span', entry.name, 'key'), make('span', detail, 'soft small'));
+  if (entry.key === key) element.setAttribute('aria-current', 'true');
+  element.onclick = () => entry.count ? open(entry.key) : choose(entry.key);
+  return make('li', '', '', element);
 }
 function open(prefix) {
   folder = prefix;
@@ -156,16 +156,16 @@ function choose(chosen) {
 /* ---- the selected key ---- */
 let shown = '';
 async function drawKey() {
-  const told = await ask('versions', {key, step: place.step}), [now] = told.versions;
+  const result = await ask('versions', {key, step: place.step}), [now] = result.versions;
   show('one', true);
-  $('name').textContent = told.name;
+  $('name').textContent = result.name;
   $('state').textContent = !now ? 'The key did not exist yet at the selected time.'
-    : now.is_deleted ? `Deleted ${dated(now)}, revision ${number(now.revision)}${told.versions.length > 1 ? '. Last value before the deletion:' : ''}`
+    : now.is_deleted ? `Deleted ${dated(now)}, revision ${number(now.revision)}${result.versions.length > 1 ? '. Last value before the deletion:' : ''}`
     : `Last modified ${dated(now)}, revision ${number(now.revision)}`;
-  $('versions').replaceChildren(...told.versions.map(drawVersion));
-  if (told.next) {
+  $('versions').replaceChildren(...result.versions.map(drawVersion));
+  if (result.next) {
     const older = make('button', 'Older changes');
-    older.onclick = () => go({step: told.next});
+    older.onclick = () => go({step: result.next});
     $('versions').append(make('li', '', '', older));
   }
   const wanted = JSON.stringify([key, now?.step, asChanges, showSecret]);
@@ -187,10 +187,10 @@ function drawValue(now, {lines, changed, is_hidden: hidden}) {
   $('value').replaceChildren(...(changes ? changed.map(text => make('span', text, kinds[text[0]] || 'soft')) : lines.map(text => make('span', text))));
 }
 function drawVersion(version, at) {
-  const made = make('button', '', '', make('span', dated(version)), make('span', version.is_deleted ? 'deleted' : size(version.size), 'soft'));
-  if (!at) made.setAttribute('aria-current', 'true');
-  made.onclick = () => go({step: version.step});
-  return make('li', '', '', made);
+  const element = make('button', '', '', make('span', dated(version)), make('span', version.is_deleted ? 'deleted' : size(version.size), 'soft'));
+  if (!at) element.setAttribute('aria-current', 'true');
+  element.onclick = () => go({step: version.step});
+  return make('li', '', '', element);
 }
 
 /* ---- event handlers ---- */

@@ -21,28 +21,28 @@ from pyetcd.webui.server import PageHandler, PageServer
 from ..errors import BackupError
 from .api import Answers
 
-OFFERED = ("timeline", "keys", "nearest", "versions", "value")
+ROUTES = ("timeline", "keys", "nearest", "versions", "value")
 
 
 class Site:
     """Serves the web UI on background threads until ``close`` is called. Raises PageError.
 
-    ``url`` includes the access token. ``tell`` receives unexpected errors.
+    ``url`` includes the access token. ``on_error`` receives unexpected errors.
     """
 
-    def __init__(self, address: str, answers: Answers, tell: Callable[[BaseException | None], object]) -> None:
+    def __init__(self, address: str, answers: Answers, on_error: Callable[[BaseException | None], object]) -> None:
         read, key = partial(read_part, __package__), secrets.token_urlsafe(24)
         page = Page(
             "pyetcd backup", "the part of that URL after #", read("past.html"), read("past.css"), read("past.js")
         )
-        self._server = PageServer(address, self._handler, tell)
-        self._given = (answers, page, access(self._server.host, key))
+        self._server = PageServer(address, self._handler, on_error)
+        self._handler_args = (answers, page, access(self._server.host, key))
         self.url = page_url(self._server.host, self._server.port, key)
         self._thread = threading.Thread(target=self._server.serve_forever, name="page", daemon=True)
         self._thread.start()
 
     def _handler(self, *arguments: Any) -> _Handler:
-        return _Handler(*self._given, *arguments)
+        return _Handler(*self._handler_args, *arguments)
 
     def close(self) -> None:
         """Stop serving and close the port."""
@@ -58,19 +58,19 @@ class _Handler(PageHandler):
         super().__init__(*arguments)
 
     def do_GET(self) -> None:
-        asked = urlsplit(self.path)
-        name = asked.path.removeprefix("/")
+        url = urlsplit(self.path)
+        name = url.path.removeprefix("/")
         if not name:
             self.answer_page()
-        elif name in OFFERED:
-            self.if_allowed(lambda: self._answer(name, dict(parse_qsl(asked.query))))
+        elif name in ROUTES:
+            self.if_allowed(lambda: self._respond(name, dict(parse_qsl(url.query))))
         else:
             self.refuse(HTTPStatus.NOT_FOUND, "page not found")
 
-    def _answer(self, name: str, given: dict[str, str]) -> None:
+    def _respond(self, name: str, params: dict[str, str]) -> None:
         try:
-            told = getattr(self.answers, name)(given)
+            result = getattr(self.answers, name)(params)
         except (ValueError, KeyError, OverflowError) as problem:
             self.refuse(HTTPStatus.BAD_REQUEST, f"missing or invalid query parameter: {problem}")
             return
-        self.answer_json(told)
+        self.answer_json(result)

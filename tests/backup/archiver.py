@@ -23,9 +23,9 @@ PATIENCE = 120.0
 KEY = bytes(range(32))
 
 
-def backup(*words: str) -> subprocess.CompletedProcess[str]:
+def backup(*argv: str) -> subprocess.CompletedProcess[str]:
     """Run a ``pyetcd backup`` subcommand and wait for it to exit."""
-    return subprocess.run([*PYETCD, "backup", *words], capture_output=True, text=True, timeout=PATIENCE)
+    return subprocess.run([*PYETCD, "backup", *argv], capture_output=True, text=True, timeout=PATIENCE)
 
 
 def contents(archive: Path) -> dict[str, Any]:
@@ -92,14 +92,14 @@ class Archiver(Program):
 
     def wait_for(self, revision: int) -> None:
         """Wait until the archive contains a revision."""
-        give_up = time.monotonic() + PATIENCE
+        deadline = time.monotonic() + PATIENCE
         while self.last_revision() < revision:
-            assert time.monotonic() < give_up, f"revision {revision} did not reach the archive: {self.log_text()}"
+            assert time.monotonic() < deadline, f"revision {revision} did not reach the archive: {self.log_text()}"
             time.sleep(0.2)
 
     def wait_until(self, moment: float) -> None:
         """Wait until the latest restorable time is after a given Unix time, in seconds."""
-        give_up = time.monotonic() + PATIENCE
+        deadline = time.monotonic() + PATIENCE
         while datetime.fromisoformat(as_dict(self.read())["safe_until"]).timestamp() <= moment:
-            assert time.monotonic() < give_up, f"the latest restorable time did not advance: {self.log_text()}"
+            assert time.monotonic() < deadline, f"the latest restorable time did not advance: {self.log_text()}"
             time.sleep(0.2)

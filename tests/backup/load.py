@@ -76,7 +76,7 @@ class Load(threading.Thread):
                 self._write()
                 self.writes += 1
                 if self.writes % 10 == 0:
-                    self._note_hash()
+                    self._record_hash()
                 if self.writes % 50 == 0:
                     self.compact(self.may_go())
 
@@ -103,7 +103,7 @@ class Load(threading.Thread):
             return [put("big", 700_000), put("big2", 700_000)]
         return [put(f"w/{number:03}")] if choice < 0.9 else [delete(f"w/{number:03}")]
 
-    def _note_hash(self) -> None:
+    def _record_hash(self) -> None:
         asked, newest = now(), self.client.revision()
         self.seen.append(Seen(asked, newest, now()))
         revision = self.random.randint(max(1, newest - 20), newest)

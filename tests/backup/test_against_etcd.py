@@ -24,7 +24,7 @@ from tests.upstream_tools import need
 OTHERS = [pytest.param(name, marks=pytest.mark.all) for name in ("etcd-3.6", "etcd-3.5", "etcd-3.4", "pyetcd")]
 
 
-def hash_by_official(archive: Archive, noted: Hash, folder: Path) -> int:
+def upstream_etcd_hash(archive: Archive, noted: Hash, folder: Path) -> int:
     """Return the hash that upstream etcd computes from the restored snapshot file."""
     snapshot = folder / f"{noted.revision}-{noted.compacted}.db"
     with past(archive, archive.timeline.way_to(noted.revision)) as found:
@@ -38,13 +38,13 @@ def hash_by_official(archive: Archive, noted: Hash, folder: Path) -> int:
 def restored(snapshot: Path, folder: Path) -> EtcdProcess:
     """Restore a snapshot with ``etcdutl``, and return an upstream etcd server for the result without starting it."""
     etcd = EtcdProcess(str(need("etcd")), folder)
-    words = ["snapshot", "restore", str(snapshot), f"--data-dir={etcd.data_dir}"]
+    argv = ["snapshot", "restore", str(snapshot), f"--data-dir={etcd.data_dir}"]
     flags = [each for each in etcd.advertised.flags() if "client" not in each]
-    subprocess.run([need("etcdutl"), *words, *flags], check=True, capture_output=True)
+    subprocess.run([need("etcdutl"), *argv, *flags], check=True, capture_output=True)
     return etcd
 
 
-def lost_in(archive: Path) -> list[tuple[int, int]]:
+def lost_revisions(archive: Path) -> list[tuple[int, int]]:
     """Return the first and last revision of each range of lost revisions."""
     gaps = contents(archive)["gaps"]  # a slow restart can also cause gaps that lose no revisions
     return [(gap["first_revision"], gap["last_revision"]) for gap in gaps if "first_revision" in gap]
@@ -66,12 +66,12 @@ def test_restored_hashes_match_source_after_backup_process_is_killed(program: st
         archiver.wait_for(Client(source.endpoint).revision())
         assert archiver.stop() == 0
     known = Archive(Folder(archive))
-    assert not lost_in(archive)
+    assert not lost_revisions(archive)
     comparable = sorted({each for each in load.hashes if each.compacted >= known.timeline.bases[0].compacted})
     noted = comparable[:: max(1, len(comparable) // 8)]
     assert len(noted) >= 8
     assert [hash_of(known, each.answer) for each in noted] == [each.hash for each in noted]
-    assert hash_by_official(known, noted[-1], tmp_path) == noted[-1].hash
+    assert upstream_etcd_hash(known, noted[-1], tmp_path) == noted[-1].hash
     checked = backup("check", str(archive))
     assert checked.returncode == 0 and "restored revisions match the hashes" in checked.stdout
 
@@ -92,7 +92,7 @@ def test_compaction_past_the_backup_leaves_a_reported_gap(tmp_path: Path) -> Non
         assert archiver.metric("gaps") >= 1 and archiver.metric("written_bytes_total") > 0
         archiver.stop()
         assert f"revisions {before + 1} to {after - 2} are lost" in archiver.log_text()
-    assert lost_in(archive) == [(before + 1, after - 2)]
+    assert lost_revisions(archive) == [(before + 1, after - 2)]
     lost = backup("restore", str(archive), f"--revision={before + 3}", f"--output={tmp_path}/lost.db")
     assert lost.returncode == 1 and "is not in the archive" in lost.stderr and not (tmp_path / "lost.db").exists()
     for revision in (before, after - 1, after):

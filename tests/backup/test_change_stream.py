@@ -103,9 +103,9 @@ def changes_in(draft: Draft) -> Sequence[Event]:
 
 
 def wait_for(is_true: Callable[[], object]) -> None:
-    give_up = time.monotonic() + 60
+    deadline = time.monotonic() + 60
     while not is_true():
-        assert time.monotonic() < give_up
+        assert time.monotonic() < deadline
         time.sleep(0.01)
 
 

@@ -40,13 +40,13 @@ def history(archive: Path, capsys: pytest.CaptureFixture[str], *words: str) -> s
 
 
 def test_history_of_deleted_key_shows_its_versions_and_diffs(archive: Path, capsys: pytest.CaptureFixture[str]) -> None:
-    told = history(archive, capsys, "app").splitlines()
-    assert [line.split("revision")[1].split() for line in told if "revision" in line] == [
+    reported = history(archive, capsys, "app").splitlines()
+    assert [line.split("revision")[1].split() for line in reported if "revision" in line] == [
         ["3", "app", "version", "1"],
         ["4", "app", "version", "2"],
         ["5", "app", "deleted"],
     ]
-    assert '    - "image": "one",' in told and '    + "image": "two",' in told
+    assert '    - "image": "one",' in reported and '    + "image": "two",' in reported
 
 
 def test_change_older_than_archive_is_shown_without_timestamp(
@@ -57,8 +57,8 @@ def test_change_older_than_archive_is_shown_without_timestamp(
 
 
 def test_history_filters_by_prefix_and_time(archive: Path, capsys: pytest.CaptureFixture[str]) -> None:
-    told = history(archive, capsys, "app", "--prefix", "--since=2027-01-15T08:00:02Z", "--json").splitlines()
-    found = [json.loads(line) for line in told]
+    reported = history(archive, capsys, "app", "--prefix", "--since=2027-01-15T08:00:02Z", "--json").splitlines()
+    found = [json.loads(line) for line in reported]
     assert [(b64decode(each["key"]), each["revision"]) for each in found] == [(b"app", 4), (b"apple", 4), (b"app", 5)]
 
 
@@ -94,5 +94,5 @@ def test_check_names_every_corrupt_file(archive: Path, capsys: pytest.CaptureFix
         data[-10] ^= 0xFF
         file.write_bytes(data)
     assert main(["backup", "check", str(archive)]) == 1
-    told = capsys.readouterr().out
-    assert all(str(file) in told for file in damaged) and told.endswith("NOT whole\n")
+    reported = capsys.readouterr().out
+    assert all(str(file) in reported for file in damaged) and reported.endswith("NOT whole\n")

@@ -110,8 +110,8 @@ def test_restore_rejects_invalid_or_out_of_range_time(
     archive: Path, at: str, capsys: pytest.CaptureFixture[str]
 ) -> None:
     assert restore(archive, f"--at={at}") == 1
-    said = {"2020-01-01": "the archive begins at", "2099-01-01": "the archive ends at", "soon": 'invalid time "soon"'}
-    assert said[at] in capsys.readouterr().err
+    output = {"2020-01-01": "the archive begins at", "2099-01-01": "the archive ends at", "soon": 'invalid time "soon"'}
+    assert output[at] in capsys.readouterr().err
 
 
 def test_archive_and_restored_file_are_readable_only_by_owner(archive: Path) -> None:

@@ -32,10 +32,10 @@ class Accident(NamedTuple):
     revision: int
 
 
-def kubectl(kubeconfig: Path, words: str, given: str = "", status: int = 0) -> str:
+def kubectl(kubeconfig: Path, argv: str, given: str = "", status: int = 0) -> str:
     own = [f"--kubeconfig={kubeconfig}", f"--cache-dir={kubeconfig.parent}"]
     done = subprocess.run(
-        [from_conda("kubectl"), *own, *words.split()], input=given, capture_output=True, text=True, timeout=PATIENCE
+        [from_conda("kubectl"), *own, *argv.split()], input=given, capture_output=True, text=True, timeout=PATIENCE
     )
     assert done.returncode == status, done.stderr
     return done.stdout or done.stderr
@@ -61,8 +61,8 @@ def accident(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Accident]:
 @pytest.fixture(scope="module")
 def past(accident: Accident) -> Iterator[Path]:
     """Yield the kubeconfig of an API server that serves the data from before the deletion."""
-    words = [accident.archive, f"--revision={accident.revision}", f"--kube-apiserver={from_conda('kube-apiserver')}"]
-    with ServedPast(words) as served:
+    argv = [accident.archive, f"--revision={accident.revision}", f"--kube-apiserver={from_conda('kube-apiserver')}"]
+    with ServedPast(argv) as served:
         assert until(lambda: re.search("get namespaces|Error", served.log_text()), 240)
         found = re.search(r"--kubeconfig (\S+)", served.log_text())
         assert found, served.log_text()
@@ -71,9 +71,9 @@ def past(accident: Accident) -> Iterator[Path]:
 
 
 def test_history_shows_the_field_that_changed(accident: Accident) -> None:
-    told = backup("history", accident.archive, "/registry/deployments/default/shop").stdout
+    reported = backup("history", accident.archive, "/registry/deployments/default/shop").stdout
     assert {"apps/v1 Deployment", "metadata.name: shop", "-2.1: 2", "+2.1: 7"} <= {
-        line.strip() for line in told.splitlines()
+        line.strip() for line in reported.splitlines()
     }
 
 

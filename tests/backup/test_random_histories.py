@@ -32,8 +32,8 @@ def test_every_revision_is_given_back_as_it_was_or_refused_because_it_was_lost(s
                     archive.timeline.way_to(revision)
             else:
                 assert restored(archive, revision) == source.states[revision]
-        told = {each for gap in archive.timeline.gaps() for each in range(gap.first, gap.last + 1)}
-        assert told == lost
+        reported = {each for gap in archive.timeline.gaps() for each in range(gap.first, gap.last + 1)}
+        assert reported == lost
 
 
 @settings(max_examples=examples(60))

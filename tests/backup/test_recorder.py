@@ -80,9 +80,9 @@ def test_source_restored_from_older_backup_starts_a_new_timeline(source: EtcdPro
         between = contents(archiver.archive)["safe_until"]
         source.stop()
         source.data_dir.rename(tmp_path / "lost")
-        words = ["snapshot", "restore", str(older), f"--data-dir={source.data_dir}"]
+        argv = ["snapshot", "restore", str(older), f"--data-dir={source.data_dir}"]
         flags = [each for each in source.advertised.flags() if "client" not in each]
-        subprocess.run([need("etcdutl"), *words, *flags], check=True, capture_output=True)
+        subprocess.run([need("etcdutl"), *argv, *flags], check=True, capture_output=True)
         source.start()
         second = Client(source.endpoint).put(b"k", b"second")
         assert second < last

@@ -17,8 +17,8 @@ def test_backup_of_secured_cluster_works_only_with_credentials(tmp_path: Path) -
         guarded.etcdctl("put", "k", "1")
         url, archive = f"https://{guarded.endpoint}", tmp_path / "archive"
         files = [flag for flag in guarded.flags() if not flag.startswith(("--user", "--password"))]
-        words = [*PYETCD, "backup", "run", f"--from={url}", str(archive), *files]
-        refused = subprocess.run(words, capture_output=True, text=True, timeout=120)
+        argv = [*PYETCD, "backup", "run", f"--from={url}", str(archive), *files]
+        refused = subprocess.run(argv, capture_output=True, text=True, timeout=120)
         assert refused.returncode == 1 and "give --user NAME of a user with the role root" in refused.stderr
         assert not archive.exists()
         with Archiver(url, archive, guarded.flags()) as archiver:

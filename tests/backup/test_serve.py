@@ -30,9 +30,9 @@ def archive(tmp_path: Path) -> Path:
 def test_serve_accepts_writes_without_changing_the_archive(archive: Path) -> None:
     before = {path.name: path.read_bytes() for path in archive.iterdir()}
     url = f"http://127.0.0.1:{free_port()}"
-    words = [*PYETCD, "backup", "serve", str(archive), "--revision=3", f"--listen-client-urls={url}"]
+    argv = [*PYETCD, "backup", "serve", str(archive), "--revision=3", f"--listen-client-urls={url}"]
     for _ in range(2):
-        with subprocess.Popen(words, stdout=subprocess.PIPE, text=True) as server:
+        with subprocess.Popen(argv, stdout=subprocess.PIPE, text=True) as server:
             try:
                 assert server.stdout is not None
                 assert server.stdout.readline().startswith(f"{url} serves revision 3")

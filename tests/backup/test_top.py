@@ -45,8 +45,8 @@ def test_top_reports_writes_and_deletes_by_prefix() -> None:
         writer = threading.Thread(target=write, daemon=True)
         writer.start()
         try:
-            words = [*PYETCD, "top", etcd.url, "--every=3", "--count=1"]
-            done = subprocess.run(words, capture_output=True, text=True, timeout=120)
+            argv = [*PYETCD, "top", etcd.url, "--every=3", "--count=1"]
+            done = subprocess.run(argv, capture_output=True, text=True, timeout=120)
         finally:
             over.set()
             writer.join()
@@ -68,8 +68,8 @@ def test_top_fails_when_cluster_is_unreachable(capsys: pytest.CaptureFixture[str
 def test_top_metrics_resume_after_cluster_restart() -> None:
     port = free_port()
     with EtcdProcess(str(need("etcd"))) as etcd:
-        words = [*PYETCD, "top", etcd.url, "--every=1", f"--metrics=:{port}"]
-        with subprocess.Popen(words, stdout=subprocess.PIPE) as top, ExitStack() as ending:
+        argv = [*PYETCD, "top", etcd.url, "--every=1", f"--metrics=:{port}"]
+        with subprocess.Popen(argv, stdout=subprocess.PIPE) as top, ExitStack() as ending:
             ending.callback(top.kill)
             top.stdout.readline()
             etcd.kill()

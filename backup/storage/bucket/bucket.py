@@ -16,10 +16,10 @@ from .objects import Objects
 class Bucket:
     """A Storage in a bucket. Every change requires the bucket lock. Lock the ``local`` directory before writing."""
 
-    def __init__(self, url: str, local: SpoolFolder, tell: Callable[[str], object]) -> None:
+    def __init__(self, url: str, local: SpoolFolder, notify: Callable[[str], object]) -> None:
         self._objects = Objects(url)
         self._local = local
-        self._tell = tell
+        self._notify = notify
 
     def __str__(self) -> str:
         return self._objects.url
@@ -35,7 +35,7 @@ class Bucket:
 
     @cached_property
     def lock(self) -> BucketLock:
-        return BucketLock(self._objects, self._local.writer, self._tell)
+        return BucketLock(self._objects, self._local.writer, self._notify)
 
     @contextmanager
     def claimed(self) -> Iterator[None]:

@@ -42,11 +42,11 @@ class Holder(NamedTuple):
 
 
 class BucketLock:
-    """The lock of one run of ``writer``. ``tell`` receives a message when ``acquire`` has to wait."""
+    """The lock of one run of ``writer``. ``notify`` receives a message when ``acquire`` has to wait."""
 
-    def __init__(self, objects: Objects, writer: str, tell: Callable[[str], object]) -> None:
+    def __init__(self, objects: Objects, writer: str, notify: Callable[[str], object]) -> None:
         self._objects = objects
-        self._tell = tell
+        self._notify = notify
         self._own = Holder(writer, secrets.token_hex(16), f"process {os.getpid()} on {socket.gethostname()}", SECONDS)
         self._due = 0.0
         self._renewing = Lock()
@@ -56,9 +56,9 @@ class BucketLock:
         for _ in range(ATTEMPTS):  # the last renewal of a killed run may still arrive
             holder, version = self._read()
             if holder and holder.writer != self._own.writer and holder.seconds:
-                self._outwait(holder)
+                self._wait_for_expiry(holder)
             if self._write(version):
-                return self._refuse_unconditional()
+                return self._check_conditional_writes()
         raise ArchiveInUse(f"cannot lock the archive {self._objects.url}: another backup process is acquiring the lock")
 
     def hold(self) -> None:
@@ -93,25 +93,25 @@ class BucketLock:
                 f"cannot renew the lock {self._objects.url}/{LOCK}: the lock object changed during the renewal"
             )
 
-    def _outwait(self, holder: Holder) -> None:
-        self._tell(
+    def _wait_for_expiry(self, holder: Holder) -> None:
+        self._notify(
             f"{holder.process} holds the archive lock; waiting up to {holder.seconds:g} s to check whether that "
             "process is still running"
         )
         for _ in range(RENEWALS):
             time.sleep(holder.seconds / RENEWALS)
-            present, _ = self._read()
-            if present is None or not present.seconds:
+            current, _ = self._read()
+            if current is None or not current.seconds:
                 return
-            if present != holder:
+            if current != holder:
                 raise ArchiveInUse(
-                    f"the archive {self._objects.url} is locked by {present.process}. "
+                    f"the archive {self._objects.url} is locked by {current.process}. "
                     "Stop that backup process, or use a different archive"
                 )
 
-    def _refuse_unconditional(self) -> None:
-        never: UpdateVersion = {"e_tag": f'"{0:032}"', "version": "1"}
-        if any(self._objects.swap(LOCK, self._content(), version) for version in (None, never)):
+    def _check_conditional_writes(self) -> None:
+        nonexistent_version: UpdateVersion = {"e_tag": f'"{0:032}"', "version": "1"}
+        if any(self._objects.swap(LOCK, self._content(), version) for version in (None, nonexistent_version)):
             self.release()
             raise BackupError(
                 f"{self._objects.url} ignores conditional writes, which the archive lock requires. "
@@ -119,11 +119,11 @@ class BucketLock:
             )
 
     def _write(self, version: UpdateVersion | None) -> bool:
-        begun = time.monotonic()
+        started = time.monotonic()
         self._own = self._own._replace(renewal=self._own.renewal + 1)  # different contents produce a new object version
         is_written = self._objects.swap(LOCK, self._content(), version) or self._read()[0] == self._own
         if is_written:
-            self._due = begun + self._own.seconds / RENEWALS
+            self._due = started + self._own.seconds / RENEWALS
         return is_written
 
     def _content(self) -> bytes:
@@ -132,8 +132,8 @@ class BucketLock:
     def _read(self) -> tuple[Holder | None, UpdateVersion | None]:
         try:
             data, version = self._objects.get(LOCK)
-            is_of_a_folder = data.strip().isdigit()  # the archive was copied from a directory, whose lock holds a PID
-            return None if is_of_a_folder else Holder(**json.loads(data)), version
+            is_directory_lock = data.strip().isdigit()  # an archive copied from a directory has a PID in its lock
+            return None if is_directory_lock else Holder(**json.loads(data)), version
         except FileGone:
             return None, None
         except (ValueError, TypeError):

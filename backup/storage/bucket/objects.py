@@ -22,10 +22,12 @@ if TYPE_CHECKING:
 RETRIES: RetryConfig = {"max_retries": 5, "retry_timeout": timedelta(seconds=60)}
 PIECE_BYTES = 5 << 20
 """Large files are transferred in chunks, because each request times out after 30 seconds."""
-PIECES_AT_ONCE = 2
+CONCURRENT_CHUNKS = 2
 _QUERY = re.compile(r"(https?://[^\s?]+)\?\S+")
 _CAUSE = re.compile(r'\b(?:message: "([^"]+)"|(TimedOut|InvalidCertificate|BadScheme))')
-MEANINGS = {"BadScheme": "for an endpoint without TLS, set AWS_ALLOW_HTTP=true, or its AZURE_ or GOOGLE_ equivalent"}
+CAUSE_ADVICE = {
+    "BadScheme": "for an endpoint without TLS, set AWS_ALLOW_HTTP=true, or its AZURE_ or GOOGLE_ equivalent"
+}
 
 
 class Objects:
@@ -36,12 +38,12 @@ class Objects:
 
     def __init__(self, url: str) -> None:
         self.url = url
-        with self._naming():
+        with self._translate_errors():
             self._store = from_url(url, retry_config=RETRIES)
 
     def sizes(self) -> dict[str, int]:
         """Return the size of each object by name, and 0 for each nested prefix."""
-        with self._naming():
+        with self._translate_errors():
             found = self._store.list_with_delimiter()
         sizes = {each["path"]: each["size"] for each in found["objects"] if each["path"]}  # skip the directory marker
         return sizes | {f"{each}/": 0 for each in found["common_prefixes"]}
@@ -63,33 +65,33 @@ class Objects:
                 yield bytes(self._store.get_range(name, start=start, end=min(start + PIECE_BYTES, size)))
 
     def put(self, name: str, content: bytes | Path) -> None:
-        with self._naming(name):
-            self._store.put(name, content, chunk_size=PIECE_BYTES, max_concurrency=PIECES_AT_ONCE)
+        with self._translate_errors(name):
+            self._store.put(name, content, chunk_size=PIECE_BYTES, max_concurrency=CONCURRENT_CHUNKS)
 
     def swap(self, name: str, data: bytes, version: UpdateVersion | None) -> bool:
         """Write an object if it has ``version``, or if it is missing for None. Return whether the write was confirmed.
 
         If a response is lost, the retry is rejected, so the write can have succeeded even if the result is False.
         """
-        with self._naming(name), suppress(AlreadyExistsError, PreconditionError):
+        with self._translate_errors(name), suppress(AlreadyExistsError, PreconditionError):
             self._store.put(name, data, mode=version or "create")
             return True
         return False
 
     def delete(self, name: str) -> None:
-        with self._naming(name), suppress(FileNotFoundError):
+        with self._translate_errors(name), suppress(FileNotFoundError):
             self._store.delete(name)
 
     @contextmanager
     def _reading(self, name: str) -> Iterator[None]:
-        with self._naming(name):
+        with self._translate_errors(name):
             try:
                 yield
             except FileNotFoundError:
                 raise FileGone(f"{self.url}/{name} no longer exists") from None
 
     @contextmanager
-    def _naming(self, name: str = "") -> Iterator[None]:
+    def _translate_errors(self, name: str = "") -> Iterator[None]:
         try:
             yield
         except (BaseError, OSError, ValueError) as problem:
@@ -102,4 +104,4 @@ def _one_line(problem: Exception) -> str:
     text = re.sub(r" in [\d.]+\w?s\b.*? - ", ": ", _QUERY.sub(r"\1", " ".join(text.split())))
     text = re.sub(r"<\?xml.*?<Code>(.*?)</Code>.*", r"\1", text)
     causes = ["".join(each) for each in _CAUSE.findall(details)]
-    return f"{text} ({MEANINGS.get(causes[-1], causes[-1])})" if causes else text
+    return f"{text} ({CAUSE_ADVICE.get(causes[-1], causes[-1])})" if causes else text

@@ -13,25 +13,29 @@ from ...errors import ArchiveInUse
 from ..spool import Spool
 from .lock import BucketLock
 
-PAUSE_SECONDS = 0.5
-END_SECONDS = 10.0
+INTERVAL_SECONDS = 0.5
+SHUTDOWN_SECONDS = 10.0
 """The time allowed for final uploads at shutdown. Any remaining files are uploaded after the next start."""
 
 
 class Uploading:
     """Uploads snapshots and changes on separate threads, so that a snapshot does not delay the changes.
 
-    ``give_up`` is called if the lock is lost.
+    ``on_lock_lost`` is called if the lock is lost.
     """
 
-    def __init__(self, spool: Spool, lock: BucketLock, troubles: ErrorTracker, give_up: Callable[[], object]) -> None:
+    def __init__(
+        self, spool: Spool, lock: BucketLock, errors: ErrorTracker, on_lock_lost: Callable[[], object]
+    ) -> None:
         self._spool = spool
         self._lock = lock
-        self._give_up = give_up
+        self._on_lock_lost = on_lock_lost
         self._lost: ArchiveInUse | None = None
         self._work = [
-            Supervised("uploading change files", self._send_changes, troubles, on_failure=self._failed),
-            Supervised("uploading snapshots", spool.send_bases, troubles, every=PAUSE_SECONDS, on_failure=self._failed),
+            Supervised("uploading change files", self._send_changes, errors, on_failure=self._handle_failure),
+            Supervised(
+                "uploading snapshots", spool.send_bases, errors, every=INTERVAL_SECONDS, on_failure=self._handle_failure
+            ),
         ]
 
     @contextmanager
@@ -47,7 +51,7 @@ class Uploading:
                 each.stop()
 
     def _finish(self) -> None:
-        end = time.monotonic() + END_SECONDS
+        end = time.monotonic() + SHUTDOWN_SECONDS
         while not (self._spool.is_sent or self._lost) and time.monotonic() < end:
             time.sleep(0.02)
         if self._lost:
@@ -57,10 +61,10 @@ class Uploading:
         self._lock.hold()
         self._spool.has_news.clear()
         self._spool.send_changes()
-        self._spool.has_news.wait(PAUSE_SECONDS)
+        self._spool.has_news.wait(INTERVAL_SECONDS)
 
-    def _failed(self, problem: Exception) -> float:
+    def _handle_failure(self, problem: Exception) -> float:
         if isinstance(problem, ArchiveInUse):
             self._lost = problem
-            self._give_up()
-        return PAUSE_SECONDS
+            self._on_lock_lost()
+        return INTERVAL_SECONDS

@@ -37,8 +37,8 @@ class BaseMaker:
 
     def __call__(self, base: Base, target: Path) -> int:
         """Write the snapshot to ``target``, and return its compaction revision. Raises BackupError or OSError."""
-        words = [str(each) for each in (self.archive, base.history, base.revision, base.moment, target)]
-        command = [*python_module(__name__), *words]
+        argv = [str(each) for each in (self.archive, base.history, base.revision, base.moment, target)]
+        command = [*python_module(__name__), *argv]
         with subprocess.Popen(command, stdin=PIPE, stdout=PIPE, stderr=PIPE, text=True) as self._process:
             printed, problem = self._process.communicate(self._key.hex())
         if self._process.returncode:
@@ -52,10 +52,10 @@ class BaseMaker:
             self._process.terminate()
 
 
-def make(storage: Storage, history: int, revision: int, moment: int, target: Path) -> int:
+def make(storage: Storage, history: int, revision: int, timestamp: int, target: Path) -> int:
     """Write a snapshot that omits the compacted history, and return its compaction revision."""
     archive = Archive(storage)
-    with past(archive, archive.timeline.way_to(revision, history, moment)) as found:
+    with past(archive, archive.timeline.way_to(revision, history, timestamp)) as found:
         state = state_of(found)
         state.is_dense = True
         write_past(state, target)

@@ -23,27 +23,27 @@ FAILED = 1
 def main(arguments: Sequence[str]) -> int:
     """Run a subcommand and return the exit status."""
     parser = build_parser()
-    given, flags = parser.parse_known_args(arguments)
-    if flags and given.run is not _serve:
+    args, flags = parser.parse_known_args(arguments)
+    if flags and args.run is not _serve:
         command = parser.selected_by(arguments)
         command.error(command.describe_unknown(flags[0]))
-    given.flags = flags
+    args.flags = flags
     from pyetcd.backup.errors import BackupError
     from pyetcd.remote_cluster.errors import SourceError
     from pyetcd.storage.bbolt.reader import BrokenFile
 
     for number in (signal.SIGTERM, signal.SIGHUP):  # `run` and `serve` install their own handlers later.
         if signal.getsignal(number) is not signal.SIG_IGN:
-            signal.signal(number, _end)
+            signal.signal(number, _exit_on_signal)
     try:
-        run: Callable[[argparse.Namespace], int] = given.run
-        return run(given)
+        run: Callable[[argparse.Namespace], int] = args.run
+        return run(args)
     except (BackupError, SourceError, BrokenFile) as error:
         print(f"Error: {error}", file=sys.stderr)
         return FAILED
 
 
-def _end(number: int, _: FrameType | None) -> NoReturn:
+def _exit_on_signal(number: int, _: FrameType | None) -> NoReturn:
     """Raise SystemExit so that partial files are removed. The status is what a shell reports for the signal."""
     sys.exit(128 + number)
 
@@ -56,7 +56,7 @@ def build_parser() -> CommandParser:
         "list": _list,
         "restore": _restore,
         "serve": _serve,
-        "ui": _page,
+        "ui": _ui,
         "history": _history,
         "check": _check,
     }
@@ -65,23 +65,23 @@ def build_parser() -> CommandParser:
     return parser
 
 
-def _run(given: argparse.Namespace) -> int:
+def _run(args: argparse.Namespace) -> int:
     from pyetcd.cli.backup.run import record
 
-    return record(given)
+    return record(args)
 
 
 # -- Reading an archive ----------------------------------------------------------------------------------------------
 
 
-def _list(given: argparse.Namespace) -> int:
+def _list(args: argparse.Namespace) -> int:
     from pyetcd.backup.archive import Archive
     from pyetcd.backup.summary import as_dict, as_text
     from pyetcd.cli.backup.archive import storage_of
     from pyetcd.go_compat.sizes import human_bytes
 
-    archive = Archive(storage_of(given))
-    if given.json:
+    archive = Archive(storage_of(args))
+    if args.json:
         print(json.dumps(as_dict(archive), indent=1))
     else:
         size = human_bytes(sum(archive.sizes.values()))
@@ -89,22 +89,22 @@ def _list(given: argparse.Namespace) -> int:
     return 0
 
 
-def _restore(given: argparse.Namespace) -> int:
+def _restore(args: argparse.Namespace) -> int:
     from pyetcd.backup.archive import with_archive
     from pyetcd.backup.restore_point import past
     from pyetcd.cli.backup.archive import storage_of
     from pyetcd.cli.backup.restore_point import ProgressLine, dated_by, state_of
     from pyetcd.server.datadir.state_at_revision import refuse_existing, write_past
 
-    target = Path(given.output)
+    target = Path(args.output)
     refuse_existing(target)
 
     def restore(archive: Archive) -> None:
-        dated = dated_by(archive, given)
-        with past(archive, archive.timeline.way_to(*dated)) as found:
+        resolved = dated_by(archive, args)
+        with past(archive, archive.timeline.way_to(*resolved)) as found:
             write_past(state_of(found, ProgressLine()), target)
 
-    with_archive(storage_of(given), restore)
+    with_archive(storage_of(args), restore)
     print(
         f"Wrote {target}. To create a data directory from it, use 'pyetcd snapshot restore' or 'etcdutl snapshot "
         "restore'."
@@ -112,25 +112,25 @@ def _restore(given: argparse.Namespace) -> int:
     return 0
 
 
-def _serve(given: argparse.Namespace) -> int:
+def _serve(args: argparse.Namespace) -> int:
     from pyetcd.cli.backup.serve import serve_past
 
-    return serve_past(given)
+    return serve_past(args)
 
 
-def _page(given: argparse.Namespace) -> int:
+def _ui(args: argparse.Namespace) -> int:
     from pyetcd.cli.backup.ui import serve_page
 
-    return serve_page(given)
+    return serve_page(args)
 
 
-def _history(given: argparse.Namespace) -> int:
+def _history(args: argparse.Namespace) -> int:
     from pyetcd.cli.backup.history import show_history
 
-    return show_history(given)
+    return show_history(args)
 
 
-def _check(given: argparse.Namespace) -> int:
+def _check(args: argparse.Namespace) -> int:
     from pyetcd.cli.backup.check.command import check
 
-    return check(given)
+    return check(args)

@@ -22,35 +22,35 @@ LINES = 200
 """The maximum number of lines that are shown for one change. The JSON output is not truncated."""
 
 
-def show_history(given: argparse.Namespace) -> int:
+def show_history(args: argparse.Namespace) -> int:
     """Print the matching changes, and return 1 if there are none. Raises BackupError, BrokenFile or OSError."""
-    present = now()
-    since = parse_moment(given.since, present) if given.since else 0
-    until = parse_moment(given.until, present) if given.until else math.inf
-    changes = with_archive(storage_of(given), lambda archive: _changes(archive, given))
-    lines = _as_json(changes, given.show_secrets) if given.json else _as_text(changes, given.show_secrets)
-    found = NOT_FOUND
+    current_time = now()
+    since = parse_moment(args.since, current_time) if args.since else 0
+    until = parse_moment(args.until, current_time) if args.until else math.inf
+    changes = with_archive(storage_of(args), lambda archive: _changes(archive, args))
+    lines = _as_json(changes, args.show_secrets) if args.json else _as_text(changes, args.show_secrets)
+    exit_status = NOT_FOUND
     for change, line in zip(changes, lines, strict=True):
         if since <= change.moment <= until:
             print(line)
-            found = 0
-    if found == NOT_FOUND:
-        print(_why_nothing(given, len(changes)), file=sys.stderr)
-    return found
+            exit_status = 0
+    if exit_status == NOT_FOUND:
+        print(_describe_no_match(args, len(changes)), file=sys.stderr)
+    return exit_status
 
 
-def _why_nothing(given: argparse.Namespace, count: int) -> str:
-    key = shown_key(os.fsencode(given.key))
+def _describe_no_match(args: argparse.Namespace, count: int) -> str:
+    key = shown_key(os.fsencode(args.key))
     if count:
         return f"no changes to {key} found in the selected time range; the archive has {count} outside that range"
-    if given.prefix:
+    if args.prefix:
         return f"no keys with the prefix {key} found in the archive"
     return f"key {key} not found in the archive. To include all keys that begin with this text, add --prefix"
 
 
-def _changes(archive: Archive, given: argparse.Namespace) -> list[KeyChange]:
-    key = os.fsencode(given.key)
-    return list(history_of(archive, lambda each: each.startswith(key) if given.prefix else each == key, key_rows))
+def _changes(archive: Archive, args: argparse.Namespace) -> list[KeyChange]:
+    key = os.fsencode(args.key)
+    return list(history_of(archive, lambda each: each.startswith(key) if args.prefix else each == key, key_rows))
 
 
 def _as_text(changes: list[KeyChange], show_secrets: bool) -> Iterator[str]:
@@ -58,12 +58,12 @@ def _as_text(changes: list[KeyChange], show_secrets: bool) -> Iterator[str]:
     before: dict[bytes, list[str]] = {}
     for change in changes:
         kv = change.kv
-        moment = shown(change.moment) if change.moment else "before the archive"
+        timestamp = shown(change.moment) if change.moment else "before the archive"
         what = "deleted" if change.is_delete else f"version {kv.version}"
-        heading = f"{moment:<25}revision {change.revision:<9} {shown_key(kv.key)}  {what}"
+        header = f"{timestamp:<25}revision {change.revision:<9} {shown_key(kv.key)}  {what}"
         value = [] if change.is_delete else readable(kv.key, kv.value, show_secrets=show_secrets)
         shown_value = cut(list(difference(before.get(kv.key, []), value)), LINES) if value else []
-        yield "\n    ".join([heading, *shown_value])
+        yield "\n    ".join([header, *shown_value])
         before[kv.key] = value
 
 

@@ -15,10 +15,13 @@ from pyetcd.launch.program import NotReady
 class APIServerMonitor:
     """Starts an API server and monitors it on a thread, because the event loop must serve its requests."""
 
-    def __init__(self, server: PastAPIServer, end: Callable[[str], object]) -> None:
-        """Start the API server. If it fails, the monitor thread calls ``end`` with the reason. Raises NotReady."""
+    def __init__(self, server: PastAPIServer, on_failure: Callable[[str], object]) -> None:
+        """Start the API server. Raises NotReady.
+
+        If the API server fails later, the monitor thread calls ``on_failure`` with the reason.
+        """
         self._server = server
-        self._end = end
+        self._on_failure = on_failure
         self._closed = Event()
         server.launch()
         self._process = server.process
@@ -29,26 +32,28 @@ class APIServerMonitor:
         self._server.close()
 
     def _watch(self) -> None:
-        if self._gets_ready():
+        if self._wait_until_ready():
             kubeconfig = shlex.quote(str(self._server.kubeconfig))
             print(
                 f"The Kubernetes API server is ready. Try: kubectl --kubeconfig {kubeconfig} get namespaces", flush=True
             )
-            while self._lives():
+            while self._is_still_running():
                 pass
         if not self._closed.is_set():
-            self._fail(f"was not ready within {READY_SECONDS:g} s" if self._lives() else "exited unexpectedly")
+            self._fail(
+                f"was not ready within {READY_SECONDS:g} s" if self._is_still_running() else "exited unexpectedly"
+            )
 
-    def _gets_ready(self) -> bool:
-        give_up = time.monotonic() + READY_SECONDS
-        while self._lives() and time.monotonic() < give_up:
+    def _wait_until_ready(self) -> bool:
+        deadline = time.monotonic() + READY_SECONDS
+        while self._is_still_running() and time.monotonic() < deadline:
             if self._server.is_ready():
                 return True
         return False
 
-    def _lives(self) -> bool:
+    def _is_still_running(self) -> bool:
         """Wait for one polling interval. Return whether the API server is running and ``close`` has not been called."""
         return not self._closed.wait(self._server.pause) and self._process is not None and self._process.poll() is None
 
-    def _fail(self, how: str) -> None:
-        self._end(NotReady(f"{self._server.command[0]} {how}", self._server.log_text()).sentence)
+    def _fail(self, reason: str) -> None:
+        self._on_failure(NotReady(f"{self._server.command[0]} {reason}", self._server.log_text()).sentence)

@@ -13,9 +13,9 @@ class PlainLog:
     """Writes human-readable lines to standard error. On a terminal, each line overwrites the status line."""
 
     def info(self, text: str, /, **fields: Any) -> None:
-        said = ", ".join(f"{name.replace('_', ' ')}: {_plain(value)}" for name, value in fields.items())
+        details = ", ".join(f"{name.replace('_', ' ')}: {_plain(value)}" for name, value in fields.items())
         clear = "\r\033[K" if sys.stderr.isatty() else ""
-        print(f"{clear}{shown(now())}  {text}{f' ({said})' if said else ''}", file=sys.stderr, flush=True)
+        print(f"{clear}{shown(now())}  {text}{f' ({details})' if details else ''}", file=sys.stderr, flush=True)
 
     warn = error = info
 

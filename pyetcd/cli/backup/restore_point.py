@@ -15,20 +15,22 @@ from pyetcd.backup.times import now, parse_moment, shown, shown_in_utc, shown_le
 from pyetcd.server.datadir.state_at_revision import PastState
 
 LATEST = "latest"
-SHOWN_SECONDS = 0.2
+REFRESH_SECONDS = 0.2
 
 
-def dated_by(archive: Archive, given: argparse.Namespace) -> ResolvedRevision:
+def dated_by(archive: Archive, args: argparse.Namespace) -> ResolvedRevision:
     """Return the revision to restore. For ``--at``, print to standard error how the time was interpreted."""
-    if given.at is None:
-        return ResolvedRevision(given.revision)
-    present = now()
-    moment = archive.timeline.until if given.at == LATEST else parse_moment(given.at, present)
-    said = f"Restoring to {shown(moment)} ({shown_in_utc(moment)}), {shown_length(present - moment)} ago"
-    print(said, end=": ", file=sys.stderr, flush=True)
-    dated = revision_at(archive, moment)
-    print(f"revision {dated.revision}", file=sys.stderr, flush=True)
-    return dated
+    if args.at is None:
+        return ResolvedRevision(args.revision)
+    current_time = now()
+    timestamp = archive.timeline.until if args.at == LATEST else parse_moment(args.at, current_time)
+    description = (
+        f"Restoring to {shown(timestamp)} ({shown_in_utc(timestamp)}), {shown_length(current_time - timestamp)} ago"
+    )
+    print(description, end=": ", file=sys.stderr, flush=True)
+    resolved = revision_at(archive, timestamp)
+    print(f"revision {resolved.revision}", file=sys.stderr, flush=True)
+    return resolved
 
 
 class ProgressLine:
@@ -42,18 +44,25 @@ class ProgressLine:
         """Yield the changes, and show their progress toward the revision ``last``."""
         for each in changes:
             if self._is_shown and time.monotonic() >= self._next:
-                self._next = time.monotonic() + SHOWN_SECONDS
+                self._next = time.monotonic() + REFRESH_SECONDS
                 print(f"\rrestoring revision {each[0]} of {last}", end="\033[K", file=sys.stderr, flush=True)
             yield each
         if self._is_shown:
             print("\r", end="\033[K", file=sys.stderr, flush=True)
 
 
-def state_of(found: RestorePoint, progress: ProgressLine | None = None) -> PastState:
+def state_of(restore_point: RestorePoint, progress: ProgressLine | None = None) -> PastState:
     """Convert a restore point to the form that the server uses to write a snapshot file or to serve the data."""
-    leases = found.leases
+    leases = restore_point.leases
 
     def changes() -> Iterator[Change]:
-        return progress.over(found.changes(), found.revision) if progress else found.changes()
+        return progress.over(restore_point.changes(), restore_point.revision) if progress else restore_point.changes()
 
-    return PastState(found.base, changes, found.revision, found.compacted, leases.seconds, leases.living_after)
+    return PastState(
+        restore_point.base,
+        changes,
+        restore_point.revision,
+        restore_point.compacted,
+        leases.seconds,
+        leases.living_after,
+    )

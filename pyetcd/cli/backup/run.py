@@ -31,29 +31,31 @@ from pyetcd.remote_cluster.errors import SourceError, SourceLost
 from pyetcd.server.datadir.state_at_revision import revisions_of
 
 
-def record(given: argparse.Namespace) -> int:
+def record(args: argparse.Namespace) -> int:
     """Back up the cluster until a shutdown signal arrives. Raises SourceError, BackupError or OSError."""
-    log, keep = PlainLog(), parse_retention(given.keep) if given.keep else 0
-    if keep:
-        log.info(f"retention is enabled: data older than {shown_length(keep)} will be deleted from the archive")
-    place = ArchiveLocation(given.archive, key_of(given), given.spool, log.info)
-    place.refuse_other()  # Reject an unusable location before connecting to the cluster.
-    with metrics_at(given.metrics) as metrics, _recorder(given, place, log) as (recorder, writable):
+    log, retention = PlainLog(), parse_retention(args.keep) if args.keep else 0
+    if retention:
+        log.info(f"retention is enabled: data older than {shown_length(retention)} will be deleted from the archive")
+    location = ArchiveLocation(args.archive, key_of(args), args.spool, log.info)
+    location.refuse_other()  # Reject an unusable location before connecting to the cluster.
+    with metrics_at(args.metrics) as metrics, _recorder(args, location, log) as (recorder, writable):
         status = Status(recorder, writable.spool, log)
         metrics.register(status)
-        with _kept_up(place, writable.archive, keep, recorder):
+        with _run_maintenance(location, writable.archive, retention, recorder):
             recorder.run(lambda: _after_each_second(status))
     status.tell_end()
     return 0
 
 
 @contextmanager
-def _recorder(given: argparse.Namespace, place: ArchiveLocation, log: PlainLog) -> Iterator[tuple[Recorder, Writable]]:
-    source = OneCluster(endpoints_in(given.source), access_of(given))
-    cluster, troubles, stopped = _cluster_id(source, log), ErrorTracker(log, "backup"), Event()
-    with place.writable(cluster, given.spool_bytes, troubles, stopped.set) as writable:
+def _recorder(
+    args: argparse.Namespace, location: ArchiveLocation, log: PlainLog
+) -> Iterator[tuple[Recorder, Writable]]:
+    source = OneCluster(endpoints_in(args.source), access_of(args))
+    cluster, errors, stopped = _cluster_id(source, log), ErrorTracker(log, "backup"), Event()
+    with location.writable(cluster, args.spool_bytes, errors, stopped.set) as writable:
         _stop_on_signals(stopped)
-        yield Recorder(source, cluster, writable.inbox, revisions_of, troubles, stopped), writable
+        yield Recorder(source, cluster, writable.inbox, revisions_of, errors, stopped), writable
 
 
 def _after_each_second(status: Status) -> None:
@@ -63,9 +65,9 @@ def _after_each_second(status: Status) -> None:
 
 
 @contextmanager
-def _kept_up(place: ArchiveLocation, archive: Storage, keep: int, recorder: Recorder) -> Iterator[None]:
-    maker = BaseMaker(place.name, place.key)
-    work = upkeep(archive, keep, maker, lambda: recorder.session.auth_of_source, recorder.troubles)
+def _run_maintenance(location: ArchiveLocation, archive: Storage, retention: int, recorder: Recorder) -> Iterator[None]:
+    maker = BaseMaker(location.name, location.key)
+    work = upkeep(archive, retention, maker, lambda: recorder.session.auth_of_source, recorder.troubles)
     work.start()
     try:
         yield

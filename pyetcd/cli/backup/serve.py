@@ -39,37 +39,37 @@ LOOPBACK = ("127.0.0.1", "::1", "localhost")
 FAILED, BAD_USAGE = 1, 2
 
 
-def serve_past(given: argparse.Namespace) -> int:
+def serve_past(args: argparse.Namespace) -> int:
     """Serve until a signal arrives, and then exit the process. Raises BackupError, BrokenFile or OSError."""
     gc.disable()  # As in cli/serve.py, garbage collection is disabled until the database is loaded.
     try:
-        config, log = _config(given)
+        config, log = _config(args)
     except (HelpWanted, UsageError) as error:
         print(f"Error: {error or 'to list the server flags, run pyetcd --help'}", file=sys.stderr)
         return BAD_USAGE
     except FatalExit as ending:
         return end_as(ending)
-    urls = given.listen_client_urls
+    urls = args.listen_client_urls
     if not all(urlsplit(each).hostname in LOOPBACK for each in urls.split(",")):
         print(
             "Warning: this server has no authentication. "
             "Anyone who can connect to it can read all data, including secrets.",
             file=sys.stderr,
         )
-    with ExitStack() as companions:
-        status = serve(config, log, partial(_past_server, given, *_loaded(given), companions))
+    with ExitStack() as cleanup:
+        status = serve(config, log, partial(_build_server, args, *_load_data(args), cleanup))
     end_process(status)
 
 
-def _past_server(
-    given: argparse.Namespace, revision: int, backend: MemoryState, companions: ExitStack, process: Process
+def _build_server(
+    args: argparse.Namespace, revision: int, backend: MemoryState, cleanup: ExitStack, process: Process
 ) -> PastServer:
     def serving() -> None:
         on_end(lambda: None)  # Also shut down gracefully when the terminal closes.
-        if given.kube_apiserver:
-            companions.callback(_api_server(given, process).close)
+        if args.kube_apiserver:
+            cleanup.callback(_api_server(args, process).close)
         print(
-            f"{given.listen_client_urls} {SERVING} {revision}. Writes to this server are not saved. "
+            f"{args.listen_client_urls} {SERVING} {revision}. Writes to this server are not saved. "
             "Press Ctrl-C to stop.",
             flush=True,
         )
@@ -79,38 +79,38 @@ def _past_server(
     return PastServer(server, serving)
 
 
-def _api_server(given: argparse.Namespace, process: Process) -> APIServerMonitor:
+def _api_server(args: argparse.Namespace, process: Process) -> APIServerMonitor:
     def fail(problem: str) -> None:
         print(f"Error: {problem}", file=sys.stderr)
         process.exit_status = FAILED
         process.stop()
 
-    server = PastAPIServer(given.listen_client_urls, given.kube_apiserver, given.kube_flags)
+    server = PastAPIServer(args.listen_client_urls, args.kube_apiserver, args.kube_flags)
     return APIServerMonitor(server, partial(process.reactor.callFromThread, fail))
 
 
-def _loaded(given: argparse.Namespace) -> tuple[int, MemoryState]:
-    if not is_snapshot_file(given):
-        return with_archive(storage_of(given), lambda archive: _load(archive, given))
-    if given.at != LATEST:
+def _load_data(args: argparse.Namespace) -> tuple[int, MemoryState]:
+    if not is_snapshot_file(args):
+        return with_archive(storage_of(args), lambda archive: _load(archive, args))
+    if args.at != LATEST:
         raise BackupError(
-            f"{given.archive} is a snapshot file, not an archive. To serve a snapshot file, use --at {LATEST}"
+            f"{args.archive} is a snapshot file, not an archive. To serve a snapshot file, use --at {LATEST}"
         )
-    with unpacked(Path(given.archive)) as path:
+    with unpacked(Path(args.archive)) as path:
         state = state_in(path)
         return state.revision, in_memory(state)
 
 
-def _load(archive: Archive, given: argparse.Namespace) -> tuple[int, MemoryState]:
-    dated = dated_by(archive, given)
-    with past(archive, archive.timeline.way_to(*dated)) as found:
-        return dated.revision, in_memory(state_of(found))
+def _load(archive: Archive, args: argparse.Namespace) -> tuple[int, MemoryState]:
+    resolved = dated_by(archive, args)
+    with past(archive, archive.timeline.way_to(*resolved)) as found:
+        return resolved.revision, in_memory(state_of(found))
 
 
-def _config(given: argparse.Namespace) -> tuple[Config, Logger]:
+def _config(args: argparse.Namespace) -> tuple[Config, Logger]:
     """Return the configuration and logger of a single-node server. Raises UsageError, HelpWanted or FatalExit."""
-    urls = given.listen_client_urls
+    urls = args.listen_client_urls
     peers = [f"--listen-peer-urls={PEERS}", f"--initial-advertise-peer-urls={PEERS}", f"--initial-cluster=past={PEERS}"]
     clients = [f"--listen-client-urls={urls}", f"--advertise-client-urls={urls}"]
-    words = ["--name=past", "--log-level=error", *peers, *clients, *given.flags]
-    return load_config([sys.argv[0], *words], parse_command_line(words), {})
+    argv = ["--name=past", "--log-level=error", *peers, *clients, *args.flags]
+    return load_config([sys.argv[0], *argv], parse_command_line(argv), {})

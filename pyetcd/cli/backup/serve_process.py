@@ -13,10 +13,10 @@ LOAD_SECONDS = 1800.0
 
 
 class ServedPast(Program):
-    """A temporary server on a free port of 127.0.0.1. ``words`` select the archive and the restore point."""
+    """A temporary server on a free port of 127.0.0.1. ``argv`` select the archive and the restore point."""
 
-    def __init__(self, words: Sequence[str]) -> None:
-        super().__init__((*PYETCD, "backup", "serve"), None, words)
+    def __init__(self, argv: Sequence[str]) -> None:
+        super().__init__((*PYETCD, "backup", "serve"), None, argv)
         self.endpoint = f"127.0.0.1:{free_port()}"
         self.url = f"http://{self.endpoint}"
 

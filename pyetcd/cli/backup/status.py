@@ -16,9 +16,9 @@ from pyetcd.backup.times import shown
 from pyetcd.cli.backup.log import PlainLog
 from pyetcd.go_compat.sizes import human_bytes
 
-QUIET_SECONDS = 600.0
+LOG_INTERVAL_SECONDS = 600.0
 """The interval between status lines if standard error is not a terminal."""
-BEHIND_MILLISECONDS = 3000
+UPLOAD_LAG_MILLISECONDS = 3000
 """The upload lag above which the status line shows the size of the spool."""
 
 
@@ -48,7 +48,7 @@ class Status(Collector):
             print(f"\r\033[K{line}", end="", file=sys.stderr, flush=True)
         elif time.monotonic() >= self._due or phase != self._phase:
             self.log.info(self._line())
-            self._due, self._phase = time.monotonic() + QUIET_SECONDS, phase
+            self._due, self._phase = time.monotonic() + LOG_INTERVAL_SECONDS, phase
 
     def tell_end(self) -> None:
         safe = f"is restorable up to {shown(self.safe_until)}" if self.safe_until else "has no new restorable data"
@@ -67,7 +67,7 @@ class Status(Collector):
                 f"downloading the base snapshot ({done} so far); received changes up to revision {session.draft.last}"
             )
         safe = f"safe until {shown(self.safe_until)}" if self.safe_until else "no new restorable data yet"
-        if recorder.safe_until - self.safe_until > BEHIND_MILLISECONDS:
+        if recorder.safe_until - self.safe_until > UPLOAD_LAG_MILLISECONDS:
             safe += f", {human_bytes(self.waiting_bytes)} to upload"
         gaps = f"{recorder.gaps or 'no'} gap{'' if recorder.gaps == 1 else 's'}"
         return f"{safe}, revision {session.draft.last}, {human_bytes(recorder.writer.bytes)} written, {gaps}"

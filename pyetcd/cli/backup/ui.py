@@ -23,31 +23,31 @@ from pyetcd.storage.bbolt.reader import BrokenFile
 from pyetcd.webui.address import PageError
 
 
-def serve_page(given: argparse.Namespace) -> int:
+def serve_page(args: argparse.Namespace) -> int:
     """Serve the web UI until SIGINT or SIGTERM. Raises BackupError or OSError."""
-    with closing(KeptOpen(storage_of(given))) as storage:
-        _serve(given, storage)
+    with closing(KeptOpen(storage_of(args))) as storage:
+        _serve(args, storage)
     return 0
 
 
-def _serve(given: argparse.Namespace, storage: KeptOpen) -> None:
-    over, log = threading.Event(), PlainLog()
+def _serve(args: argparse.Namespace, storage: KeptOpen) -> None:
+    stopped, log = threading.Event(), PlainLog()
     for number in (signal.SIGINT, signal.SIGTERM):
-        signal.signal(number, lambda *_: over.set())
+        signal.signal(number, lambda *_: stopped.set())
     index = Index()
-    reading = Reading(storage, index, key_rows, ErrorTracker(log, "backup"))
-    answers = Answers(given.archive, reading, index, _key_at)
+    indexer = Reading(storage, index, key_rows, ErrorTracker(log, "backup"))
+    api = Answers(args.archive, indexer, index, _key_at)
     try:
-        site = Site(given.ui, answers, lambda problem: log.error("a web UI request failed", problem=problem))
+        server = Site(args.ui, api, lambda problem: log.error("a web UI request failed", problem=problem))
     except PageError as error:
         raise BackupError(str(error)) from None
-    reading.start()
+    indexer.start()
     print(
-        f"{site.url} shows the archive {given.archive}. Open this URL in a browser. Press Ctrl-C to stop.", flush=True
+        f"{server.url} shows the archive {args.archive}. Open this URL in a browser. Press Ctrl-C to stop.", flush=True
     )
-    over.wait()
-    site.close()
-    reading.stop()
+    stopped.wait()
+    server.close()
+    indexer.stop()
 
 
 def _key_at(snapshot: Path, revision: int, key: bytes) -> KeyValue | None:

@@ -80,7 +80,7 @@ def _recordings(folder: Path) -> Iterator[tuple[str, EtcdProcess, Archiver]]:
 def steady(folder: Path, puts: Puts) -> Iterator[str]:
     for kind, source, archiver in _recordings(folder):
         before = cpu_seconds(archiver.pid)
-        done, seen = _watched(puts, source, archiver)
+        done, seen = _measure_archive_delay(puts, source, archiver)
         cpu = (cpu_seconds(archiver.pid) - before) * 1e6 / puts.writes
         waited = sorted(seen[bisect_left(seen, (revision, 0.0))].at - at for revision, at in done)
         gaps, nearly_all = archiver.read().timeline.gaps(), waited[len(waited) * 99 // 100]
@@ -92,7 +92,7 @@ def steady(folder: Path, puts: Puts) -> Iterator[str]:
         )
 
 
-def _watched(puts: Puts, source: EtcdProcess, archiver: Archiver) -> tuple[list[Reached], list[Reached]]:
+def _measure_archive_delay(puts: Puts, source: EtcdProcess, archiver: Archiver) -> tuple[list[Reached], list[Reached]]:
     """Return when revisions were written, and when they were seen in the archive."""
     with ThreadPoolExecutor() as beside:
         sending, seen = beside.submit(puts.send, source.endpoint), [Reached(0, 0)]

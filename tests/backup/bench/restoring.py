@@ -48,23 +48,23 @@ def hashes(folder: Path) -> Iterator[str]:
 
 def million(folder: Path) -> Iterator[str]:
     _write_archive(Folder(folder / "archive"))
-    words = [str(folder / "archive"), f"--revision={2 * KEYS + 1}"]
-    yield _restored([*words, f"--output={folder}/restored.db"])
-    yield _served(words)
+    argv = [str(folder / "archive"), f"--revision={2 * KEYS + 1}"]
+    yield _time_restore([*argv, f"--output={folder}/restored.db"])
+    yield _time_serve(argv)
 
 
-def _restored(words: list[str]) -> str:
-    begun, cpu = time.monotonic(), cpu_seconds(os.getpid())
-    subprocess.run([*PYETCD, "backup", "restore", *words], check=True, capture_output=True)
-    return f"restored in {time.monotonic() - begun:.0f} s, {cpu_seconds(os.getpid()) - cpu:.0f} s of CPU"
+def _time_restore(argv: list[str]) -> str:
+    started, cpu = time.monotonic(), cpu_seconds(os.getpid())
+    subprocess.run([*PYETCD, "backup", "restore", *argv], check=True, capture_output=True)
+    return f"restored in {time.monotonic() - started:.0f} s, {cpu_seconds(os.getpid()) - cpu:.0f} s of CPU"
 
 
-def _served(words: list[str]) -> str:
-    begun = time.monotonic()
-    with ServedPast(words) as served:
+def _time_serve(argv: list[str]) -> str:
+    started = time.monotonic()
+    with ServedPast(argv) as served:
         assert Client(served.endpoint).revision() == 2 * KEYS + 1
         cost = f"{cpu_seconds(served.pid):.0f} s of CPU, {peak_memory(served.pid)}"
-        return f"served the first response after {time.monotonic() - begun:.0f} s, {cost}"
+        return f"served the first response after {time.monotonic() - started:.0f} s, {cost}"
 
 
 def _write_archive(storage: Folder) -> None:

@@ -37,9 +37,9 @@ def run(seed: int, folder: Path) -> str:
 
 
 def passes(seed: int) -> bool:
-    folder, begun = Path(tempfile.mkdtemp(prefix=f"backup-{seed}-")), time.monotonic()
+    folder, started = Path(tempfile.mkdtemp(prefix=f"backup-{seed}-")), time.monotonic()
     try:
-        print(f"seed {seed}: {run(seed, folder)}, {time.monotonic() - begun:.0f} s", flush=True)
+        print(f"seed {seed}: {run(seed, folder)}, {time.monotonic() - started:.0f} s", flush=True)
     except Exception:
         print(f"seed {seed}: FAILED in {folder}\n{traceback.format_exc()}", flush=True)
         return False

@@ -24,7 +24,7 @@ from tests.migrate.workload import Client
 from tests.servers import OFFICIAL, Server
 
 PROGRAMS = ("pyetcd", "etcd", "etcd-3.6", "etcd-3.5", "etcd-3.4")
-NEIGHBOUR = "changes_0001_000000000002_000000000003_20200101T000000.000Z_20200101T000001.000Z"
+UNRELATED_OBJECT = "changes_0001_000000000002_000000000003_20200101T000000.000Z_20200101T000001.000Z"
 
 
 class World:
@@ -66,7 +66,9 @@ class World:
 
     def check_bystanders(self) -> None:
         self._bystander.check()
-        assert self._neighbour.sizes() == {NEIGHBOUR: 4}, "the backup modified an unrelated prefix in the bucket"
+        assert self._unrelated_prefix.sizes() == {UNRELATED_OBJECT: 4}, (
+            "the backup modified an unrelated prefix in the bucket"
+        )
 
     def _start_source(self) -> None:
         self.members = [
@@ -82,18 +84,18 @@ class World:
         self.other = self.stack.enter_context(EtcdProcess(OFFICIAL, self.folder / "other", ["--unsafe-no-fsync"]))
         furnish(Client(self.other.endpoint), "other", keys=200)
         self._bystander = Bystander(self.other.endpoint)
-        self._neighbour = Objects(f"{self.bucket or store.new_url()}-old")
-        self._neighbour.put(NEIGHBOUR, b"mine")
+        self._unrelated_prefix = Objects(f"{self.bucket or store.new_url()}-old")
+        self._unrelated_prefix.put(UNRELATED_OBJECT, b"mine")
 
     def _start_recording(self, seed: int) -> None:
         self.archiver = self.new_archiver()
         self.archiver.start()
-        self.load = Load(self.members[0].endpoint, seed, self._followed)
+        self.load = Load(self.members[0].endpoint, seed, self._archived_revision)
         self.load.pause = 0.03
         self.load.start()
         self.stack.callback(self.load.stop)
 
-    def _followed(self) -> int:
+    def _archived_revision(self) -> int:
         """Return the revision up to which the source can be compacted without causing a gap."""
         last = self.archiver.read().timeline.last
         return last.last if last else 0

@@ -14,7 +14,7 @@ from tests.backup.faults.environment import World
 from tests.backup.storage.bad_gateway import DOWN, FLAKY, GOOD
 
 
-def _a_while(world: World) -> None:
+def _sleep_randomly(world: World) -> None:
     time.sleep(world.random.uniform(0.5, 4))
 
 
@@ -36,27 +36,27 @@ def leader_killed(world: World) -> None:
     world.source.to_the_leader()
     leader = next(each for each in world.members if each.endpoint == world.source.endpoint)
     leader.kill()
-    _a_while(world)
+    _sleep_randomly(world)
     leader.start()
 
 
-def source_cut_off(world: World) -> None:
+def source_partitioned(world: World) -> None:
     for proxy in world.proxies:
         proxy.cut()
-    _a_while(world)
+    _sleep_randomly(world)
     for proxy in world.proxies:
         proxy.mend()
 
 
-def led_to_the_bystander(world: World) -> None:
+def redirected_to_other_cluster(world: World) -> None:
     for proxy in world.proxies:
         proxy.lead(world.other.endpoint)
-    _a_while(world)
+    _sleep_randomly(world)
     for proxy, member in zip(world.proxies, world.members, strict=True):
         proxy.lead(member.endpoint)
 
 
-def overtaken(world: World) -> None:
+def compacted_while_down(world: World) -> None:
     world.catch_up()
     known = world.archiver.last_revision()
     world.archiver.kill()
@@ -75,16 +75,16 @@ def second_recorder(world: World) -> None:
     assert rival.process.wait(PATIENCE) == 1 and "is locked by" in rival.log_text(), rival.log_text()
 
 
-def bucket_away(world: World) -> None:
+def bucket_unavailable(world: World) -> None:
     world.gateway.faults = DOWN
-    _a_while(world)
-    _a_while(world)
+    _sleep_randomly(world)
+    _sleep_randomly(world)
     if world.random.random() < 0.5:
         recorder_killed(world)
     world.gateway.faults = FLAKY
 
 
-def replaced_while_frozen(world: World) -> None:
+def replaced_while_paused(world: World) -> None:
     frozen, world.archiver = world.archiver, world.new_archiver()
     os.kill(frozen.pid, signal.SIGSTOP)
     time.sleep(3)  # wait for the paused process's delayed requests to arrive
@@ -93,5 +93,12 @@ def replaced_while_frozen(world: World) -> None:
     assert frozen.process.wait(PATIENCE) == 1 and "has taken over the lock" in frozen.log_text(), frozen.log_text()
 
 
-ANYWHERE = [recorder_killed, leader_killed, source_cut_off, led_to_the_bystander, overtaken, second_recorder] * 2
-OF_BUCKETS = [bucket_away] * 4 + [replaced_while_frozen]
+ANYWHERE = [
+    recorder_killed,
+    leader_killed,
+    source_partitioned,
+    redirected_to_other_cluster,
+    compacted_while_down,
+    second_recorder,
+] * 2
+OF_BUCKETS = [bucket_unavailable] * 4 + [replaced_while_paused]

@@ -21,19 +21,19 @@ SAMPLES = 8
 
 def judge(world: World) -> str:
     """Stop the load and the backup, check the invariants, and return a summary. Raises AssertionError."""
-    end = _ended(world)
+    end = _stop_load_and_backup(world)
     archive = world.archiver.read()
     assert restored(archive, end.header.revision) == {kv.key: kv for kv in end.kvs}, (
         "the restored data differs from the source at the last revision"
     )
     checked = backup("check", *world.archiver.words)
     assert checked.returncode == 0, checked.stdout + checked.stderr
-    _bystanders(world, archive)
-    proven = f"verified {_hashes(world, archive)} hashes and {_moments(world, archive)} points in time"
-    return f"{end.header.revision} revisions, {_lost(world, archive)} in gaps, {proven}"
+    _check_unrelated_data(world, archive)
+    proven = f"verified {_check_hashes(world, archive)} hashes and {_check_times(world, archive)} points in time"
+    return f"{end.header.revision} revisions, {_check_lost_revisions(world, archive)} in gaps, {proven}"
 
 
-def _ended(world: World) -> rpc.RangeResponse:
+def _stop_load_and_backup(world: World) -> rpc.RangeResponse:
     world.gateway.faults = GOOD
     world.catch_up()
     world.load.write_more(60)
@@ -45,7 +45,7 @@ def _ended(world: World) -> rpc.RangeResponse:
     return end
 
 
-def _bystanders(world: World, archive: Archive) -> None:
+def _check_unrelated_data(world: World, archive: Archive) -> None:
     world.check_bystanders()
     assert archive.timeline.history == 1, "the backup started a new timeline although the source was never restored"
     for base in archive.timeline.bases:
@@ -54,17 +54,17 @@ def _bystanders(world: World, archive: Archive) -> None:
         )
 
 
-def _lost(world: World, archive: Archive) -> int:
+def _check_lost_revisions(world: World, archive: Archive) -> int:
     """Return the number of lost revisions. Check that the test caused each loss and that a gap reports it."""
-    told = {revision for gap in archive.timeline.gaps() for revision in range(gap.first, gap.last + 1)}
-    assert told <= world.may_be_lost, f"revisions were lost unexpectedly: {sorted(told - world.may_be_lost)}"
+    reported = {revision for gap in archive.timeline.gaps() for revision in range(gap.first, gap.last + 1)}
+    assert reported <= world.may_be_lost, f"revisions were lost unexpectedly: {sorted(reported - world.may_be_lost)}"
     stretches = archive.timeline.stretches()
-    for revision in set(range(stretches[0].first if world.flags else 1, stretches[-1].last + 1)) - told:
+    for revision in set(range(stretches[0].first if world.flags else 1, stretches[-1].last + 1)) - reported:
         archive.timeline.way_to(revision)
-    return len(told)
+    return len(reported)
 
 
-def _hashes(world: World, archive: Archive) -> int:
+def _check_hashes(world: World, archive: Archive) -> int:
     noted = [each for each in world.load.hashes if is_comparable(archive, each.answer)]
     chosen = world.random.sample(noted, min(SAMPLES, len(noted)))
     wrong = [each for each in chosen if hash_of(archive, each.answer) != each.hash]
@@ -72,7 +72,7 @@ def _hashes(world: World, archive: Archive) -> int:
     return len(chosen)
 
 
-def _moments(world: World, archive: Archive) -> int:
+def _check_times(world: World, archive: Archive) -> int:
     """Return the number of sampled times that can be restored.
 
     No time may resolve to a revision that was written more than a second later or was replaced long before.

@@ -49,11 +49,11 @@ class _Request(BaseHTTPRequestHandler):
         size = int(self.headers.get("Content-Length", 0))
         with suppress(OSError):  # the client may have been killed
             if len(body := self.rfile.read(size)) == size:
-                self._carry_out(self.server.draw(self.command), body)
+                self._apply_fault(self.server.draw(self.command), body)
 
     do_GET = do_HEAD = do_PUT = do_POST = do_DELETE = _handle
 
-    def _carry_out(self, fault: str, body: bytes) -> None:
+    def _apply_fault(self, fault: str, body: bytes) -> None:
         if fault == "error":
             self.send_error(503)
         elif fault == "late request":
@@ -67,9 +67,9 @@ class _Request(BaseHTTPRequestHandler):
             connection.request(self.command, self.path, body, dict(self.headers))
             answer = connection.getresponse()
             if is_answered:
-                self._answer(answer.status, answer.getheaders(), answer.read())
+                self._respond(answer.status, answer.getheaders(), answer.read())
 
-    def _answer(self, status: int, headers: list[tuple[str, str]], body: bytes) -> None:
+    def _respond(self, status: int, headers: list[tuple[str, str]], body: bytes) -> None:
         self.send_response_only(status)
         for name, value in headers:
             if name.lower() != "transfer-encoding":

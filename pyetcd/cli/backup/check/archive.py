@@ -18,7 +18,7 @@ from pyetcd.state.mvcc.store import Store
 from pyetcd.storage.bbolt.reader import BrokenFile
 from pyetcd.storage.bbolt.snapshot_file import check_digest, read_status
 
-COMPARED = 5
+MAX_HASHES = 5
 """The maximum number of hashes to compare, spread over the archive. Each comparison restores a database in memory."""
 
 
@@ -33,8 +33,8 @@ def check_archive(archive: Archive, findings: Findings) -> None:
     """Check the snapshots, change files and hashes, and report to ``findings``. Raises FileGone or OSError."""
     hashes: list[RecordedHash] = []
     timeline = archive.timeline
-    findings.judge(f"{len(timeline.bases)} snapshots", _snapshots(archive))
-    findings.judge(f"{len(timeline.changes)} change files", _changes(archive, hashes.append))
+    findings.judge(f"{len(timeline.bases)} snapshots", _check_snapshots(archive))
+    findings.judge(f"{len(timeline.changes)} change files", _check_change_files(archive, hashes.append))
     if not findings.problems:
         _compare(archive, [each for each in hashes if is_comparable(archive, each.answer, each.history)], findings)
     for gap in timeline.gaps():
@@ -53,13 +53,13 @@ def _compare(archive: Archive, hashes: list[RecordedHash], findings: Findings) -
     if not hashes:
         findings.say("-", "skipped the hash comparison: the archive does not contain a hash from the cluster yet")
         return
-    chosen = hashes[:: -len(hashes) // COMPARED]  # Evenly spaced, starting with the newest hash.
+    chosen = hashes[:: -len(hashes) // MAX_HASHES]  # Evenly spaced, starting with the newest hash.
     findings.judge(
-        f"{len(chosen)} restored revisions match the hashes that the cluster reported", _states(archive, chosen)
+        f"{len(chosen)} restored revisions match the hashes that the cluster reported", _check_hashes(archive, chosen)
     )
 
 
-def _snapshots(archive: Archive) -> Iterator[str]:
+def _check_snapshots(archive: Archive) -> Iterator[str]:
     for base in archive.timeline.bases:
         try:
             with archive.storage.opened(base.name) as path:
@@ -69,20 +69,20 @@ def _snapshots(archive: Archive) -> Iterator[str]:
             yield str(damage)
 
 
-def _changes(archive: Archive, note: Callable[[RecordedHash], object]) -> Iterator[str]:
-    """Read all change files and yield their errors. Call ``note`` for each hash that they contain."""
+def _check_change_files(archive: Archive, on_hash: Callable[[RecordedHash], object]) -> Iterator[str]:
+    """Read all change files and yield their errors. Call ``on_hash`` for each hash that they contain."""
     for changes in archive.timeline.changes:
         try:
             for path, block in archive.blocks(changes):
                 for answer in block.hashes:
-                    note(RecordedHash(changes.history, answer))
+                    on_hash(RecordedHash(changes.history, answer))
                 for _ in changes_of(block, path):
                     pass
         except DamagedArchive as damage:
             yield str(damage)
 
 
-def _states(archive: Archive, hashes: list[RecordedHash]) -> Iterator[str]:
+def _check_hashes(archive: Archive, hashes: list[RecordedHash]) -> Iterator[str]:
     """Restore the revision of each hash with the source's compaction revision, and yield each error or mismatch."""
     for history, answer in hashes:
         try:

@@ -22,33 +22,33 @@ from pyetcd.launch.program import NotReady
 from pyetcd.server.datadir.state_at_revision import write_past
 from pyetcd.storage.bbolt.reader import BrokenFile
 
-WHOLE, DAMAGED = 0, 1
+INTACT, CORRUPT = 0, 1
 
 
-def check(given: argparse.Namespace) -> int:
+def check(args: argparse.Namespace) -> int:
     """Print the result of each step, and return 1 if any step failed. Raises BackupError or OSError."""
     findings = Findings()
     try:
-        _check(given, findings)
+        _check(args, findings)
     except (BrokenFile, DamagedArchive, NotArchived) as problem:
         findings.fail(problem)
     print("NOT whole" if findings.problems else "whole")
-    return DAMAGED if findings.problems else WHOLE
+    return CORRUPT if findings.problems else INTACT
 
 
-def _check(given: argparse.Namespace, findings: Findings) -> None:
-    if is_snapshot_file(given):
-        with unpacked(Path(given.archive)) as path:
-            _drill(path, given, findings)
+def _check(args: argparse.Namespace, findings: Findings) -> None:
+    if is_snapshot_file(args):
+        with unpacked(Path(args.archive)) as path:
+            _test_restore(path, args, findings)
     else:
-        with_archive(storage_of(given), lambda archive: _check_archive(archive, given, findings))
+        with_archive(storage_of(args), lambda archive: _check_archive(archive, args, findings))
 
 
-def _check_archive(archive: Archive, given: argparse.Namespace, findings: Findings) -> None:
+def _check_archive(archive: Archive, args: argparse.Namespace, findings: Findings) -> None:
     check_archive(archive, findings)
     if not findings.problems:
-        with TemporaryDirectory(prefix="pyetcd-backup-") as folder:
-            _drill(_newest_state(archive, Path(folder, "newest.db")), given, findings)
+        with TemporaryDirectory(prefix="pyetcd-backup-") as directory:
+            _test_restore(_newest_state(archive, Path(directory, "newest.db")), args, findings)
 
 
 def _newest_state(archive: Archive, target: Path) -> Path:
@@ -60,22 +60,22 @@ def _newest_state(archive: Archive, target: Path) -> Path:
     return target
 
 
-def _drill(snapshot: Path, given: argparse.Namespace, findings: Findings) -> None:
+def _test_restore(snapshot: Path, args: argparse.Namespace, findings: Findings) -> None:
     check_snapshot(snapshot, findings)
     prefixes = count_keys(snapshot, findings)
-    if not given.kube_apiserver:
+    if not args.kube_apiserver:
         return
     if any(each.endswith("/namespaces") for each in prefixes):
-        _ask_api_server(snapshot, given, findings)
+        _check_with_api_server(snapshot, args, findings)
     else:
         findings.fail("the backup contains no namespaces, so it does not hold the data of a Kubernetes cluster")
 
 
-def _ask_api_server(snapshot: Path, given: argparse.Namespace, findings: Findings) -> None:
+def _check_with_api_server(snapshot: Path, args: argparse.Namespace, findings: Findings) -> None:
     try:
         with (
             ServedPast([str(snapshot), "--at=latest"]) as etcd,
-            PastAPIServer(etcd.url, given.kube_apiserver, given.kube_flags) as server,
+            PastAPIServer(etcd.url, args.kube_apiserver, args.kube_flags) as server,
         ):
             findings.say(
                 "ok",

@@ -52,7 +52,7 @@ def count_keys(path: Path, findings: Findings) -> Counter[str]:
 def _by_prefix(path: Path) -> tuple[Counter[str], Counter[str]]:
     last = {kv.key: 0 if is_delete else len(kv.key) + len(kv.value) for is_delete, kv in key_rows(path)}
     keys, sizes = Counter[str](), Counter[str]()
-    for place, size in ((place_of(key), size) for key, size in last.items() if size):
-        keys[place] += 1
-        sizes[place] += size
+    for prefix, size in ((place_of(key), size) for key, size in last.items() if size):
+        keys[prefix] += 1
+        sizes[prefix] += size
     return keys, sizes
