@@ -22,9 +22,9 @@ OPTIONS: list[tuple[str, int | str]] = [
     *KEEPALIVE.items(),
     ("grpc.min_reconnect_backoff_ms", 2_000),  # half of the request timeout, so another endpoint can be tried
 ]
-UNREACHED = ("failed to connect to all addresses", "errors resolving ", "DNS resolution failed")
+CONNECT_FAILURES = ("failed to connect to all addresses", "errors resolving ", "DNS resolution failed")
 LOST = ("Stream removed", "Socket closed", "Connection reset", "Broken pipe", "GOAWAY", "ping timeout", "keepalive")
-AROUND_REASON = re.compile(r"^.*(?:Failed to connect to remote host: |last error: \w+: \S+: )")
+REASON_PREFIX = re.compile(r"^.*(?:Failed to connect to remote host: |last error: \w+: \S+: )")
 
 
 class Tls(NamedTuple):
@@ -60,12 +60,12 @@ def as_text(endpoints: str | Iterable[str]) -> str | list[str]:
     """Return the endpoints as a string or a list of strings. Raises TypeError if they have another type."""
     if isinstance(endpoints, str):
         return endpoints
-    given = list(endpoints) if isinstance(endpoints, Iterable) else [endpoints]
-    if not all(isinstance(each, str) for each in given):
+    argument = list(endpoints) if isinstance(endpoints, Iterable) else [endpoints]
+    if not all(isinstance(each, str) for each in argument):
         raise TypeError(
             f"endpoints must be a string such as '127.0.0.1:2379' or a list of strings, got {short(endpoints)}"
         )
-    return given
+    return argument
 
 
 class Places:
@@ -107,8 +107,8 @@ class Status(Protocol):
 def failure_of(status: Status, target: Target) -> CallFailed:
     """Convert a grpcio status to CallFailed. The message is the server's own, or describes the connection failure."""
     code, text = status.code().value[0], status.details() or ""
-    if text.startswith(UNREACHED):
-        return NotSent(code, f"{target.endpoint} cannot be reached: {AROUND_REASON.sub('', text)}")
+    if text.startswith(CONNECT_FAILURES):
+        return NotSent(code, f"{target.endpoint} cannot be reached: {REASON_PREFIX.sub('', text)}")
     if code == DEADLINE_EXCEEDED and "context" not in text:
         return CallFailed(code, f"{target.endpoint} did not respond within {target.timeout or 0:.3g} s")
     if any(sign in text for sign in LOST):

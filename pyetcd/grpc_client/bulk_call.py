@@ -33,9 +33,9 @@ from .response_parser import STREAM, UNAVAILABLE, Answers, CallEnded
 
 WINDOW = 4 << 20
 """The flow control window: the number of bytes that the server may send before they are read."""
-MOST = 1 << 20
+MAX_READ_BYTES = 1 << 20
 """The maximum number of bytes in one read."""
-MANY = 1 << 16
+LARGE_READ_BYTES = 1 << 16
 """After a read of this many bytes, more data is expected, so the next read does not pause."""
 CONNECT_SECONDS = 5.0
 SILENT_SECONDS = 10.0  # the server rejects more than one ping per 5 s
@@ -58,13 +58,13 @@ class BulkCall:
         pause: float = 0.1,
     ) -> None:
         self._pause = pause
-        self._answers = Answers()
-        self._before = 0  # size of the previous read, in bytes
+        self._parser = Answers()
+        self._last_read_size = 0  # size of the previous read, in bytes
         try:
-            self._socket = _connected(endpoint, context)
-            self._send(_opening(endpoint, path, request, metadata))
+            self._socket = _connect(endpoint, context)
+            self._send(_encode_request(endpoint, path, request, metadata))
         except OSError as problem:
-            raise _lost(problem) from None
+            raise _unavailable_error(problem) from None
         self._readable = select.poll()
         self._readable.register(self._socket, select.POLLIN)
 
@@ -76,35 +76,35 @@ class BulkCall:
     def __iter__(self) -> Iterator[list[bytes]]:
         """Yield batches of messages. Raises CallEnded when the server ends the RPC or the connection is lost."""
         with self._socket:
-            while self._answers.ending is None:
+            while self._parser.ending is None:
                 try:
-                    data = self._received()
-                    messages = self._answers.take(data)
-                    self._send(self._answers.replies)
+                    data = self._receive()
+                    messages = self._parser.take(data)
+                    self._send(self._parser.replies)
                 except OSError as problem:
-                    raise _lost(problem) from None
-                self._answers.replies.clear()
+                    raise _unavailable_error(problem) from None
+                self._parser.replies.clear()
                 if messages:
                     yield messages
-        raise self._answers.ending
+        raise self._parser.ending
 
-    def _received(self) -> bytes:
+    def _receive(self) -> bytes:
         """Return the data that arrives until ``pause`` seconds after the first byte. Raises OSError."""
-        if self._before < MOST:
+        if self._last_read_size < MAX_READ_BYTES:
             self._wait()
-        if self._before < MANY:
+        if self._last_read_size < LARGE_READ_BYTES:
             time.sleep(self._pause)
         parts, size = list[bytes](), 0
         self._socket.settimeout(0)
         with suppress(BlockingIOError, ssl.SSLWantReadError):
-            while size < MOST:  # TLS returns one record at a time
-                if not (part := self._socket.recv(MOST)):
+            while size < MAX_READ_BYTES:  # TLS returns one record at a time
+                if not (part := self._socket.recv(MAX_READ_BYTES)):
                     if parts:
                         break
                     raise ConnectionError("the connection was closed")
                 parts.append(part)
                 size += len(part)
-        self._before = size
+        self._last_read_size = size
         return b"".join(parts)
 
     def _wait(self) -> None:
@@ -120,19 +120,19 @@ class BulkCall:
             self._socket.sendall(data)
 
 
-def _connected(endpoint: Endpoint, context: ssl.SSLContext | None) -> socket.socket:
+def _connect(endpoint: Endpoint, context: ssl.SSLContext | None) -> socket.socket:
     """Connect to ``endpoint``. Raises OSError."""
     host, _, port = endpoint.target.rpartition(":")
     host = host.strip("[]")
     is_file = endpoint.target.startswith("unix:")
-    plain = _on_file(endpoint) if is_file else socket.create_connection((host, int(port)), CONNECT_SECONDS)
+    plain = _connect_unix(endpoint) if is_file else socket.create_connection((host, int(port)), CONNECT_SECONDS)
     if context is None:
         return plain
     context.set_alpn_protocols(["h2"])
     return context.wrap_socket(plain, server_hostname=endpoint.server_name or host)
 
 
-def _on_file(endpoint: Endpoint) -> socket.socket:
+def _connect_unix(endpoint: Endpoint) -> socket.socket:
     """Connect to a Unix socket. Raises OSError."""
     found = socket.socket(socket.AF_UNIX)
     try:
@@ -144,7 +144,7 @@ def _on_file(endpoint: Endpoint) -> socket.socket:
     return found
 
 
-def _opening(endpoint: Endpoint, path: str, request: bytes, metadata: Iterable[tuple[str, str]]) -> bytes:
+def _encode_request(endpoint: Endpoint, path: str, request: bytes, metadata: Iterable[tuple[str, str]]) -> bytes:
     """Return the connection preface followed by the complete request."""
     fields = [
         (":method", "POST"),
@@ -166,5 +166,5 @@ def _opening(endpoint: Endpoint, path: str, request: bytes, metadata: Iterable[t
     )
 
 
-def _lost(problem: OSError) -> CallEnded:
+def _unavailable_error(problem: OSError) -> CallEnded:
     return CallEnded(UNAVAILABLE, str(problem) or type(problem).__name__)

@@ -34,12 +34,12 @@ def check_files(ca: File, certificate: File, key: File) -> tuple[bytes | None, b
         raise BadCertificate(
             f"{key}: a private key needs its client certificate, but no certificate file was specified"
         )
-    roots = _authorities(Path(ca)) if ca else None
-    chain, private = _pair(Path(certificate), Path(key)) if certificate and key else (None, None)
+    roots = _read_ca_file(Path(ca)) if ca else None
+    chain, private = _read_key_pair(Path(certificate), Path(key)) if certificate and key else (None, None)
     return roots, chain, private
 
 
-def _authorities(file: Path) -> bytes:
+def _read_ca_file(file: Path) -> bytes:
     pem = file.read_bytes()
     try:
         certificates(pem)
@@ -48,7 +48,7 @@ def _authorities(file: Path) -> bytes:
     return _clean(pem)
 
 
-def _pair(certificate: Path, key: Path) -> tuple[bytes, bytes]:
+def _read_key_pair(certificate: Path, key: Path) -> tuple[bytes, bytes]:
     chain, private = certificate.read_bytes(), key.read_bytes()
     if b"ENCRYPTED" in private:
         raise BadCertificate(

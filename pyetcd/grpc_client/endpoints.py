@@ -25,18 +25,18 @@ class Endpoint(NamedTuple):
     server_name: str = ""
 
 
-def endpoints_of(given: str | Iterable[str], certificates: bool = False) -> list[Endpoint]:
+def endpoints_of(endpoints: str | Iterable[str], certificates: bool = False) -> list[Endpoint]:
     """Parse a list of endpoints or a comma-separated string. Raises ValueError for the first invalid endpoint.
 
     The scheme determines whether an endpoint uses TLS. An endpoint without a scheme uses TLS if ``certificates`` is
     true or if another endpoint in the list uses TLS.
     """
-    listed = given.split(",") if isinstance(given, str) else given
+    listed = endpoints.split(",") if isinstance(endpoints, str) else endpoints
     found = [_split(each.strip()) for each in listed if each.strip()]
     if not found:
         raise ValueError("no endpoint was specified")
-    undecided = certificates or any(scheme in SECURE for scheme, _ in found)
-    return [_endpoint(scheme, address, undecided) for scheme, address in found]
+    default_secure = certificates or any(scheme in SECURE for scheme, _ in found)
+    return [_endpoint(scheme, address, default_secure) for scheme, address in found]
 
 
 def _split(text: str) -> tuple[str, str]:
@@ -55,10 +55,10 @@ def _split(text: str) -> tuple[str, str]:
             f"{', '.join(f'{each}://' for each in SCHEMES)}, not {scheme}://)"
         )
     host = urlsplit(rest).netloc.rpartition("@")[2]
-    return scheme, host if scheme == "https" and _is_name(host) else _with_port(host, text)
+    return scheme, host if scheme == "https" and _has_no_port(host) else _with_port(host, text)
 
 
-def _is_name(host: str) -> bool:
+def _has_no_port(host: str) -> bool:
     """Return whether ``host`` has no port, in which case the default HTTPS port applies."""
     return bool(host) and ":" not in host.rpartition("]")[2]
 
@@ -75,8 +75,8 @@ def _with_port(address: str, text: str) -> str:
     return address
 
 
-def _endpoint(scheme: str, address: str, undecided: bool) -> Endpoint:
-    secure = scheme in SECURE or (undecided and scheme != "http")
+def _endpoint(scheme: str, address: str, default_secure: bool) -> Endpoint:
+    secure = scheme in SECURE or (default_secure and scheme != "http")
     if not scheme.startswith("unix"):
         return Endpoint(address, secure)
     return Endpoint(f"unix:{address}", secure, PurePosixPath(address).name.partition(":")[0] if secure else "")

@@ -70,47 +70,47 @@ class Answers:
     def take(self, data: bytes) -> list[bytes]:
         """Consume ``data`` and return the messages that it completes."""
         try:
-            taken = self._take_frames(self._rest + data)
+            consumed = self._parse_frames(self._rest + data)
             messages = list(iter(self._messages.next, None))
         except (ConnectionFault, StatusFault, HPACKError, ValueError) as problem:
             self.ending = CallEnded(grpc.StatusCode.INTERNAL, f"cannot parse the server's response: {problem}")
             return []
-        if taken:
-            self.replies += window_frame(0, taken) + window_frame(STREAM, taken)
+        if consumed:
+            self.replies += window_frame(0, consumed) + window_frame(STREAM, consumed)
         return messages
 
-    def _take_frames(self, frames: bytes) -> int:
+    def _parse_frames(self, frames: bytes) -> int:
         """Consume all complete frames, and return the number of bytes that count toward flow control."""
-        at = taken = 0
-        while at + HEAD_SIZE <= len(frames):
-            word, flags, _ = read_head(frames, at)
-            kind, begin = word & 0xFF, at + HEAD_SIZE
+        offset = consumed = 0
+        while offset + HEAD_SIZE <= len(frames):
+            word, flags, _ = read_head(frames, offset)
+            kind, begin = word & 0xFF, offset + HEAD_SIZE
             if not self._has_settings and kind != SETTINGS:
                 raise ConnectionFault(ErrorCode.PROTOCOL_ERROR, "the server does not use HTTP/2")
             self._has_settings = True
             if (end := begin + (word >> 8)) > len(frames):
                 break
             if kind == DATA:
-                taken += end - begin
+                consumed += end - begin
                 self._messages.feed(unpadded(flags, frames[begin:end]))
             else:
-                self._take_control(kind, flags, frames[begin:end])
+                self._handle_control_frame(kind, flags, frames[begin:end])
             if kind in (DATA, HEADERS) and flags & END_STREAM:
                 self._end("the server closed the stream without a gRPC status")
-            at = end
-        self._rest = frames[at:]
-        return taken
+            offset = end
+        self._rest = frames[offset:]
+        return consumed
 
     def _end(self, text: str) -> None:
         """Record that the RPC ended without a status, unless the server has already sent a status."""
         self.ending = self.ending or CallEnded(UNAVAILABLE, text)
 
-    def _take_control(self, kind: int, flags: int, payload: bytes) -> None:
+    def _handle_control_frame(self, kind: int, flags: int, payload: bytes) -> None:
         if kind == HEADERS:
             self._headers = b""
-            self._take_headers(flags, header_fragment(STREAM, flags, payload)[0])
+            self._handle_headers(flags, header_fragment(STREAM, flags, payload)[0])
         elif kind == CONTINUATION:
-            self._take_headers(flags, payload)
+            self._handle_headers(flags, payload)
         elif kind == SETTINGS and not flags & ACK:
             self.replies += SETTINGS_ACK
         elif kind == PING and not flags & ACK:
@@ -120,7 +120,7 @@ class Answers:
         elif kind == GOAWAY and read_u32(payload, 4)[0]:  # a GOAWAY without an error lets the RPC finish
             self._end(f"the server is closing the connection: {payload[8:].decode('latin-1')}")
 
-    def _take_headers(self, flags: int, fragment: bytes) -> None:
+    def _handle_headers(self, flags: int, fragment: bytes) -> None:
         """Consume a fragment of a header block. The last block contains the status of the RPC."""
         self._headers += fragment
         if not flags & END_HEADERS:

@@ -18,7 +18,7 @@ from pyetcd import client as library
 from pyetcd.client import AsyncClient, AsyncObservation, Client, ClientClosed, EmptyKey, Observation
 from pyetcd.launch.etcd_process import EtcdProcess
 
-OURS = str(Path(pyetcd.__file__).parent)
+PACKAGE_DIRECTORY = str(Path(pyetcd.__file__).parent)
 ODD: Sequence[object] = (
     None, 0, -1, 5, 2**63 - 1, 2**70, -(2**70), 1.5, float("nan"), float("inf"), True, "", "\ud800", "\udcff", b"",
     b"\xff", bytearray(b"a"), object(), [], [1], {"a": 1}, int,
@@ -32,11 +32,11 @@ TXN = ("get", "items", "count", "put", "delete", "delete_all")
 FIELDS = ("version", "create_revision", "mod_revision", "value")
 
 
-def is_ours(error: BaseException) -> bool:
+def is_raised_by_pyetcd(error: BaseException) -> bool:
     """Return whether a ``raise`` statement in pyetcd raised the error."""
     frame, line = list(walk_tb(error.__traceback__))[-1]
     name = frame.f_code.co_filename
-    return name.startswith(OURS) and linecache.getline(name, line).strip().startswith("raise ")
+    return name.startswith(PACKAGE_DIRECTORY) and linecache.getline(name, line).strip().startswith("raise ")
 
 
 def cases(method: Callable[..., object]) -> Iterator[tuple[dict[str, object], str]]:
@@ -48,14 +48,14 @@ def cases(method: Callable[..., object]) -> Iterator[tuple[dict[str, object], st
             yield {**needed, parameter.name: odd}, parameter.name
 
 
-def complaints(method: Callable[..., object], use: Callable[[dict[str, object]], object]) -> list[str]:
+def foreign_errors(method: Callable[..., object], use: Callable[[dict[str, object]], object]) -> list[str]:
     """Call ``use`` for each case, and describe every error that pyetcd did not raise itself."""
     found = []
     for arguments, odd in cases(method):
         try:
             use(arguments)
         except Exception as error:
-            if not is_ours(error):
+            if not is_raised_by_pyetcd(error):
                 found.append(f"{method.__name__}({odd}={arguments[odd]!r}): {error!r}")
     return found
 
@@ -64,7 +64,7 @@ def public(kind: type) -> list[str]:
     return [name for name, _ in inspect.getmembers(kind, inspect.isfunction) if name[0] != "_" and name != "close"]
 
 
-def used(result: object) -> None:
+def consume(result: object) -> None:
     """Consume the result of a client method: iterate over it, or open and close it."""
     if inspect.isgenerator(result):
         list(result)
@@ -77,7 +77,7 @@ def used(result: object) -> None:
         result.close()
 
 
-async def used_async(result: object) -> None:
+async def consume_async(result: object) -> None:
     if inspect.isasyncgen(result):
         [_ async for _ in result]
         return
@@ -99,7 +99,7 @@ def server(tmp_path_factory: pytest.TempPathFactory) -> Iterator[EtcdProcess]:
 def test_sync_methods_accept_or_clearly_reject_any_argument(server: EtcdProcess, name: str) -> None:
     with Client(server.endpoint) as client:
         method = getattr(client, name)
-        assert complaints(method, lambda arguments: used(method(**arguments))) == []
+        assert foreign_errors(method, lambda arguments: consume(method(**arguments))) == []
 
 
 @pytest.mark.parametrize("name", public(AsyncClient))
@@ -109,9 +109,9 @@ def test_async_methods_accept_or_clearly_reject_any_argument(server: EtcdProcess
         method = getattr(client, name)
 
         async def use(arguments: dict[str, object]) -> None:
-            await used_async(method(**arguments))
+            await consume_async(method(**arguments))
 
-        assert complaints(method, lambda arguments: runner.run(use(arguments))) == []
+        assert foreign_errors(method, lambda arguments: runner.run(use(arguments))) == []
         runner.run(client.close())
 
 
@@ -127,7 +127,7 @@ def test_every_method_of_closed_client_raises_client_closed(server: EtcdProcess,
             await client.get("a")
         await client.close()
         with pytest.raises(ClientClosed, match="the client is closed"):
-            await used_async(getattr(client, name)(**good))
+            await consume_async(getattr(client, name)(**good))
 
     for is_used in (False, True):
         client = Client(server.endpoint)
@@ -135,7 +135,7 @@ def test_every_method_of_closed_client_raises_client_closed(server: EtcdProcess,
             client.get("a")
         client.close()
         with pytest.raises(ClientClosed, match="the client is closed"):
-            used(getattr(client, name)(**good))
+            consume(getattr(client, name)(**good))
         asyncio.run(story(is_used))
 
 
@@ -197,7 +197,7 @@ def test_put_accepts_any_bytes_like_value(server: EtcdProcess) -> None:
 def test_txn_operations_accept_or_clearly_reject_any_argument(server: EtcdProcess, name: str) -> None:
     operation = getattr(library, name)
     with Client(server.endpoint) as client:
-        assert complaints(operation, lambda arguments: client.txn().then(operation(**arguments)).commit()) == []
+        assert foreign_errors(operation, lambda arguments: client.txn().then(operation(**arguments)).commit()) == []
 
 
 @pytest.mark.parametrize("name", FIELDS)
@@ -209,7 +209,9 @@ def test_txn_conditions_accept_or_clearly_reject_any_argument(server: EtcdProces
             client.txn().when(field(key) == value).commit()
 
         GOOD_VALUE = "1" if name == "value" else 1
-        assert complaints(compare, lambda given: compare(**{**given, "value": given.get("value", GOOD_VALUE)})) == []
+        assert (
+            foreign_errors(compare, lambda given: compare(**{**given, "value": given.get("value", GOOD_VALUE)})) == []
+        )
 
 
 @pytest.mark.parametrize("kind", [Client, AsyncClient])
@@ -228,4 +230,4 @@ def test_constructors_accept_or_clearly_reject_any_argument(
         async with AsyncClient(**arguments) as client:  # type: ignore[arg-type]
             await client.get("a")
 
-    assert complaints(kind, use) == []
+    assert foreign_errors(kind, use) == []

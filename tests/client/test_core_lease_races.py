@@ -185,8 +185,8 @@ def test_election_observer_continues_after_compaction() -> None:
     run(observing.open())
     for name, revision in ((b"1", 3), (b"2", 50)):
         member.answers["Range"] = leads(name, revision)
-        told = run(observing.next())
-        assert told is not None and told[0] is not None and told[0].create_revision == revision
+        reported = run(observing.next())
+        assert reported is not None and reported[0] is not None and reported[0].create_revision == revision
     assert member.asked == ["Range", "Watch", "Range"]
 
 

@@ -61,12 +61,12 @@ def changes(client: Client, seed: int) -> Iterator[str | None]:
 def test_observer_yields_the_same_leaders_as_leader_method(client: Client, seed: int) -> None:
     expected: list[str | None] = [None]
     with client.observe("e") as leaders:
-        told = [text(next(leaders))]
+        reported = [text(next(leaders))]
         for leader in changes(client, seed):
             if leader != expected[-1]:
                 expected.append(leader)
-        told += [text(next(leaders)) for _ in expected[1:]]
-    assert told == expected
+        reported += [text(next(leaders)) for _ in expected[1:]]
+    assert reported == expected
 
 
 def test_observer_stops_when_closed_by_another_thread(client: Client) -> None:

@@ -167,17 +167,17 @@ def test_next_candidate_becomes_leader_when_leader_resigns(client: Client) -> No
 
 
 def test_mapping_follows_puts_and_deletes(client: Client) -> None:
-    told = []
+    reported = []
     client.put("app/colour", '"red"')
     client.put("app/size", "1")
-    with client.mapping("app/", load=json.loads, on_change=lambda key, value: told.append((key, value))) as config:
+    with client.mapping("app/", load=json.loads, on_change=lambda key, value: reported.append((key, value))) as config:
         assert config == {"colour": "red", "size": 1}
         client.put("app/colour", '"blue"')
         client.put("app/size", "no JSON")
         client.delete("app/size")
         assert config.wait_for(lambda: "size" not in config, TIMEOUT)
         assert dict(config) == {"colour": "blue"}
-        assert told == [("colour", "blue"), ("size", None)]
+        assert reported == [("colour", "blue"), ("size", None)]
         assert not config.wait_for(lambda: len(config) == 5, 0.01)
 
 
@@ -366,11 +366,11 @@ def test_sync_client_rejects_async_callbacks(client: Client, callback: Any) -> N
 
 
 def test_async_callbacks_run_in_order(etcd: EtcdProcess) -> None:
-    told: list[tuple[str, str | None]] = []
+    reported: list[tuple[str, str | None]] = []
 
     async def tell(key: str, value: str | None) -> None:
         await asyncio.sleep(0.01 if value == "1" else 0)
-        told.append((key, value))
+        reported.append((key, value))
 
     async def more(old: bytes | None) -> str:
         await asyncio.sleep(0)
@@ -381,10 +381,10 @@ def test_async_callbacks_run_in_order(etcd: EtcdProcess) -> None:
             async with client.mapping("app/", on_change=tell), asyncio.timeout(TIMEOUT):
                 assert [await client.change("app/a", more) for _ in range(3)] == ["1", "2", "3"]
                 await client.delete("app/a")
-                while len(told) < 4:
+                while len(reported) < 4:
                     await asyncio.sleep(0.01)
             with pytest.raises(TypeError, match="`async def`"):
                 client.mapping("app/", load=more)
 
     asyncio.run(story())
-    assert told == [("a", "1"), ("a", "2"), ("a", "3"), ("a", None)]
+    assert reported == [("a", "1"), ("a", "2"), ("a", "3"), ("a", None)]

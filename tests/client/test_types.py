@@ -37,7 +37,7 @@ def test_mypy_rejects_use_of_lease_that_is_not_granted(tmp_path: Path) -> None:
     program.write_text(PROGRAM)
     command = [sys.executable, "-m", "mypy", "--strict", "--follow-imports=silent", "--ignore-missing-imports"]
     checked = subprocess.run([*command, str(program)], cwd=ROOT, capture_output=True, text=True)
-    said = [line for line in checked.stdout.splitlines() if " error: " in line]
+    output = [line for line in checked.stdout.splitlines() if " error: " in line]
     wrong = [number for number, line in enumerate(PROGRAM.splitlines(), 1) if "# wrong" in line]
-    assert [int(line.split(":")[1]) for line in said] == wrong, checked.stdout + checked.stderr
-    assert all('"lease"' in line for line in said)
+    assert [int(line.split(":")[1]) for line in output] == wrong, checked.stdout + checked.stderr
+    assert all('"lease"' in line for line in output)

@@ -36,7 +36,7 @@ SIZES = [0, 1, 100, 16_384, 70_000, 3_000_000, 5, *[300] * 3000]
 
 
 @contextmanager
-def speaking(address: str, credentials: grpc.ServerCredentials | None = None) -> Iterator[int]:
+def streaming_server(address: str, credentials: grpc.ServerCredentials | None = None) -> Iterator[int]:
     """Run a server that streams one message for each size in SIZES and then fails the RPC with a status."""
 
     def speak(request: bytes, context: grpc.ServicerContext) -> Iterator[bytes]:
@@ -56,7 +56,7 @@ def speaking(address: str, credentials: grpc.ServerCredentials | None = None) ->
         server.stop(None).wait()
 
 
-def heard(call: BulkCall) -> tuple[list[int], CallEnded]:
+def read_all(call: BulkCall) -> tuple[list[int], CallEnded]:
     """Read the stream to its end. Return the sizes of all messages and the final status."""
     sizes = []
     with pytest.raises(CallEnded) as ending:
@@ -67,9 +67,9 @@ def heard(call: BulkCall) -> tuple[list[int], CallEnded]:
 
 
 def test_bulk_call_receives_every_message_and_the_status() -> None:
-    with speaking("127.0.0.1:0") as port:
+    with streaming_server("127.0.0.1:0") as port:
         call = BulkCall(Endpoint(f"127.0.0.1:{port}", False), "/test/Speak", b"x", [("token", "abc")], pause=0.01)
-        sizes, ending = heard(call)
+        sizes, ending = read_all(call)
     assert sizes == SIZES
     assert (ending.code(), ending.details()) == (grpc.StatusCode.OUT_OF_RANGE, "it is über: 100 %")
 
@@ -79,26 +79,26 @@ def test_bulk_call_works_with_mutual_tls(tmp_path: Path) -> None:
     own, client = authority.issue("server", ips=["127.0.0.1"]), authority.issue("client")
     pairs = [(Path(own.key).read_bytes(), Path(own.cert).read_bytes())]
     shown = grpc.ssl_server_credentials(pairs, Path(authority.file).read_bytes(), require_client_auth=True)
-    with speaking("127.0.0.1:0", shown) as port:
+    with streaming_server("127.0.0.1:0", shown) as port:
         there = Endpoint(f"127.0.0.1:{port}", True)
         context = https_context(authority.file, client.cert, client.key)
-        assert heard(BulkCall(there, "/test/Speak", b"x", [("token", "abc")], context, 0.01))[0] == SIZES
+        assert read_all(BulkCall(there, "/test/Speak", b"x", [("token", "abc")], context, 0.01))[0] == SIZES
         with pytest.raises(CallEnded, match="CERTIFICATE_VERIFY_FAILED"):
             BulkCall(there, "/test/Speak", b"x", context=https_context(Authority(tmp_path / "other").file))
 
 
 def test_bulk_call_connects_through_unix_socket(tmp_path: Path) -> None:
     path = tmp_path / "etcd:0"
-    with speaking(f"unix:{path}"):
+    with streaming_server(f"unix:{path}"):
         call = BulkCall(endpoints_of(f"unix://{path}")[0], "/test/Speak", b"x", [("token", "abc")], pause=0.01)
-        assert heard(call)[0] == SIZES
+        assert read_all(call)[0] == SIZES
 
 
 def test_another_thread_can_cancel_a_blocked_call() -> None:
     with socket.create_server(("127.0.0.1", 0)) as silent:
         call = BulkCall(Endpoint(f"127.0.0.1:{silent.getsockname()[1]}", False), "/test/Speak", b"x")
         threading.Timer(0.2, call.cancel).start()
-        assert heard(call)[1].code() is grpc.StatusCode.UNAVAILABLE
+        assert read_all(call)[1].code() is grpc.StatusCode.UNAVAILABLE
 
 
 def test_call_fails_when_server_does_not_answer_ping(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -106,7 +106,7 @@ def test_call_fails_when_server_does_not_answer_ping(monkeypatch: pytest.MonkeyP
     monkeypatch.setattr(bulk_call, "PING_SECONDS", 0.1)
     with socket.create_server(("127.0.0.1", 0)) as silent:
         call = BulkCall(Endpoint(f"127.0.0.1:{silent.getsockname()[1]}", False), "/test/Speak", b"x")
-        assert "did not respond to a keepalive ping" in heard(call)[1].details()
+        assert "did not respond to a keepalive ping" in read_all(call)[1].details()
 
 
 def test_unreachable_server_fails_with_unavailable() -> None:

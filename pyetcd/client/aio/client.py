@@ -91,11 +91,11 @@ class AsyncClient(Store):
         prefix: Text = "",
         timeout: float | None = 5.0,
     ) -> None:
-        places = Places(endpoints, tls or None)
-        self._transport = AsyncTransport(places)
+        endpoint_set = Places(endpoints, tls or None)
+        self._transport = AsyncTransport(endpoint_set)
         super().__init__(
             Namespace(
-                Session(self._transport, places.targets, login_of(user, password), seconds(timeout, "timeout")),
+                Session(self._transport, endpoint_set.targets, login_of(user, password), seconds(timeout, "timeout")),
                 Names(prefix),
             )
         )

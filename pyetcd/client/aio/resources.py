@@ -33,8 +33,8 @@ V = TypeVar("V")
 class AsyncResource:
     """A resource that is opened when it is awaited."""
 
-    _begun = False
-    _was_left = False
+    _is_opened = False
+    _has_exited = False
 
     async def _open(self) -> None:
         raise NotImplementedError
@@ -43,16 +43,16 @@ class AsyncResource:
         raise NotImplementedError
 
     async def _begin(self) -> Self:
-        if not self._begun:
+        if not self._is_opened:
             await self._open()
-            self._begun = True
+            self._is_opened = True
         return self
 
     def __await__(self) -> Generator[object, None, Self]:
         return self._begin().__await__()
 
     async def __aenter__(self) -> Self:
-        if self._was_left:
+        if self._has_exited:
             raise ClientClosed(
                 f"this {type(self).__name__} was closed at the end of an `async with` block and cannot be reused: "
                 "make another one"
@@ -60,7 +60,7 @@ class AsyncResource:
         return await self
 
     async def __aexit__(self, *_: object) -> None:
-        self._was_left = True
+        self._has_exited = True
         await self.close()
 
 
@@ -74,7 +74,7 @@ class AsyncReusable(AsyncResource):
         self._session = space.session
         self._opening = asyncio.Lock()
 
-    def _lives(self) -> bool:
+    def _is_active(self) -> bool:
         return self._is_open
 
     async def _start(self) -> None:
@@ -87,7 +87,7 @@ class AsyncReusable(AsyncResource):
         """Open the resource if it is not already open, and return it."""
         self._session.check_process()
         async with self._opening:
-            if not self._lives():
+            if not self._is_active():
                 await self._start()
                 self._is_open = True
         return self
@@ -206,7 +206,7 @@ class AsyncLease(AsyncReusable):
         if self._latest is not None:
             await self._latest.close()
 
-    def _lives(self) -> bool:
+    def _is_active(self) -> bool:
         return self._is_open and self._grant.left > 0
 
     @property
@@ -282,7 +282,9 @@ class AsyncLock:
         self._wait = wait
         self._body: Body | None = None  # the ``async with`` block that holds the lock
         self._bodies: dict[asyncio.Task[object] | None, Body] = {}
-        self._taker: asyncio.Task[object] | None = None  # the task that awaited the lock and may still enter it
+        self._acquiring_task: asyncio.Task[object] | None = (
+            None  # the task that awaited the lock and may still enter it
+        )
 
     @property
     def lost(self) -> asyncio.Event:
@@ -310,7 +312,7 @@ class AsyncLock:
             await self._locking.take(waiting(blocking, timeout, self._wait))
         except NotAcquired:
             return False
-        self._taker = None
+        self._acquiring_task = None
         return True
 
     async def release(self) -> None:
@@ -351,19 +353,19 @@ class AsyncLock:
         await self._locking.close()
 
     def __await__(self) -> Generator[object, None, Self]:
-        return self._taken().__await__()
+        return self._acquire_once().__await__()
 
-    async def _taken(self) -> Self:
+    async def _acquire_once(self) -> Self:
         task = asyncio.current_task()
-        if self._taker is not task or not self._locking.is_taken:
+        if self._acquiring_task is not task or not self._locking.is_taken:
             await self._locking.take(self._wait)
-            self._taker = task
+            self._acquiring_task = task
         return self
 
     async def __aenter__(self) -> Self:
-        if not self._locking.is_taken or self._taker is None:
+        if not self._locking.is_taken or self._acquiring_task is None:
             await self._locking.take(self._wait)
-        self._taker, self._locking.inside = None, True
+        self._acquiring_task, self._locking.inside = None, True
         self._body = self._bodies[asyncio.current_task()] = body = Body()
         await body.enter()
         if self.lost.is_set():  # the lock was lost before the block could be cancelled

@@ -20,7 +20,7 @@ from pyetcd.client.core.transport import CANCELLED, UNAVAILABLE, CallFailed, Tar
 A = TypeVar("A")
 
 
-class _Answers(Protocol):
+class _ResponseStream(Protocol):
     """A grpcio response stream."""
 
     async def read(self) -> object: ...
@@ -36,15 +36,15 @@ def is_cancelled() -> bool:
 class AsyncStream:
     """The responses to a streaming request. If a ``read`` is cancelled, grpcio cancels the entire stream."""
 
-    def __init__(self, answers: _Answers, target: Target) -> None:
-        self._answers, self._target = answers, target
+    def __init__(self, responses: _ResponseStream, target: Target) -> None:
+        self._responses, self._target = responses, target
         self._ended = False
 
     async def read(self) -> bytes:
         if self._ended:
             raise CallFailed(CANCELLED, "the stream was canceled")
         try:
-            answer = await self._answers.read()
+            response = await self._responses.read()
         except asyncio.CancelledError:
             self._ended = True
             if is_cancelled():
@@ -52,19 +52,19 @@ class AsyncStream:
             raise CallFailed(CANCELLED, "the stream was canceled") from None
         except grpc.RpcError as error:
             raise failure_of(error, self._target) from None
-        if not isinstance(answer, bytes):
+        if not isinstance(response, bytes):
             raise CallFailed(UNAVAILABLE, f"{self._target.endpoint} closed the stream")
-        return answer
+        return response
 
     def cancel(self) -> None:
-        self._answers.cancel()
+        self._responses.cancel()
 
 
 class AsyncTransport:
     """A transport with one connection per endpoint. Each connection is opened on first use."""
 
-    def __init__(self, places: Places) -> None:
-        self._places = places
+    def __init__(self, endpoint_set: Places) -> None:
+        self._places = endpoint_set
         self._channels: dict[str, grpc.aio.Channel] = {}
         self._tasks: set[asyncio.Task[Any]] = set()
         self._shared: dict[Hashable, asyncio.Task[Any]] = {}
@@ -80,14 +80,14 @@ class AsyncTransport:
     async def call(self, target: Target, path: str, request: bytes) -> bytes:
         method = self._channel(target.endpoint).unary_unary(path)
         try:
-            answer: bytes = await method(request, timeout=limit(target.timeout), metadata=metadata(target))
+            response: bytes = await method(request, timeout=limit(target.timeout), metadata=metadata(target))
         except grpc.RpcError as error:
             raise failure_of(error, target) from None
         except asyncio.CancelledError:
             if self._closed and not is_cancelled():
                 raise closed() from None
             raise
-        return answer
+        return response
 
     async def open(self, target: Target, path: str, request: bytes) -> AsyncStream:
         method = self._channel(target.endpoint).unary_stream(path)

@@ -42,17 +42,17 @@ class Tokens:
     def has_user(self) -> bool:
         return self._login is not None
 
-    async def token(self, endpoint: str, seconds: float, refused: str | None) -> str:
-        """Return the current token, or wait up to ``seconds`` for a new token that replaces ``refused``.
+    async def token(self, endpoint: str, seconds: float, rejected_token: str | None) -> str:
+        """Return the current token, or wait up to ``seconds`` for a new token that replaces ``rejected_token``.
 
         Raises CallFailed.
         """
         login, token = self._login, self._token
         if login is None:
             return ""
-        if token is not None and token != refused:
+        if token is not None and token != rejected_token:
             return token
-        work = partial(self._log_in, login, endpoint, refused)
+        work = partial(self._log_in, login, endpoint, rejected_token)
         try:
             return await self._transport.share(("login", endpoint), work, seconds)
         except TimeoutError:
@@ -60,9 +60,9 @@ class Tokens:
                 DEADLINE_EXCEEDED, f"{endpoint} did not respond to the authentication request within {seconds:.3g} s"
             ) from None
 
-    async def _log_in(self, login: Login, endpoint: str, refused: str | None) -> str:
+    async def _log_in(self, login: Login, endpoint: str, rejected_token: str | None) -> str:
         token = self._token
-        if token is None or token == refused:  # otherwise a concurrent attempt has just replaced the token
+        if token is None or token == rejected_token:  # otherwise a concurrent attempt has just replaced the token
             token = self._token = await self._authenticate(login, Target(endpoint, "", self._timeout))
         return token
 

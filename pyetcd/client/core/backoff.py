@@ -26,23 +26,23 @@ class Outage:
 
     def __init__(self, transport: Transport, answers: Callable[[], Awaitable[bool]]) -> None:
         self.lasts = False  # true from a failure on every member until the next success
-        self._transport, self._answers = transport, answers
-        self._wanted = 0.0  # the latest deadline of any waiting request
+        self._transport, self._probe = transport, answers
+        self._deadline = 0.0  # the latest deadline of any waiting request
 
     async def over(self, until: float) -> None:
         """Wait until a member responds or the deadline ``until`` passes."""
         self.lasts = True
-        self._wanted = max(self._wanted, until)
+        self._deadline = max(self._deadline, until)
         with suppress(TimeoutError):
-            await self._transport.share("outage", self._ask, max(0.0, until - self._transport.now()))
+            await self._transport.share("outage", self._probe_until_available, max(0.0, until - self._transport.now()))
 
-    async def _ask(self) -> None:
+    async def _probe_until_available(self) -> None:
         """Probe the members until one responds or no request is waiting."""
         for pause in pauses(self._transport.chance):
-            left = self._wanted - self._transport.now()
+            left = self._deadline - self._transport.now()
             if left <= 0:
                 return
             await self._transport.pause(min(pause, left))
-            if await self._answers():
+            if await self._probe():
                 self.lasts = False
                 return

@@ -45,13 +45,13 @@ class Candidate:
         Raises EtcdError, such as NotAcquired on a timeout or after ``close``.
         """
         until = None if wait is None else self._session.transport.now() + seconds(wait, "wait")
-        while not await self._leads_once(ttl, until):
+        while not await self._try_acquire(ttl, until):
             pass
         self._grant.on_lost = self._on_lost
         if self._grant.lost:  # the lease was lost before the callback was installed
             self._on_lost()
 
-    async def _leads_once(self, ttl: int, until: float | None) -> bool:
+    async def _try_acquire(self, ttl: int, until: float | None) -> bool:
         """Join the queue with a new lease. Return False if the lease is lost before this candidate is first."""
         self._grant = Grant(self._session)
         try:
@@ -59,9 +59,9 @@ class Candidate:
             self._grant.keep()
             self._check_open()
             self.key = self._name + f"{self._grant.id:x}".encode()
-            self.token = await self._enrol()
-            while older := await self._before():
-                await self._gone(older, until)
+            self.token = await self._enqueue()
+            while older := await self._predecessor():
+                await self._wait_for_deletion(older, until)
             self._check_open()
         except errors.LeaseNotFound:
             await self._grant.close()
@@ -95,7 +95,7 @@ class Candidate:
         if not (await self._session.call(TXN, request, repeatable=True)).succeeded:
             raise LeaseLost("election: not leader")
 
-    async def _enrol(self) -> int:
+    async def _enqueue(self) -> int:
         """Put the candidate's key, unless an interrupted attempt already did. Return the key's create revision."""
         key = self._names.full(self.key)
         put = rpc.PutRequest(key=key, value=self._value, lease=self._grant.id)
@@ -104,14 +104,18 @@ class Candidate:
             success=[rpc.RequestOp(request_put=put)],
             failure=[rpc.RequestOp(request_range=rpc.RangeRequest(key=key))],
         )
-        answer = await self._session.call(TXN, request, repeatable=True)
-        return answer.header.revision if answer.succeeded else answer.responses[0].response_range.kvs[0].create_revision
+        response = await self._session.call(TXN, request, repeatable=True)
+        return (
+            response.header.revision
+            if response.succeeded
+            else response.responses[0].response_range.kvs[0].create_revision
+        )
 
     def leads(self) -> Condition:
         """Return a condition that holds while the candidate's key exists, which means that it still holds the lock."""
         return create_revision(self.key) == self.token
 
-    async def _before(self) -> rpc.RangeResponse | None:
+    async def _predecessor(self) -> rpc.RangeResponse | None:
         """Return the key directly ahead in the queue, or None. Raises LeaseLost if this candidate's key was deleted."""
         first, end = self._names.under(self._name)
         older = rpc.RangeRequest(
@@ -119,14 +123,14 @@ class Candidate:
             sort_order=rpc.RangeRequest.DESCEND, sort_target=rpc.RangeRequest.CREATE,
         )  # fmt: skip
         request = rpc.TxnRequest(compare=[self.leads()(self._names)], success=[rpc.RequestOp(request_range=older)])
-        answer = await self._session.call(READING_TXN, request)
-        if not answer.succeeded:
+        response = await self._session.call(READING_TXN, request)
+        if not response.succeeded:
             raise LeaseLost("etcdserver: requested lease not found")
-        found = answer.responses[0].response_range
-        found.header.CopyFrom(answer.header)
+        found = response.responses[0].response_range
+        found.header.CopyFrom(response.header)
         return found if found.kvs else None
 
-    async def _gone(self, older: rpc.RangeResponse, until: float | None) -> None:
+    async def _wait_for_deletion(self, older: rpc.RangeResponse, until: float | None) -> None:
         """Wait until the given key is deleted, or may have been deleted. Raises NotAcquired or another EtcdError."""
         key, revision = Range(older.kvs[0].key), older.header.revision
         self._watching = watching = Watching(self._space, key, after=revision, until=until)

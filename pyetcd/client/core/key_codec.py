@@ -19,7 +19,7 @@ def encoded(text: Text) -> bytes:
     if isinstance(text, bytes):
         return text
     if not isinstance(text, str):
-        return _copied(text)
+        return _copy_buffer(text)
     try:
         return text.encode("utf-8", "surrogateescape")
     except UnicodeEncodeError as error:
@@ -30,12 +30,12 @@ def encoded(text: Text) -> bytes:
         raise UnicodeEncodeError("utf-8", text, error.start, error.end, reason) from None
 
 
-def _copied(given: object) -> bytes:
+def _copy_buffer(argument: object) -> bytes:
     """Return the bytes of a bytearray, a memoryview or an array."""
     try:
-        return memoryview(given).tobytes()  # type: ignore[arg-type]
+        return memoryview(argument).tobytes()  # type: ignore[arg-type]
     except TypeError:
-        what = f"{short(given)} ({type(given).__name__})"
+        what = f"{short(argument)} ({type(argument).__name__})"
         raise TypeError(
             f"wrong argument type: valid keys and values are str or bytes, not {what}: "
             "str(…) or json.dumps(…) makes text from other types"
@@ -62,10 +62,10 @@ class Names:
 
     def full(self, key: Text) -> bytes:
         """Return the key with the client's prefix. Raises EmptyKey."""
-        given = one_key(key)
-        if not given:
+        argument = one_key(key)
+        if not argument:
             raise errors.EmptyKey("etcdserver: key is not provided")
-        return self.prefix + given
+        return self.prefix + argument
 
     def short(self, key: bytes) -> str:
         """Return the key without the client's prefix."""

@@ -20,14 +20,14 @@ class Observing:
     def __init__(self, space: Namespace, name: Text) -> None:
         self._space, self._prefix = space, encoded(name) + b"/"
         self._candidates: dict[str, Item] = {}
-        self._told: Item | None = None
+        self._last_reported: Item | None = None
         self._is_first = True
         self._watching: Watching | None = None
         self._closed = False
 
     async def open(self) -> None:
         """Read the current leader. No later change is missed. Raises EtcdError."""
-        self._told = await self._read()
+        self._last_reported = await self._read()
 
     def close(self) -> None:
         """Stop watching, and interrupt a waiting ``next``."""
@@ -39,17 +39,17 @@ class Observing:
         """Return the next leader in a one-element tuple, or None after ``close``. Raises EtcdError."""
         if self._is_first and not self._closed:
             self._is_first = False
-            return (self._told,)
+            return (self._last_reported,)
         assert self._watching is not None
         while True:
-            leader = await self._changed(self._watching)
+            leader = await self._wait_for_change(self._watching)
             if self._closed:
                 return None
-            if leader != self._told:
-                self._told = leader
+            if leader != self._last_reported:
+                self._last_reported = leader
                 return (leader,)
 
-    async def _changed(self, watching: Watching) -> Item | None:
+    async def _wait_for_change(self, watching: Watching) -> Item | None:
         """Wait for a change to any candidate, and then return the leader."""
         try:
             change = await watching.next()

@@ -16,8 +16,8 @@ from .methods import GRANT, KEEP_ALIVE, REVOKE
 from .session import Session
 from .transport import Task
 
-SHORTEST = 0.2  # minimum timeout in seconds for renewing a lease that has almost expired
-PATIENCE = 2.0  # timeout in seconds for revoking a lease, which otherwise expires
+MIN_RENEWAL_TIMEOUT = 0.2  # minimum timeout in seconds for renewing a lease that has almost expired
+REVOKE_TIMEOUT = 2.0  # timeout in seconds for revoking a lease, which otherwise expires
 
 
 def begun(grant: Grant | None) -> Grant:
@@ -42,32 +42,32 @@ class Grant:
         self.on_lost = on_lost
         self.lost = False
         self._session = session
-        self._ends = 0.0
+        self._expires_at = 0.0
         self._task: Task | None = None
 
     async def open(self, ttl: int, *, patient: bool = False) -> None:
         """Grant the lease. The server may grant a longer TTL than requested. Raises EtcdError."""
-        asked = self._session.transport.now()
+        sent_at = self._session.transport.now()
         request = rpc.LeaseGrantRequest(TTL=whole(ttl, "ttl"))
-        answer = await self._session.call(GRANT, request, patient=patient)
-        self.id, self.ttl, self._ends = answer.ID, answer.TTL, asked + answer.TTL
+        response = await self._session.call(GRANT, request, patient=patient)
+        self.id, self.ttl, self._expires_at = response.ID, response.TTL, sent_at + response.TTL
 
     @property
     def left(self) -> float:
         """The seconds until the lease expires unless it is renewed, or 0 if it has ended."""
-        return max(0.0, self._ends - self._session.transport.now())
+        return max(0.0, self._expires_at - self._session.transport.now())
 
     async def renew(self, within: float | None = None) -> None:
         """Reset the lease to its full TTL. Raises EtcdError, such as LeaseLost if the lease no longer exists.
 
         ``within`` sets a timeout in seconds and marks the renewal as a background request.
         """
-        asked = self._session.transport.now()
+        sent_at = self._session.transport.now()
         request = rpc.LeaseKeepAliveRequest(ID=self.id)
-        answer = await self._session.call(KEEP_ALIVE, request, within=within, patient=within is not None)
-        if answer.TTL <= 0:
+        response = await self._session.call(KEEP_ALIVE, request, within=within, patient=within is not None)
+        if response.TTL <= 0:
             raise LeaseLost("etcdserver: requested lease not found")
-        self._ends = asked + answer.TTL
+        self._expires_at = sent_at + response.TTL
 
     def keep(self) -> None:
         """Renew the lease in the background, each time a third of its remaining TTL has passed."""
@@ -79,14 +79,14 @@ class Grant:
         try:
             with suppress(errors.LeaseNotFound, ClientClosed):
                 while self.left:
-                    await self._rest(self.left / 3)
+                    await self._sleep(self.left / 3)
                     await self._renew_in_time()
-            self._ends = 0.0
+            self._expires_at = 0.0
         finally:  # also runs when closing the client cancels this task
             self.lost = True
             self.on_lost()
 
-    async def _rest(self, seconds: float) -> None:
+    async def _sleep(self, seconds: float) -> None:
         """Sleep until the next renewal is due. Return early if a test has expired the lease."""
         while seconds > 0 and self.id not in ended.ids:
             step = min(seconds, ended.look_seconds)
@@ -99,7 +99,7 @@ class Grant:
         transport = self._session.transport
         for pause in pauses(transport.chance):
             try:
-                return await self.renew(max(self.left / 2, SHORTEST))
+                return await self.renew(max(self.left / 2, MIN_RENEWAL_TIMEOUT))
             except (errors.LeaseNotFound, ClientClosed):
                 raise
             except errors.EtcdError:
@@ -114,7 +114,7 @@ class Grant:
         self.on_lost = lambda: None
         if self._task is not None:
             self._task.cancel()
-        left, self._ends = self.left, 0.0
+        left, self._expires_at = self.left, 0.0
         if left:
             with suppress(errors.Unavailable, errors.LeaseNotFound, ClientClosed):
-                await self._session.call(REVOKE, rpc.LeaseRevokeRequest(ID=self.id), within=min(left, PATIENCE))
+                await self._session.call(REVOKE, rpc.LeaseRevokeRequest(ID=self.id), within=min(left, REVOKE_TIMEOUT))

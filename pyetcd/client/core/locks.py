@@ -32,7 +32,7 @@ E = TypeVar("E", bound=Event)
 NEVER_TAKEN = "this lock was never taken. Acquire it first in a `with` or `async with` statement, or call `acquire`"
 
 
-def waiting(blocking: bool, timeout: float | None, usual: float | None) -> float | None:
+def waiting(blocking: bool, timeout: float | None, default: float | None) -> float | None:
     """Return the timeout for ``acquire``, whose arguments match those of ``threading.Lock``. Raises ValueError."""
     if not blocking and timeout is not None and timeout != -1:
         raise ValueError("cannot specify a timeout when blocking=False")
@@ -40,7 +40,7 @@ def waiting(blocking: bool, timeout: float | None, usual: float | None) -> float
         raise ValueError(f"timeout must be a non-negative number of seconds, or -1 for no limit, got {timeout}")
     if not blocking:
         return 0.0
-    return usual if timeout is None else None if timeout == -1 else timeout
+    return default if timeout is None else None if timeout == -1 else timeout
 
 
 class Locking(Generic[E]):
@@ -63,7 +63,7 @@ class Locking(Generic[E]):
         self._lost = new_event()
         self._space, self._name, self._value, self._ttl = space, name, value, whole(ttl, "ttl")
         self._gate, self._new_event, self._on_lost = gate, new_event, on_lost
-        self._standing: Candidate | None = None  # the candidate that is currently waiting
+        self._waiting_candidate: Candidate | None = None  # the candidate that is currently waiting
         self._latest: Candidate | None = None  # the last candidate that acquired the lock
         self.is_taken = False
         self.inside = False  # whether a ``with`` block holds the lock and will release it
@@ -103,27 +103,27 @@ class Locking(Generic[E]):
         if not await self._gate.enter(wait):
             raise NotAcquired("timed out waiting for the lock: another thread or task is using this lock object")
         try:
-            await self._stand_in_line(closings, None if wait is None else until - now())
+            await self._wait_in_queue(closings, None if wait is None else until - now())
         except BaseException:
             self._gate.leave()
             raise
         self.inside = inside
 
-    async def _stand_in_line(self, closings: int, wait: float | None) -> None:
+    async def _wait_in_queue(self, closings: int, wait: float | None) -> None:
         lost = self._lost if self._latest is None else self._new_event()
 
         def lose() -> None:
             lost.set()
             self._on_lost()
 
-        self._standing = candidate = Candidate(self._space, self._name, self._value, lose)
+        self._waiting_candidate = candidate = Candidate(self._space, self._name, self._value, lose)
         try:
             if self._closings != closings:
                 raise NotAcquired("the lock was closed before it was acquired")
             await candidate.open(self._ttl, wait)
             self._latest, self.is_taken, self._lost = candidate, True, lost
         finally:
-            self._standing = None
+            self._waiting_candidate = None
 
     async def give_back(self) -> None:
         """Release the lock if it is held."""
@@ -150,8 +150,8 @@ class Locking(Generic[E]):
         if self._is_new:
             warn(NEVER_TAKEN, RuntimeWarning, stacklevel=4)
         self._closings += 1
-        if self._standing is not None:
-            await self._standing.close()
+        if self._waiting_candidate is not None:
+            await self._waiting_candidate.close()
         if not self.inside:
             await self.give_back()
         elif self._latest is not None:

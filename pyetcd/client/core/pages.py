@@ -29,7 +29,7 @@ TARGETS = {
     "mod_revision": rpc.RangeRequest.MOD,
     "value": rpc.RangeRequest.VALUE,
 }
-AT_ONCE = ("version", "value")  # etcd cannot resume after a given version or value, so these are not paginated
+UNPAGINATED_FIELDS = ("version", "value")  # etcd cannot resume a range read after a given version or value
 
 
 class Selection(NamedTuple):
@@ -81,7 +81,7 @@ class Pages:
         self._request = selection.request(space.names, prefix)
         self._request.keys_only = bool(keys_only)
         self._left = selection.limit or inf
-        self._size = inf if selection.field in AT_ONCE else FIRST_PAGE
+        self._size = inf if selection.field in UNPAGINATED_FIELDS else FIRST_PAGE
         self._more = True
 
     async def next_page(self) -> list[Item]:
@@ -94,22 +94,22 @@ class Pages:
             limit = min(self._size, self._left)
             self._request.limit = 0 if limit == inf else int(limit)
             self._request.revision = self.revision
-            answer = await self._session.call(RANGE, self._request)
-            self.revision = self.revision or answer.header.revision
-            pairs = self._taken(answer)
+            response = await self._session.call(RANGE, self._request)
+            self.revision = self.revision or response.header.revision
+            pairs = self._consume_page(response)
         return [item_of(pair, self._names) for pair in pairs]
 
-    def _taken(self, answer: rpc.RangeResponse) -> Sequence[kv.KeyValue]:
+    def _consume_page(self, response: rpc.RangeResponse) -> Sequence[kv.KeyValue]:
         """Return the items of a response, except those that the next response will repeat."""
-        pairs: Sequence[kv.KeyValue] = answer.kvs
-        self._more = answer.more and len(pairs) < self._left
+        pairs: Sequence[kv.KeyValue] = response.kvs
+        self._more = response.more and len(pairs) < self._left
         if self._more:
-            self._size = max(1, min(LARGEST_PAGE, PAGE_BYTES * len(pairs) // answer.ByteSize()))
-            pairs = self._go_on_behind(pairs)
+            self._size = max(1, min(LARGEST_PAGE, PAGE_BYTES * len(pairs) // response.ByteSize()))
+            pairs = self._prepare_next_page(pairs)
         self._left -= len(pairs)
         return pairs
 
-    def _go_on_behind(self, pairs: Sequence[kv.KeyValue]) -> Sequence[kv.KeyValue]:
+    def _prepare_next_page(self, pairs: Sequence[kv.KeyValue]) -> Sequence[kv.KeyValue]:
         """Set up the request for the next page, and return the items to keep from this page.
 
         The page boundary can split the items that share the last revision, so the next page reads all of them again.

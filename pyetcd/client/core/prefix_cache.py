@@ -20,7 +20,7 @@ from .watching import Watching
 
 V = TypeVar("V")
 OnChange = Callable[[str, V | None], object]
-LONGEST = 10.0  # maximum backoff in seconds after the server rejects a request
+MAX_BACKOFF_SECONDS = 10.0  # maximum backoff in seconds after the server rejects a request
 
 
 def ignore(key: str, value: object) -> None:
@@ -57,7 +57,7 @@ class PrefixCache(Generic[V]):
         self._watching: Watching | None = None
         self._task: Task | None = None
         self._closed = False
-        self._retries = pauses(space.session.transport.chance, LONGEST)
+        self._retries = pauses(space.session.transport.chance, MAX_BACKOFF_SECONDS)
 
     async def open(self) -> None:
         """Read all keys. Raises EtcdError, or any exception from ``load``."""
@@ -111,7 +111,7 @@ class PrefixCache(Generic[V]):
         while True:
             try:
                 while changes := await self._watching.batch():
-                    await self._take([(self._short(change.item), change.item) for change in changes])
+                    await self._apply([(self._short(change.item), change.item) for change in changes])
                 return
             except errors.Compacted:
                 await self._read_again()
@@ -127,21 +127,21 @@ class PrefixCache(Generic[V]):
             log.warning("reading prefix %r failed; retrying: %s", self._prefix, error)
             await self._space.session.transport.pause(next(self._retries))
             return
-        gone = [(key, Item(key, b"", 0, 0, revision, 0)) for key in self._revisions if key not in found]
+        deleted = [(key, Item(key, b"", 0, 0, revision, 0)) for key in self._revisions if key not in found]
         put = [(key, item) for key, item in found.items() if self._revisions.get(key) != item.mod_revision]
-        await self._take([*gone, *put])
+        await self._apply([*deleted, *put])
         self._watch(revision)
 
-    async def _take(self, changes: Iterable[tuple[str, Item]]) -> None:
+    async def _apply(self, changes: Iterable[tuple[str, Item]]) -> None:
         """Apply the changes atomically, and then call the callbacks."""
-        self._retries = pauses(self._space.session.transport.chance, LONGEST)
+        self._retries = pauses(self._space.session.transport.chance, MAX_BACKOFF_SECONDS)
         data = dict(self.data)
-        told: list[tuple[str, V | None]] = []
+        notifications: list[tuple[str, V | None]] = []
         for key, item in changes:
             if item.version == 0:
                 data.pop(key, None)
                 self._revisions.pop(key, None)
-                told.append((key, None))
+                notifications.append((key, None))
                 continue
             self._revisions[key] = item.mod_revision
             try:
@@ -154,13 +154,13 @@ class PrefixCache(Generic[V]):
                     error,
                 )
                 continue
-            told.append((key, data[key]))
+            notifications.append((key, data[key]))
         self.data = data
         self._changed()
-        await self._tell(told)
+        await self._call_on_change(notifications)
 
-    async def _tell(self, told: Iterable[tuple[str, V | None]]) -> None:
-        for key, value in told:
+    async def _call_on_change(self, notifications: Iterable[tuple[str, V | None]]) -> None:
+        for key, value in notifications:
             try:
                 result = self._on_change(key, value)
                 if isawaitable(result):

@@ -20,7 +20,7 @@ from .prefix_cache import SkipValue
 from .session import Namespace
 from .transport import Task
 
-LONGEST = 10.0  # maximum backoff in seconds between attempts to register again
+MAX_BACKOFF_SECONDS = 10.0  # maximum backoff in seconds between attempts to register again
 
 
 @dataclass(frozen=True, slots=True)
@@ -60,7 +60,7 @@ class Registered:
     async def open(self) -> None:
         """Put the key.  Raises EtcdError."""
         await self._put(patient=False)
-        self._task = self._session.transport.start(self._stay())
+        self._task = self._session.transport.start(self._keep_registered())
 
     async def close(self) -> None:
         """Delete the key by revoking its lease."""
@@ -85,17 +85,17 @@ class Registered:
             await grant.close()  # the put may have been applied despite the error
             raise
 
-    async def _stay(self) -> None:
+    async def _keep_registered(self) -> None:
         """Keep the key registered until ``close``, which another thread may call at any time."""
         transport = self._session.transport
-        retries = pauses(transport.chance, LONGEST)
+        retries = pauses(transport.chance, MAX_BACKOFF_SECONDS)
         while True:
             await self._grant.keeping()
             if self._closed:
                 return
             try:
                 await self._put(patient=True)
-                retries = pauses(transport.chance, LONGEST)
+                retries = pauses(transport.chance, MAX_BACKOFF_SECONDS)
             except ClientClosed:
                 return
             except errors.EtcdError:

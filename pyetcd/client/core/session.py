@@ -17,7 +17,7 @@ from .transport import DEADLINE_EXCEEDED, UNAVAILABLE, CallFailed, NotSent, Stre
 
 A = TypeVar("A")
 PAUSE = 0.1  # minimum time for one attempt, in seconds
-PATIENCE = 5.0  # timeout in seconds for probing a member
+PROBE_TIMEOUT = 5.0  # timeout in seconds for probing a member
 ANY_KEY = rpc.RangeRequest(key=b"\0", limit=1, keys_only=True).SerializeToString()
 
 
@@ -33,7 +33,7 @@ class Session:
         self.timeout = timeout
         self._tokens = Tokens(transport, login, timeout)
         self._current = 0
-        self._outage = Outage(transport, self._is_answered)
+        self._outage = Outage(transport, self._probe_members)
         self._process = os.getpid()
 
     @property
@@ -89,7 +89,7 @@ class Session:
         ``accept`` checks the first response. It raises CallFailed if a retry might help.
         """
         body = request.SerializeToString()
-        usual = self.transport.now() + self.timeout
+        default_deadline = self.transport.now() + self.timeout
 
         async def attempt(target: Target) -> Stream:
             timeout = None if until is None else max(0.0, until - self.transport.now())
@@ -101,7 +101,9 @@ class Session:
                 raise
             return stream
 
-        return await self._attempts(attempt, True, usual if until is None else min(usual, until), patient=True)
+        return await self._attempts(
+            attempt, True, default_deadline if until is None else min(default_deadline, until), patient=True
+        )
 
     async def _first(self, stream: Stream, target: Target) -> bytes:
         """Return the first response within the attempt's timeout, because an unresponsive member never sends one.
@@ -116,7 +118,7 @@ class Session:
             late = True
             stream.cancel()
 
-        ending = self.transport.start(end())
+        exit_error = self.transport.start(end())
         try:
             return await stream.read()
         except CallFailed:
@@ -124,7 +126,7 @@ class Session:
                 raise CallFailed(DEADLINE_EXCEEDED, f"{target.endpoint} did not respond before the timeout") from None
             raise
         finally:
-            ending.cancel()
+            exit_error.cancel()
 
     # -- attempts ---------------------------------------------------------------------------------------------------
 
@@ -141,66 +143,68 @@ class Session:
         Raises EtcdError, which is Unanswered if any attempt may have applied a write.
         """
         self.check_process()
-        tried = 0
-        unsure: CallFailed | None = None
+        attempts = 0
+        ambiguous_failure: CallFailed | None = None
         token: str | None = None
-        refused: str | None = None
+        rejected_token: str | None = None
         while True:
             if patient and self._outage.lasts:
-                await self._answered_again(end)
+                await self._wait_for_recovery(end)
             endpoint = self.endpoint
             try:
-                token = await self._tokens.token(endpoint, self._share(end, True), refused)
-                answer = await attempt(Target(endpoint, token, self._share(end, repeatable)))
+                token = await self._tokens.token(endpoint, self._attempt_timeout(end, True), rejected_token)
+                response = await attempt(Target(endpoint, token, self._attempt_timeout(end, repeatable)))
                 self._outage.lasts = False
-                return answer
+                return response
             except CallFailed as failure:
-                tried += 1
-                refused = token if self._learn(failure, endpoint, repeatable) is RetryAction.LOG_IN else None
-                self._outage.lasts |= patient and refused is None
+                attempts += 1
+                rejected_token = (
+                    token if self._handle_failure(failure, endpoint, repeatable) is RetryAction.LOG_IN else None
+                )
+                self._outage.lasts |= patient and rejected_token is None
                 if writes and may_be_done(failure):
-                    unsure = failure
+                    ambiguous_failure = failure
                 if self.transport.now() + PAUSE > end:
-                    raise error_of(unsure or failure, writes) from None
-            if tried > 1 and tried % len(self.endpoints) == 0:
+                    raise error_of(ambiguous_failure or failure, writes) from None
+            if attempts > 1 and attempts % len(self.endpoints) == 0:
                 await self._outage.over(end - PAUSE / 2)  # leave time for one last attempt
 
-    async def _answered_again(self, end: float) -> None:
+    async def _wait_for_recovery(self, end: float) -> None:
         """Wait for the shared probe. Raises Unavailable if no member has responded by ``end``."""
         await self._outage.over(end)
         if self._outage.lasts:
             raise error_of(NotSent(UNAVAILABLE, f"{self.endpoint} cannot be reached"))
 
-    async def _is_answered(self) -> bool:
+    async def _probe_members(self) -> bool:
         """Return whether any member is usable, and select that member as the current endpoint."""
         for _ in self.endpoints:
             endpoint = self.endpoint
             try:
-                await self.transport.call(Target(endpoint, "", min(PATIENCE, self.timeout)), RANGE.path, ANY_KEY)
+                await self.transport.call(Target(endpoint, "", min(PROBE_TIMEOUT, self.timeout)), RANGE.path, ANY_KEY)
             except CallFailed as failure:  # rejecting the unauthenticated probe also counts as a response
                 if judge(failure, repeatable=True) is RetryAction.GO_ON:
-                    self._leave(endpoint)
+                    self._fail_over(endpoint)
                     continue
             return True
         return False
 
-    def _share(self, end: float, repeatable: bool) -> float:
+    def _attempt_timeout(self, end: float, repeatable: bool) -> float:
         """Return the timeout for one attempt. If failover is possible, reserve time for another member."""
         left = max(end - self.transport.now(), PAUSE)
         return left / 2 if repeatable and len(self.endpoints) > 1 else left
 
-    def _learn(self, failure: CallFailed, endpoint: str, repeatable: bool) -> RetryAction:
+    def _handle_failure(self, failure: CallFailed, endpoint: str, repeatable: bool) -> RetryAction:
         """Prepare the next attempt and return the action that it needs. Raises EtcdError if there is no retry."""
-        following = judge(failure, repeatable)
-        if following is RetryAction.LOG_IN and self.logs_in:
-            return following
-        if following is RetryAction.GO_ON or failure.code in NO_ANSWER:
-            self._leave(endpoint)
-        if following is not RetryAction.GO_ON:
+        action = judge(failure, repeatable)
+        if action is RetryAction.LOG_IN and self.logs_in:
+            return action
+        if action is RetryAction.GO_ON or failure.code in NO_ANSWER:
+            self._fail_over(endpoint)
+        if action is not RetryAction.GO_ON:
             raise error_of(failure, writes=not repeatable) from None
-        return following
+        return action
 
-    def _leave(self, endpoint: str) -> None:
+    def _fail_over(self, endpoint: str) -> None:
         """Switch to the next endpoint, unless another request has already switched."""
         if self.endpoint == endpoint:
             self._current = (self._current + 1) % len(self.endpoints)

@@ -197,17 +197,17 @@ class Store:
             OutcomeUnknown: If the write was sent and no response arrived.
         """
         full = self._names.full(key)
-        present = (await self._session.call(RANGE, rpc.RangeRequest(key=full))).kvs
+        current = (await self._session.call(RANGE, rpc.RangeRequest(key=full))).kvs
         while True:
-            made = function(present[0].value if present else None)
-            new = await made if isinstance(made, Awaitable) else made
+            result = function(current[0].value if current else None)
+            new = await result if isinstance(result, Awaitable) else result
             if new is None:
                 return new
-            revision = present[0].mod_revision if present else 0
-            answer = await self._session.call(TXN, exchange(full, encoded(new), revision))
-            if answer.succeeded:
+            revision = current[0].mod_revision if current else 0
+            response = await self._session.call(TXN, exchange(full, encoded(new), revision))
+            if response.succeeded:
                 return new
-            present = answer.responses[0].response_range.kvs
+            current = response.responses[0].response_range.kvs
 
     async def revision(self) -> int:
         """Return the current revision of the store.
@@ -238,8 +238,8 @@ class Store:
 async def commit(space: Namespace, draft: RequestDraft) -> Outcome:
     """Execute a transaction."""
     request = draft.request(space.names)
-    answer = await space.session.call(READING_TXN if only_reads(request) else TXN, request)
-    return outcome_of(answer, space.names)
+    response = await space.session.call(READING_TXN if only_reads(request) else TXN, request)
+    return outcome_of(response, space.names)
 
 
 def exchange(key: bytes, value: bytes, revision: int) -> rpc.TxnRequest:

@@ -148,8 +148,8 @@ def get(key: Text) -> Operation:
     Returns:
         An operation whose result is in ``Result.item``.
     """
-    given = one_key(key)
-    return lambda names: rpc.RequestOp(request_range=rpc.RangeRequest(key=names.full(given)))
+    argument = one_key(key)
+    return lambda names: rpc.RequestOp(request_range=rpc.RangeRequest(key=names.full(argument)))
 
 
 def items(prefix: Text, *, limit: int | None = None, order: Order = "key") -> Operation:
@@ -166,9 +166,9 @@ def items(prefix: Text, *, limit: int | None = None, order: Order = "key") -> Op
     Raises:
         ValueError: If ``limit`` or ``order`` is invalid.
     """
-    given, selection = encoded(prefix), Selection(limit, order)
-    selection.request(Names(""), given)  # validate the arguments now instead of at commit
-    return lambda names: rpc.RequestOp(request_range=selection.request(names, given))
+    argument, selection = encoded(prefix), Selection(limit, order)
+    selection.request(Names(""), argument)  # validate the arguments now instead of at commit
+    return lambda names: rpc.RequestOp(request_range=selection.request(names, argument))
 
 
 def count(prefix: Text) -> Operation:
@@ -180,8 +180,8 @@ def count(prefix: Text) -> Operation:
     Returns:
         An operation whose result is in ``Result.count``.
     """
-    given = encoded(prefix)
-    return lambda names: rpc.RequestOp(request_range=counting(names, given))
+    argument = encoded(prefix)
+    return lambda names: rpc.RequestOp(request_range=counting(names, argument))
 
 
 def counting(names: Names, prefix: Text) -> rpc.RangeRequest:
@@ -205,10 +205,10 @@ def put(key: Text, value: Text, *, lease: LeaseOrId = None) -> Operation:
         NotHeld: If the lease has not been granted yet.
         LeaseLost: If the lease has expired or was revoked.
     """
-    given, stored, id_ = one_key(key), encoded(value), lease_id(lease)
+    argument, stored, id_ = one_key(key), encoded(value), lease_id(lease)
 
     def operation(names: Names) -> rpc.RequestOp:
-        return rpc.RequestOp(request_put=rpc.PutRequest(key=names.full(given), value=stored, lease=id_))
+        return rpc.RequestOp(request_put=rpc.PutRequest(key=names.full(argument), value=stored, lease=id_))
 
     return operation
 
@@ -222,8 +222,8 @@ def delete(key: Text) -> Operation:
     Returns:
         An operation whose result is in ``Result.deleted``.
     """
-    given = one_key(key)
-    return lambda names: rpc.RequestOp(request_delete_range=rpc.DeleteRangeRequest(key=names.full(given)))
+    argument = one_key(key)
+    return lambda names: rpc.RequestOp(request_delete_range=rpc.DeleteRangeRequest(key=names.full(argument)))
 
 
 def delete_prefix(prefix: Text) -> Operation:
@@ -243,10 +243,10 @@ def delete_all(prefix: Text) -> Operation:
 
     This is the original name of ``delete_prefix``.
     """
-    given = encoded(prefix)
+    argument = encoded(prefix)
 
     def operation(names: Names) -> rpc.RequestOp:
-        first, end = names.under(given)
+        first, end = names.under(argument)
         return rpc.RequestOp(request_delete_range=rpc.DeleteRangeRequest(key=first, range_end=end))
 
     return operation

@@ -40,12 +40,12 @@ class Watching:
         self._stream: Stream | None = None
         self._unread: deque[Change] = deque()
         self._closed = False
-        self._may_be_login = False  # before 3.5.5, etcd reports an expired token as "permission denied"
+        self._token_may_be_expired = False  # before 3.5.5, etcd reports an expired token as "permission denied"
         self._in_background = False  # whether a background task reads, because a caller has set a timeout
 
     async def open(self) -> None:
         """Create the watch on the server. No later change is missed. Raises EtcdError."""
-        self._may_be_login = self._session.logs_in
+        self._token_may_be_expired = self._session.logs_in
         self._stream = await self._session.open(WATCH, self._request(), self._accept, until=self._until)
         if self._closed:
             self._stream.cancel()
@@ -66,10 +66,10 @@ class Watching:
         while True:
             with suppress(IndexError):
                 return self._unread.popleft()
-            if not await self._more(until):
+            if not await self._wait_for_changes(until):
                 return None
 
-    async def _more(self, until: float) -> bool:
+    async def _wait_for_changes(self, until: float) -> bool:
         """Wait for changes. Return False if the watch has ended. Raises TimeoutError or EtcdError."""
         if not self._in_background:
             return await self._fetch()
@@ -86,7 +86,7 @@ class Watching:
 
     async def batch(self) -> list[Change]:
         """Return the changes of one or more complete revisions, or an empty list if the watch has ended."""
-        while not self._over():
+        while not self._is_finished():
             try:
                 if changes := await self._read():
                     return changes
@@ -96,7 +96,7 @@ class Watching:
                 break
         return []
 
-    def _over(self) -> bool:
+    def _is_finished(self) -> bool:
         return self._closed or (self._until is not None and self._session.transport.now() >= self._until)
 
     async def _read(self) -> list[Change]:
@@ -108,7 +108,7 @@ class Watching:
             return self._changes(WATCH.read(await self._stream.read()))
         except CallFailed:
             self._stream = None
-            if not self._over():
+            if not self._is_finished():
                 await self._session.transport.pause(PAUSE)
             return []
 
@@ -119,34 +119,34 @@ class Watching:
         )
         return rpc.WatchRequest(create_request=create)
 
-    def _accept(self, answer: rpc.WatchResponse) -> None:
+    def _accept(self, response: rpc.WatchResponse) -> None:
         """Check the first response. Raises CallFailed or Compacted."""
-        if answer.canceled:
-            raise compacted(answer) if answer.compact_revision else self._refusal(answer.cancel_reason)
-        self._next = self._next or answer.header.revision + 1
+        if response.canceled:
+            raise compacted(response) if response.compact_revision else self._refusal(response.cancel_reason)
+        self._next = self._next or response.header.revision + 1
 
     def _refusal(self, reason: str) -> CallFailed:
         """Treat the first "permission denied" as an expired token, so that it is renewed. Then trust the server."""
         failure = refusal(reason)
-        if self._may_be_login and KNOWN.get(failure.text) is errors.PermissionDenied:
-            self._may_be_login = False
+        if self._token_may_be_expired and KNOWN.get(failure.text) is errors.PermissionDenied:
+            self._token_may_be_expired = False
             return refusal(LOGIN_RAN_OUT)
         return failure
 
-    def _changes(self, answer: rpc.WatchResponse) -> list[Change]:
+    def _changes(self, response: rpc.WatchResponse) -> list[Change]:
         """Return the changes of a response after the first. Raises EtcdError."""
-        if answer.canceled:
+        if response.canceled:
             self._stream = None
-            raise compacted(answer) if answer.compact_revision else error_of(refusal(answer.cancel_reason))
-        if answer.events:
-            self._next = answer.events[-1].kv.mod_revision + 1
+            raise compacted(response) if response.compact_revision else error_of(refusal(response.cancel_reason))
+        if response.events:
+            self._next = response.events[-1].kv.mod_revision + 1
         else:  # a progress notification: resume after its revision, because older revisions may be compacted
-            self._next = max(self._next, answer.header.revision + 1)
-        return [change_of(event, self._names) for event in answer.events]
+            self._next = max(self._next, response.header.revision + 1)
+        return [change_of(event, self._names) for event in response.events]
 
 
-def compacted(answer: rpc.WatchResponse) -> errors.Compacted:
+def compacted(response: rpc.WatchResponse) -> errors.Compacted:
     """Return the error for missed changes that were compacted, with the same message as for other requests."""
     error = errors.Compacted("etcdserver: mvcc: required revision has been compacted")
-    error.revision = answer.compact_revision
+    error.revision = response.compact_revision
     return error

@@ -88,10 +88,10 @@ class Client:
         prefix: Text = "",
         timeout: float | None = 5.0,
     ) -> None:
-        places = Places(endpoints, tls or None)
-        self._transport = SyncTransport(places)
+        endpoint_set = Places(endpoints, tls or None)
+        self._transport = SyncTransport(endpoint_set)
         self._space = Namespace(
-            Session(self._transport, places.targets, login_of(user, password), seconds(timeout, "timeout")),
+            Session(self._transport, endpoint_set.targets, login_of(user, password), seconds(timeout, "timeout")),
             Names(prefix),
         )
         self._store = Store(self._space)

@@ -29,13 +29,13 @@ V = TypeVar("V")
 class Resource:
     """A resource that is closed when its ``with`` block exits."""
 
-    _was_left = False
+    _has_exited = False
 
     def close(self) -> None:
         raise NotImplementedError
 
     def __enter__(self) -> Self:
-        if self._was_left:
+        if self._has_exited:
             raise ClientClosed(
                 f"this {type(self).__name__} was closed at the end of a `with` block and cannot be reused: "
                 "make another one"
@@ -43,7 +43,7 @@ class Resource:
         return self
 
     def __exit__(self, *_: object) -> None:
-        self._was_left = True
+        self._has_exited = True
         self.close()
 
 
@@ -57,7 +57,7 @@ class Reusable(Resource):
         self._opening = threading.Lock()
         self._within = threading.Lock()  # held while a ``with`` block uses this resource
 
-    def _lives(self) -> bool:
+    def _is_active(self) -> bool:
         return self._is_open
 
     def _start(self) -> None:
@@ -70,7 +70,7 @@ class Reusable(Resource):
         """Open the resource if it is not already open, and return it."""
         self._session.check_process()
         with self._opening:
-            if not self._lives():
+            if not self._is_active():
                 self._start()
                 self._is_open = True
         return self
@@ -168,7 +168,7 @@ class Lease(Reusable):
         if self._latest is not None:
             run(self._latest.close())
 
-    def _lives(self) -> bool:
+    def _is_active(self) -> bool:
         return self._is_open and self._grant.left > 0
 
     @property

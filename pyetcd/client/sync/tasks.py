@@ -11,7 +11,7 @@ from pyetcd.client.core.failures import ClientClosed
 
 from .running import run
 
-_present = threading.local()  # the ``task`` attribute is the SyncTask of the current thread
+_current = threading.local()  # the ``task`` attribute is the SyncTask of the current thread
 
 
 class Cancelled(BaseException):
@@ -39,14 +39,14 @@ class SyncTask:
             self._thread.join(timeout)
 
     def _run(self) -> None:
-        _present.task = self
+        _current.task = self
         with contextlib.suppress(Cancelled, ClientClosed):
             run(self._work)
 
 
 def pause(seconds: float) -> None:
     """Sleep for ``seconds``. Inside a task, raises Cancelled as soon as the task is cancelled."""
-    task: SyncTask | None = getattr(_present, "task", None)
+    task: SyncTask | None = getattr(_current, "task", None)
     if task is None:
         time.sleep(seconds)
     elif task.cancelled.wait(seconds):

@@ -21,7 +21,7 @@ A = TypeVar("A")
 JOIN_SECONDS = 1.0  # how long ``close`` waits for each busy task
 
 
-class _Answers(Protocol):
+class _ResponseStream(Protocol):
     """A grpcio response stream."""
 
     def __next__(self) -> bytes: ...
@@ -31,26 +31,26 @@ class _Answers(Protocol):
 class SyncStream:
     """The responses to a streaming request. Another thread may call ``cancel``."""
 
-    def __init__(self, answers: _Answers, target: Target) -> None:
-        self._answers, self._target = answers, target
+    def __init__(self, responses: _ResponseStream, target: Target) -> None:
+        self._responses, self._target = responses, target
 
     async def read(self) -> bytes:
         try:
-            return next(self._answers)
+            return next(self._responses)
         except StopIteration:
             raise CallFailed(UNAVAILABLE, f"{self._target.endpoint} closed the stream") from None
         except grpc.RpcError as error:
             raise failure_of(error, self._target) from None
 
     def cancel(self) -> None:
-        self._answers.cancel()
+        self._responses.cancel()
 
 
 class SyncTransport:
     """A thread-safe transport with one connection per endpoint. Each connection is opened on first use."""
 
-    def __init__(self, places: Places) -> None:
-        self._places = places
+    def __init__(self, endpoint_set: Places) -> None:
+        self._places = endpoint_set
         self._channels: dict[str, grpc.Channel] = {}
         self._calls: dict[tuple[str, str], Callable[..., bytes]] = {}
         self._tasks: list[SyncTask] = []
@@ -106,8 +106,8 @@ class SyncTransport:
                 result: Future[A] = Future()
                 self.start(self._finish(key, work(), result))
                 self._shared[key] = result
-            under_way: Future[A] = self._shared[key]
-        return under_way.result(limit(seconds))
+            in_flight: Future[A] = self._shared[key]
+        return in_flight.result(limit(seconds))
 
     async def _finish(self, key: Hashable, work: Coroutine[object, object, A], result: Future[A]) -> None:
         done: Callable[[], None]
