@@ -67,7 +67,7 @@ def etcd_factory(_reachable: None, etcd_release: str, request: pytest.FixtureReq
     ``load`` argument names a seed file, as in ``etcd_factory(tls=True, load="seed.yaml")``. With ``--etcd-endpoint``,
     the test is skipped.
     """
-    _needs_its_own(request)
+    _skip_with_existing_server(request)
     from pyetcd.testing import Etcd
 
     with ExitStack() as started:
@@ -96,7 +96,7 @@ def etcd(_reachable: None, etcd_release: str, request: pytest.FixtureRequest) ->
         yield etcd
 
 
-def _needs_its_own(request: pytest.FixtureRequest) -> None:
+def _skip_with_existing_server(request: pytest.FixtureRequest) -> None:
     if request.config.getoption("--etcd-endpoint"):
         pytest.skip("this test starts its own server, so it cannot run with --etcd-endpoint")
 
@@ -116,7 +116,7 @@ def _existing(url: str) -> Iterator[Any]:
 @pytest.fixture
 def etcd_cluster(_reachable: None, etcd_release: str, request: pytest.FixtureRequest) -> Iterator[EtcdCluster]:
     """A new three-member cluster (``pyetcd.testing.EtcdCluster``). With ``--etcd-endpoint``, the test is skipped."""
-    _needs_its_own(request)
+    _skip_with_existing_server(request)
     from pyetcd.testing import EtcdCluster
 
     with EtcdCluster(release=etcd_release) as cluster:

@@ -127,8 +127,8 @@ class KubeAPIServer(Program):
         trusted = ssl.create_default_context(cafile=self.certificate)
         with closing(HTTPSConnection("127.0.0.1", self.port, timeout=timeout, context=trusted)) as connection:
             connection.request("GET", path, headers={"Authorization": f"Bearer {self.token}"})
-            answer = connection.getresponse()
-            return answer.status, answer.read()
+            response = connection.getresponse()
+            return response.status, response.read()
 
 
 def _write_secret(path: Path, content: bytes) -> None:

@@ -108,17 +108,17 @@ class Program:
         Raises:
             NotReady: If the process cannot be started, exits, or is not ready in time. No process is left running.
         """
-        begun = time.perf_counter()
+        started = time.perf_counter()
         self.launch()
         assert self.process is not None
         while not self.is_ready():
             status = self.process.poll()
-            if status is not None or time.perf_counter() - begun > timeout:
+            if status is not None or time.perf_counter() - started > timeout:
                 self.kill()
                 problem = f"was not ready within {timeout:g} s" if status is None else f"exited with {status}"
                 raise NotReady(f"{shlex.join(self.command)} {problem}", self.log_text(self.log_start))
             time.sleep(self.pause)
-        return time.perf_counter() - begun
+        return time.perf_counter() - started
 
     def launch(self) -> int:
         """Start the process without waiting for it.

@@ -15,4 +15,4 @@ def exceptions(environment: Mapping[str, str]) -> dict[str, str]:
         return {}
     known = {name: environment[name] for name in EXCEPTIONS if name in environment}
     known.setdefault("no_proxy", environment.get("NO_PROXY", ""))
-    return {name: f"{given},{LOCAL}" if given else LOCAL for name, given in known.items() if given != "*"}
+    return {name: f"{hosts},{LOCAL}" if hosts else LOCAL for name, hosts in known.items() if hosts != "*"}

@@ -20,11 +20,11 @@ COMMAND = "python -m pyetcd.testing"
 
 def main() -> None:
     """Serve until the process is stopped. All data is in memory, so no graceful shutdown is needed."""
-    given, flags = build_parser().parse_known_args()
+    args, flags = build_parser().parse_known_args()
     try:
-        port = given.port or free_port()
-        etcd = partial(Etcd, port=port, release=given.release, flags=[*closed_to_web_sites(port, flags), *flags])
-        _serve(Control(etcd), given.control)
+        port = args.port or free_port()
+        etcd = partial(Etcd, port=port, release=args.release, flags=[*closed_to_web_sites(port, flags), *flags])
+        _serve(Control(etcd), args.control)
     except (ConfigError, UsageError, NotReady) as error:
         sys.exit(f"{COMMAND}: {sentence(error)}")
     except KeyboardInterrupt:

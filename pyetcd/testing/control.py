@@ -45,13 +45,13 @@ class Control:
 
     def __init__(self, make: Callable[[], Etcd]) -> None:
         self._make = make
-        self._lasting: dict[str, ActiveFault] = {}
+        self._active_faults: dict[str, ActiveFault] = {}
         self.etcd = make().start()
 
     def state(self) -> dict[str, object]:
         running = self.etcd.is_running
         waiting = self.etcd.waiting_calls if running else 0
-        return {"url": self.etcd.url, "running": running, "waiting_calls": waiting, "faults": list(self._lasting)}
+        return {"url": self.etcd.url, "running": running, "waiting_calls": waiting, "faults": list(self._active_faults)}
 
     def begin(self, path: str, arguments: Mapping[str, str]) -> None:
         """Run an action or inject a fault.
@@ -59,18 +59,18 @@ class Control:
         Raises LookupError for an unknown path, and ValueError or TypeError for invalid arguments.
         """
         work = self._faults()[path] if path.startswith(FAULT) else self._actions()[path]
-        given = signature(work).bind(**{name: FROM_TEXT.get(name, str)(text) for name, text in arguments.items()})
+        bound = signature(work).bind(**{name: FROM_TEXT.get(name, str)(text) for name, text in arguments.items()})
         self.end(path)
-        done = work(*given.args, **given.kwargs)
+        done = work(*bound.args, **bound.kwargs)
         if isinstance(done, ActiveFault):
-            self._lasting[path] = done
+            self._active_faults[path] = done
 
     def end(self, path: str) -> None:
         """End an active fault, or all faults for the path "/faults/". Raises LookupError for an unknown path."""
         if path not in (FAULT, *self.paths()):
             raise LookupError
-        for name in [name for name in self._lasting if path in (FAULT, name)]:
-            self._lasting.pop(name).end()
+        for name in [name for name in self._active_faults if path in (FAULT, name)]:
+            self._active_faults.pop(name).end()
 
     def paths(self) -> list[str]:
         return [*self._actions(), *self._faults()]
@@ -78,7 +78,7 @@ class Control:
     def reset(self) -> None:
         """Replace the server with a new server that has no keys and no faults."""
         self.etcd.close()
-        self._lasting.clear()
+        self._active_faults.clear()
         self.etcd = self._make().start()
 
     def _actions(self) -> dict[str, Callable[..., object]]:
@@ -124,19 +124,19 @@ class ControlRequest(BaseHTTPRequestHandler):
         try:
             body = self._body()  # read first, because closing a connection with unread data loses the response
             if refusal := ACCESS.refusal(self.headers):
-                self._answer(refusal.status, {"error": refusal.reason})
+                self._respond(refusal.status, {"error": refusal.reason})
                 return
             work(body)
         except LookupError:
-            self._answer(
+            self._respond(
                 404, {"error": f"unknown path {self.path}. The valid paths are: {' '.join(self._control.paths())}"}
             )
         except errors.EtcdError as error:
-            self._answer(400, {"error": status(error)[1]})
+            self._respond(400, {"error": status(error)[1]})
         except (TypeError, ValueError, OSError, RuntimeError) as error:
-            self._answer(400, {"error": str(error)})
+            self._respond(400, {"error": str(error)})
         else:
-            self._answer(200, self._control.state())
+            self._respond(200, self._control.state())
 
     def _body(self) -> str:
         """Return the request body. Raises ValueError if it is too large or is not valid UTF-8."""
@@ -145,7 +145,7 @@ class ControlRequest(BaseHTTPRequestHandler):
             raise ValueError(f"invalid request body size {size}: the limit is {BODY_BYTES} bytes")
         return self.rfile.read(size).decode()
 
-    def _answer(self, code: int, content: dict[str, object]) -> None:
+    def _respond(self, code: int, content: dict[str, object]) -> None:
         body = json.dumps(content).encode() + b"\n"
         self.send_response(code)
         self.send_header("Content-Type", "application/json")

@@ -19,7 +19,7 @@ from weakref import WeakSet
 
 from pyetcd.operations.config.config import Config
 
-PATIENCE_MILLISECONDS = 10_000
+TIMEOUT_MILLISECONDS = 10_000
 
 
 class Forkable(Protocol):
@@ -47,7 +47,7 @@ def _in_parent() -> None:
             os.close(_pipe.pop())
             child = select.poll()  # select() supports only the first 1024 descriptors
             child.register(_pipe[0])
-            child.poll(PATIENCE_MILLISECONDS)
+            child.poll(TIMEOUT_MILLISECONDS)
             os.close(_pipe.pop())
     finally:
         _one_fork.release()
@@ -56,7 +56,7 @@ def _in_parent() -> None:
 def _in_child() -> None:
     try:
         if running:
-            _let_go([server.leave_to_parent() for server in running])
+            _release_descriptors([server.leave_to_parent() for server in running])
             running.clear()
     finally:
         while _pipe:
@@ -64,20 +64,20 @@ def _in_child() -> None:
         _one_fork.release()
 
 
-def _let_go(configs: list[Config]) -> None:
+def _release_descriptors(configs: list[Config]) -> None:
     """Replace the servers' descriptors with /dev/null.
 
     Closing the descriptors would free their numbers, and stale objects could then close an unrelated file that reuses a
     number. The replacement also keeps those objects from removing entries from the event loop's descriptor set, which
     the parent and the child share.
     """
-    nothing = os.open(os.devnull, os.O_RDWR)
-    for descriptor in list(_held_by(configs)):
-        os.dup2(nothing, descriptor, inheritable=False)
-    os.close(nothing)
+    devnull = os.open(os.devnull, os.O_RDWR)
+    for descriptor in list(_server_descriptors(configs)):
+        os.dup2(devnull, descriptor, inheritable=False)
+    os.close(devnull)
 
 
-def _held_by(configs: list[Config]) -> Iterator[int]:
+def _server_descriptors(configs: list[Config]) -> Iterator[int]:
     """Return the descriptors of the servers' sockets, and of files in their data directories."""
     ports, files = _Ports(configs), {each for config in configs for each in _files(config)}
     for descriptor in map(int, os.listdir("/dev/fd")):
@@ -88,8 +88,8 @@ def _held_by(configs: list[Config]) -> Iterator[int]:
 
 
 def _files(config: Config) -> Iterator[tuple[int, int]]:
-    for folder in filter(None, (config.data_dir, config.wal_dir)):
-        for path in (Path(folder), *Path(folder).rglob("*")):
+    for directory in filter(None, (config.data_dir, config.wal_dir)):
+        for path in (Path(directory), *Path(directory).rglob("*")):
             with suppress(OSError):
                 found = path.lstat()
                 yield found.st_dev, found.st_ino
@@ -110,13 +110,13 @@ class _Ports:
 
     def have(self, descriptor: int) -> bool:
         """Return whether a socket is a listener, an accepted connection, or a connection between members."""
-        it = socket.socket(fileno=descriptor)
+        sock = socket.socket(fileno=descriptor)
         try:
-            if _port(it.getsockname()) in self._own:
+            if _port(sock.getsockname()) in self._own:
                 return True
-            return _port(it.getpeername()) in self._of_members
+            return _port(sock.getpeername()) in self._of_members
         finally:
-            it.detach()
+            sock.detach()
 
 
 def _port(name: object) -> object:

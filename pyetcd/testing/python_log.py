@@ -25,8 +25,8 @@ class PythonLog(Logger):
 
     def __init__(self, name: str = NAME) -> None:
         self._target = logging.getLogger(name)
-        wanted = (level for level, theirs in _LEVELS.items() if self._target.isEnabledFor(theirs))
-        super().__init__(level=next(wanted, Level.FATAL))
+        enabled = (level for level, python_level in _LEVELS.items() if self._target.isEnabledFor(python_level))
+        super().__init__(level=next(enabled, Level.FATAL))
 
     def named(self, name: str) -> PythonLog:
         return PythonLog(f"{self._target.name}.{name}")
@@ -40,9 +40,9 @@ class PythonLog(Logger):
         depth: int = 2,
         caller: str = "",
     ) -> None:
-        shown = {**(fields or {}), **(more or {})}
-        failures = [value for value in shown.values() if isinstance(value, BaseException) and value.__traceback__]
-        words = " ".join(f"{name.replace('_', '-')}={value}" for name, value in shown.items())
+        all_fields = {**(fields or {}), **(more or {})}
+        failures = [value for value in all_fields.values() if isinstance(value, BaseException) and value.__traceback__]
+        details = " ".join(f"{name.replace('_', '-')}={value}" for name, value in all_fields.items())
         self._target.log(
-            _LEVELS.get(level, logging.CRITICAL), "%s %s", text, words, exc_info=next(iter(failures), None)
+            _LEVELS.get(level, logging.CRITICAL), "%s %s", text, details, exc_info=next(iter(failures), None)
         )

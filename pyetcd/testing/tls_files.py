@@ -27,22 +27,22 @@ class TLSFiles(NamedTuple):
 
 
 @cache
-def _folder() -> TemporaryFolder:
+def _directory() -> TemporaryFolder:
     return TemporaryFolder("etcd-tls-")
 
 
 @cache
-def _made() -> tuple[SignedPair, TLSFiles]:
-    authority = Authority(_folder().path)
+def _generate() -> tuple[SignedPair, TLSFiles]:
+    authority = Authority(_directory().path)
     return authority.server(), TLSFiles(authority.file, *authority.issue("client", CLIENT_NAME))
 
 
 def client_files() -> TLSFiles:
-    return _made()[1]
+    return _generate()[1]
 
 
 def server_flags(*, asks_clients: bool) -> list[str]:
     """Return the server's TLS flags. If ``asks_clients`` is true, the server requires a client certificate."""
-    pair, client = _made()
+    pair, client = _generate()
     flags = [f"--cert-file={pair.cert}", f"--key-file={pair.key}"]
     return [*flags, f"--trusted-ca-file={client.ca}"] if asks_clients else flags

@@ -28,10 +28,10 @@ FILE = re.compile(r"^`(\w+\.py)`:\n\n```python\n(.*?)^```", re.DOTALL | re.MULTI
 
 def main() -> int:
     programs = build.programs()
-    return of_the_page(programs) or by_envtest(programs)
+    return run_guide_example(programs) or run_envtest_example(programs)
 
 
-def of_the_page(programs: Path) -> int:
+def run_guide_example(programs: Path) -> int:
     environment = prepare("kopf", HERE / "kopf", {"kind": "python"})
     packages = sysconfig.get_path("purelib", vars={"base": str(environment)})
     with tempfile.TemporaryDirectory() as folder:
@@ -42,7 +42,7 @@ def of_the_page(programs: Path) -> int:
         return subprocess.run(command, cwd=folder, env=os.environ | places).returncode
 
 
-def by_envtest(programs: Path) -> int:
+def run_envtest_example(programs: Path) -> int:
     """Run the Go envtest example with an assets directory in which ``etcd`` is a link to pyetcd."""
     with tempfile.TemporaryDirectory() as folder:
         for name, program in (

@@ -77,8 +77,8 @@ def test_etcd_fixture_is_fresh_for_each_test(tmp_path: Path) -> None:
 
 @pytest.mark.all
 def test_etcd_release_option_parametrizes_tests(tmp_path: Path) -> None:
-    said = run(tmp_path, "def test_it(etcd, etcd_release): print(etcd_release)", "--etcd-release=3.5,3.7", "-v")
-    assert "test_it[3.5] PASSED" in said and "test_it[3.7] PASSED" in said
+    output = run(tmp_path, "def test_it(etcd, etcd_release): print(etcd_release)", "--etcd-release=3.5,3.7", "-v")
+    assert "test_it[3.5] PASSED" in output and "test_it[3.7] PASSED" in output
 
 
 @pytest.mark.all
@@ -104,10 +104,10 @@ def test_etcd_endpoint_option_uses_existing_server(tmp_path: Path) -> None:
         client = etcd.client()
         client.put("colour", "blue")
         outages = "".join(f"def test_{name}(etcd): etcd.{name}()\n" for name in ("stop", "start", "restart"))
-        said = run(tmp_path, TEST + outages + FACTORY, f"--etcd-endpoint={etcd.url}")
-        assert "1 passed, 4 skipped" in said
+        output = run(tmp_path, TEST + outages + FACTORY, f"--etcd-endpoint={etcd.url}")
+        assert "1 passed, 4 skipped" in output
         for name in ("stop", "start", "restart"):
-            assert f"etcd.{name} needs an etcd of the test's own" in said
+            assert f"etcd.{name} needs an etcd of the test's own" in output
         assert [item.key for item in client.items()] == ["colour"]
 
 

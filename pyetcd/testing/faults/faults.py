@@ -132,15 +132,15 @@ class Faults:
 
     def cancel_watches(self) -> None:
         """Compact the history and cancel every watch as compacted, as etcd does to a watcher that is too slow."""
-        self._run(_overtake_watches)
+        self._run(_cancel_watches)
 
     def cut_connections(self) -> None:
         """Reset all client connections. The server still accepts new connections."""
-        self._run(_cut)
+        self._run(_cut_connections)
 
     def expire_tokens(self) -> None:
         """Invalidate all auth tokens. Clients get ``etcdserver: invalid auth token`` and must authenticate again."""
-        self._run(_forget_tokens)
+        self._run(_expire_tokens)
 
     def lose_answer(self, method: str = "") -> None:
         """Execute the next request, and then reset all connections instead of sending the response.
@@ -148,7 +148,7 @@ class Faults:
         Args:
             method: Name of the RPC to affect, such as "Put". If empty, the next request of any kind is affected.
         """
-        self._run(lambda on: _plan(on, method, lose_answer(on.server.ports.abort)))
+        self._run(lambda embedded: _plan(embedded, method, lose_answer(embedded.server.ports.abort)))
 
     def refuse(self, error: EtcdError, method: str = "") -> None:
         """Fail the next request without executing it.
@@ -157,54 +157,63 @@ class Faults:
             error: An exception instance from ``pyetcd.errors``. The client gets etcd's status and message for it.
             method: Name of the RPC to affect, such as "Put". If empty, the next request of any kind is affected.
         """
-        self._run(lambda on: _plan(on, method, refuse(error)))
+        self._run(lambda embedded: _plan(embedded, method, refuse(error)))
 
 
-async def _set_delay(seconds: float, on: EmbeddedMember) -> None:
-    on.wal.seconds = seconds
+async def _set_delay(seconds: float, embedded: EmbeddedMember) -> None:
+    embedded.wal.seconds = seconds
 
 
-async def _set_alarm(active: bool, on: EmbeddedMember) -> None:
-    request = activation(on.parts.member.id, NOSPACE)
+async def _set_alarm(active: bool, embedded: EmbeddedMember) -> None:
+    request = activation(embedded.parts.member.id, NOSPACE)
     if not active:
         request.action = rpc.AlarmRequest.DEACTIVATE
-    await propose(on.parts, "alarm", request)
+    await propose(embedded.parts, "alarm", request)
 
 
-async def _hold_progress(held: bool, on: EmbeddedMember) -> None:
-    on.parts.member.hub.notifying = held
+async def _hold_progress(held: bool, embedded: EmbeddedMember) -> None:
+    embedded.parts.member.hub.notifying = held
 
 
-async def _compact(on: EmbeddedMember) -> None:
+async def _compact(embedded: EmbeddedMember) -> None:
     try:
-        await propose(on.parts, "compaction", rpc.CompactionRequest(revision=on.parts.member.store.revision))
+        await propose(
+            embedded.parts, "compaction", rpc.CompactionRequest(revision=embedded.parts.member.store.revision)
+        )
     except Compacted:
         """Nothing was written since the last compaction."""
 
 
-async def _overtake_watches(on: EmbeddedMember) -> None:
-    await _compact(on)
-    hub = on.parts.member.hub
+async def _cancel_watches(embedded: EmbeddedMember) -> None:
+    await _compact(embedded)
+    hub = embedded.parts.member.hub
     for watcher in list(hub.synced):
         hub.synced.remove(watcher)
         watcher.next_revision = 0
         hub.catch_up.add(watcher, urgent=True)
 
 
-async def _cut(on: EmbeddedMember) -> None:
-    on.server.ports.abort()
+async def _cut_connections(embedded: EmbeddedMember) -> None:
+    embedded.server.ports.abort()
 
 
-async def _forget_tokens(on: EmbeddedMember) -> None:
-    tokens = on.parts.member.auth.tokens
+async def _expire_tokens(embedded: EmbeddedMember) -> None:
+    tokens = embedded.parts.member.auth.tokens
     tokens.disable()
     tokens.enable()
 
 
-async def _plan(on: EmbeddedMember, method: str, act: Act) -> None:
-    on.gate.planned.append(Planned(method, act))
+async def _plan(embedded: EmbeddedMember, method: str, act: Act) -> None:
+    embedded.gate.planned.append(Planned(method, act))
 
 
-async def _set_chance(random: Random | None, share: float, on: EmbeddedMember) -> None:
-    acts = [refuse(TooManyRequests()), refuse(Timeout()), refuse(LeaderChanged()), lose_answer(on.server.ports.abort)]
-    on.gate.chance = None if random is None else lambda _: random.choice(acts) if random.random() < share else None
+async def _set_chance(random: Random | None, share: float, embedded: EmbeddedMember) -> None:
+    acts = [
+        refuse(TooManyRequests()),
+        refuse(Timeout()),
+        refuse(LeaderChanged()),
+        lose_answer(embedded.server.ports.abort),
+    ]
+    embedded.gate.chance = (
+        None if random is None else lambda _: random.choice(acts) if random.random() < share else None
+    )

@@ -15,19 +15,19 @@ from pyetcd.testing.embedded_member import POLL_SECONDS, EmbeddedMember
 async def lose(embedded: EmbeddedMember) -> None:
     """Make reads and writes block. Requests with the ``hasleader`` header are rejected."""
     if embedded.server.peers is None:
-        await _depose(embedded)
+        await _step_down(embedded)
     else:
-        await _cut_off(embedded)
+        await _partition(embedded)
 
 
 async def elect(embedded: EmbeddedMember) -> None:
     """Undo ``lose``. A single node becomes the leader immediately, and blocked reads fail with ``leader changed``."""
     if embedded.server.peers is None:
         embedded.parts.member.engine.campaign()
-        await _followed(embedded)
+        await _wait_for_leader_change(embedded)
     else:
-        for way in ("send", "received"):
-            vars(embedded.server.peers).pop(way, None)  # a member that has restarted is no longer partitioned
+        for method in ("send", "received"):
+            vars(embedded.server.peers).pop(method, None)  # a member that has restarted is no longer partitioned
 
 
 async def change(embedded: EmbeddedMember) -> None:
@@ -50,16 +50,16 @@ async def change(embedded: EmbeddedMember) -> None:
         raise Timeout from None
 
 
-async def _depose(embedded: EmbeddedMember) -> None:
+async def _step_down(embedded: EmbeddedMember) -> None:
     member = embedded.parts.member
     engine = cast(SoloEngine, member.engine)
     if member.reads is None:
         member.reads = Reads(member.consensus, member.loop, member.limits.request_timeout, embedded.parts.log)
     engine.role, engine.leader = Role.FOLLOWER, 0
-    await _followed(embedded)
+    await _wait_for_leader_change(embedded)
 
 
-async def _followed(embedded: EmbeddedMember) -> None:
+async def _wait_for_leader_change(embedded: EmbeddedMember) -> None:
     """Wait until the member has seen the leader change, and update the components that depend on the leader."""
     member = embedded.parts.member
     member.tick()
@@ -68,7 +68,7 @@ async def _followed(embedded: EmbeddedMember) -> None:
     embedded.server.follow_leader()
 
 
-async def _cut_off(embedded: EmbeddedMember) -> None:
+async def _partition(embedded: EmbeddedMember) -> None:
     """Drop peer messages in both directions, and tick until the member notices that it has no leader."""
     peers: Any = embedded.server.peers
     peers.send = peers.received = lambda *_: None

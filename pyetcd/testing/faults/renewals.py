@@ -45,16 +45,16 @@ class RenewalStreams:
         session = start(call)
         assert isinstance(session, KeepAliveSession)  # this is the innermost interceptor
         stream = RenewalStream(session)
-        self._streams = [*self._living(), stream]
+        self._streams = [*self._open_streams(), stream]
         return stream
 
-    def _living(self) -> list[RenewalStream]:
+    def _open_streams(self) -> list[RenewalStream]:
         return [stream for stream in self._streams if stream.session in self._open]
 
     def tell_ended(self, leases: Collection[int]) -> None:
         """Send the response that etcd would send to the next renewal of each lease, which has no TTL."""
         head = self._member.header(self._member.store.revision)
-        for stream in self._living():
+        for stream in self._open_streams():
             for lease in stream.leases.intersection(leases):
                 stream.leases.remove(lease)
                 stream.session.call.send(head + rpc.LeaseKeepAliveResponse(ID=lease).SerializeToString())
