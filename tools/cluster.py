@@ -23,7 +23,7 @@ from pyetcd.launch.proxies import exceptions
 from tools import compiled
 
 QUIET = ("--log-level=warn", "--log-format=console")
-POLL_SECONDS, ANSWER_SECONDS = 0.2, 2.0
+POLL_SECONDS, TIMEOUT_SECONDS = 0.2, 2.0
 LAST_SECONDS = 1.0  # the wait for the last member to exit after the others have
 NO_ENGINE = (
     "cannot start a cluster because the Raft extension is not built: "
@@ -74,7 +74,7 @@ class Terminal:
         """Run the members until all have exited. Return 0 if they were stopped by a signal to this process."""
         for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
             signal.signal(number, self._stop)
-        threading.Thread(target=self._greet, daemon=True).start()
+        threading.Thread(target=self._print_summary, daemon=True).start()
         with ThreadPoolExecutor() as pool:
             list(pool.map(self._follow, self._members))
         return 0 if self._is_stopping else 1
@@ -86,9 +86,9 @@ class Terminal:
 
     def _follow(self, member: Member) -> None:
         """Run one member and print its output until it exits."""
-        words = command(member, self._members, self._flags)
+        argv = command(member, self._members, self._flags)
         with subprocess.Popen(
-            words,
+            argv,
             stdin=subprocess.DEVNULL,
             stdout=subprocess.PIPE,
             stderr=subprocess.STDOUT,
@@ -102,19 +102,19 @@ class Terminal:
             assert process.stdout is not None
             try:
                 for line in process.stdout:
-                    say(f"{member.name} | {line.rstrip()}")
+                    print_line(f"{member.name} | {line.rstrip()}")
             except OSError:  # the terminal was closed
                 self._stop()
         del self._running[member.name]
         if self._is_stopping:
-            self._hurry_last()
+            self._kill_lingering_member()
         else:
-            say(
+            print_line(
                 f"{member.name} | exited with status {process.returncode}. "
-                f"To restart this member, run:\n{shlex.join(words)}"
+                f"To restart this member, run:\n{shlex.join(argv)}"
             )
 
-    def _hurry_last(self) -> None:
+    def _kill_lingering_member(self) -> None:
         """Kill the last member if it lingers, as a leader without a successor does.
 
         All acknowledged writes are on disk.
@@ -125,18 +125,22 @@ class Terminal:
             timer.daemon = True
             timer.start()
 
-    def _greet(self) -> None:
+    def _print_summary(self) -> None:
         """Once there is a leader, print the role and address of each running member, and a command to try."""
         roles: dict[Member, str] = {}
         while not roles or not all(roles.values()):
             time.sleep(POLL_SECONDS)
             roles = {member: role(member) for member in self._members if member.name in self._running}
         for member, each in roles.items():
-            say(f"{member.name} is ready at {member.client_url} ({each}), with data directory {member.name}.etcd")
-        say(f"try: etcdctl --endpoints={','.join(member.client_url for member in roles)} endpoint status -w table")
+            print_line(
+                f"{member.name} is ready at {member.client_url} ({each}), with data directory {member.name}.etcd"
+            )
+        print_line(
+            f"try: etcdctl --endpoints={','.join(member.client_url for member in roles)} endpoint status -w table"
+        )
 
 
-def say(text: str) -> None:
+def print_line(text: str) -> None:
     """Print a line with a single write, because several threads print."""
     print(f"{text}\n", end="", flush=True)
 
@@ -144,8 +148,8 @@ def say(text: str) -> None:
 def role(member: Member) -> str:
     """Return ``leader`` or ``follower``, or an empty string if the member is not serving or has no leader."""
     try:
-        with urlopen(Request(f"{member.client_url}/v3/maintenance/status", b"{}"), timeout=ANSWER_SECONDS) as answer:
-            status = json.load(answer)
+        with urlopen(Request(f"{member.client_url}/v3/maintenance/status", b"{}"), timeout=TIMEOUT_SECONDS) as response:
+            status = json.load(response)
     except (OSError, ValueError):
         return ""
     if "leader" not in status:

@@ -53,7 +53,7 @@ def has_compiler() -> bool:
 
 
 def make() -> None:
-    made_of = sources()
+    checksum = sources()
     MADE_OF.unlink(missing_ok=True)
     with tempfile.TemporaryDirectory() as scratch:
         wheel = build_compiled(Path(scratch))
@@ -62,7 +62,7 @@ def make() -> None:
         Path(sysconfig.get_path("purelib", vars={"base": str(FOLDER)}), "shared.pth").write_text(f"{shared}\n")
         pip = [sys.executable, "-m", "pip", "--disable-pip-version-check", "--python", str(FOLDER)]
         subprocess.run([*pip, "install", "--quiet", "--no-deps", "--force-reinstall", str(wheel)], check=True)
-    MADE_OF.write_text(made_of)
+    MADE_OF.write_text(checksum)
 
 
 def main() -> int:

@@ -21,7 +21,7 @@ from pyetcd.launch.etcd_process import EtcdProcess
 
 SOURCE = Path(__file__).resolve().parent.parent
 PYETCD = str(Path(sysconfig.get_path("scripts"), "pyetcd"))
-PATIENCE = 120.0  # seconds, enough for a slow machine
+TIMEOUT_SECONDS = 120.0  # seconds, enough for a slow machine
 TEST = """
 def test_an_etcd(etcd):
     etcd.client().put("greeting", "hello")
@@ -30,14 +30,14 @@ def test_an_etcd(etcd):
 
 
 def client() -> None:
-    with EtcdProcess(PYETCD) as etcd, Client(etcd.endpoint, timeout=PATIENCE) as connected:
+    with EtcdProcess(PYETCD) as etcd, Client(etcd.endpoint, timeout=TIMEOUT_SECONDS) as connected:
         connected.put("greeting", "hello")
         etcd.restart()
         found = connected.get("greeting")
         assert found is not None and found.text == "hello"
 
 
-def judge() -> None:
+def conformance() -> None:
     subprocess.run([PYETCD, "conformance", "run", "--server", PYETCD, "--only", "kv/put_arguments"], check=True)
 
 
@@ -47,32 +47,30 @@ def migration() -> None:
             connected.put("greeting", "hello")
         with EtcdProcess([PYETCD, "migrate", "start", "--from", source.url]) as mirror:
             verify = [PYETCD, "migrate", "verify", "--data-dir", str(mirror.data_dir)]
-            deadline = time.monotonic() + PATIENCE
+            deadline = time.monotonic() + TIMEOUT_SECONDS
             while subprocess.run(verify).returncode != 0:
                 assert time.monotonic() < deadline, mirror.log_text()
                 time.sleep(0.5)
 
 
 def fixture() -> None:
-    with tempfile.TemporaryDirectory() as folder:
-        Path(folder, "test_fixture.py").write_text(TEST)
-        subprocess.run([sys.executable, "-m", "pytest", "-q", "-p", "no:cacheprovider"], cwd=folder, check=True)
+    with tempfile.TemporaryDirectory() as directory:
+        Path(directory, "test_fixture.py").write_text(TEST)
+        subprocess.run([sys.executable, "-m", "pytest", "-q", "-p", "no:cacheprovider"], cwd=directory, check=True)
 
 
 PARTS: dict[str, Callable[[], None]] = {
     "client": client,
-    "judge": judge,
+    "judge": conformance,
     "migration": migration,
     "fixture": fixture,
 }
 
 
 def main(names: list[str]) -> None:
-    place = Path(pyetcd.__file__).resolve()
-    if place.is_relative_to(SOURCE / "pyetcd"):
-        sys.exit(
-            f"pyetcd was imported from the source tree ({place}). Run this script with the Python of an installed copy"
-        )
+    location = Path(pyetcd.__file__).resolve()
+    if location.is_relative_to(SOURCE / "pyetcd"):
+        sys.exit(f"pyetcd was imported from the source tree ({location}). Use the Python of an installed copy")
     for name in names or PARTS:
         PARTS[name]()
         print(f"{name}: works", flush=True)

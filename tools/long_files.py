@@ -5,13 +5,13 @@ from __future__ import annotations
 from pathlib import Path
 
 ROOT = Path(__file__).resolve().parent.parent
-FOLDERS = ("pyetcd", "migrate", "backup", "conformance", "compat")
+PACKAGES = ("pyetcd", "migrate", "backup", "conformance", "compat")
 LINES_MAX = 450
 
 
 def long_files() -> list[tuple[int, str]]:
     """Return (lines, path) of every hand-written module over LINES_MAX, longest first."""
-    modules = [p for folder in FOLDERS for p in (ROOT / folder).rglob("*.py") if not p.stem.endswith("_pb2")]
+    modules = [p for directory in PACKAGES for p in (ROOT / directory).rglob("*.py") if not p.stem.endswith("_pb2")]
     sizes = [(len(p.read_text().splitlines()), str(p.relative_to(ROOT))) for p in modules]
     return sorted((size for size in sizes if size[0] > LINES_MAX), reverse=True)
 

@@ -33,10 +33,10 @@ def notes(tag: str, root: Path = ROOT) -> str:
     section = _section((root / "CHANGELOG.md").read_text(), version)
     if not section:
         raise SystemExit(f'CHANGELOG.md has no entries under "## {version}, DATE". Rename the "## Unreleased" heading')
-    return _with_whole_links(section, tag)
+    return _with_absolute_links(section, tag)
 
 
-def _with_whole_links(text: str, tag: str) -> str:
+def _with_absolute_links(text: str, tag: str) -> str:
     """Turn relative links into GitHub links at the release's tag, because they do not work on a release page."""
     repository = os.environ.get("GITHUB_REPOSITORY")
     files = f"{os.environ.get('GITHUB_SERVER_URL', 'https://github.com')}/{repository}/blob/{tag}/"
@@ -50,19 +50,19 @@ def _section(changelog: str, version: str) -> str:
     return found[1].strip() if found else ""
 
 
-def archive(folder: str) -> str:
-    Path(folder).mkdir(parents=True, exist_ok=True)
+def archive(directory: str) -> str:
+    Path(directory).mkdir(parents=True, exist_ok=True)
     with source_copy() as copy:
-        return str(build_source_archive(copy, Path(folder)))
+        return str(build_source_archive(copy, Path(directory)))
 
 
-def sums(folder: str) -> str:
+def sums(directory: str) -> str:
     """Write the checksums in the format that ``sha256sum --check`` reads."""
-    files = sorted(path for path in Path(folder).iterdir() if path.is_file() and path.name != SUMS)
+    files = sorted(path for path in Path(directory).iterdir() if path.is_file() and path.name != SUMS)
     if not files:
-        raise SystemExit(f"cannot write checksums: {folder} has no files")
+        raise SystemExit(f"cannot write checksums: {directory} has no files")
     lines = "".join(f"{hashlib.sha256(path.read_bytes()).hexdigest()}  {path.name}\n" for path in files)
-    Path(folder, SUMS).write_text(lines)
+    Path(directory, SUMS).write_text(lines)
     return lines.strip()
 
 

@@ -19,29 +19,29 @@ from pyetcd.operations.config.load import load_config
 from tools import compiled
 
 QUIET = "--log-level=error"
-LOOK_SECONDS = 1.0
+POLL_SECONDS = 1.0
 
 
 def main() -> None:
     command = [compiled.server(), QUIET, *sys.argv[1:]]
     # Use a socket file, because only Linux has abstract sockets. TMPDIR may be too long for a socket path.
-    folder = tempfile.mkdtemp(prefix="pyetcd-serve-", dir="/tmp")
-    name, server = f"{folder}/ready", os.getpid()
+    directory = tempfile.mkdtemp(prefix="pyetcd-serve-", dir="/tmp")
+    name, server = f"{directory}/ready", os.getpid()
     with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as ready:
         ready.bind(name)
         if os.fork():
             os.execve(command[0], command, {**os.environ, "NOTIFY_SOCKET": name})
         try:
-            is_ready = _hears(ready, server)
+            is_ready = _wait_for_ready(ready, server)
         finally:
-            shutil.rmtree(folder)
+            shutil.rmtree(directory)
     if is_ready:
         print(greeting(command), flush=True)
 
 
-def _hears(ready: socket.socket, server: int) -> bool:
+def _wait_for_ready(ready: socket.socket, server: int) -> bool:
     """Wait in the child process for the server's readiness notification. Return False if the server exits first."""
-    ready.settimeout(LOOK_SECONDS)
+    ready.settimeout(POLL_SECONDS)
     with suppress(KeyboardInterrupt):
         while os.getppid() == server:
             with suppress(TimeoutError):

@@ -36,8 +36,8 @@ def mypy(arguments: list[str], cwd: Path) -> int:
 def main() -> int:
     install_wheel(FOLDER / "site")
     shipped = mypy(["-p", "pyetcd"], cwd=FOLDER / "site")
-    ours = mypy(["--explicit-package-bases", "tools"], cwd=ROOT)
-    return shipped or ours
+    scripts = mypy(["--explicit-package-bases", "tools"], cwd=ROOT)
+    return shipped or scripts
 
 
 if __name__ == "__main__":

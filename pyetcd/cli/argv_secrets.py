@@ -21,37 +21,37 @@ PIPE = "PYETCD_WORDS_IN"
 def own_words() -> list[str]:
     """Return the original arguments. If they contain a secret, the process first re-executes itself to hide it."""
     if pipe := os.environ.pop(PIPE, ""):
-        return _words_in(int(pipe))
-    words = sys.argv[1:]
-    if without_secrets(words) != words and sys.orig_argv[-len(words) :] == words:
+        return _read_from_pipe(int(pipe))
+    argv = sys.argv[1:]
+    if without_secrets(argv) != argv and sys.orig_argv[-len(argv) :] == argv:
         with suppress(OSError):  # If exec fails, continue with the secrets visible.
-            start_again(words)
-    return words
+            start_again(argv)
+    return argv
 
 
-def start_again(words: Sequence[str]) -> NoReturn:
+def start_again(argv: Sequence[str]) -> NoReturn:
     """Re-execute this program with the given arguments, hiding their secrets. Raises OSError."""
-    shown, python = without_secrets(words), sys.orig_argv[: len(sys.orig_argv) - len(sys.argv) + 1]
-    if shown != list(words):
-        os.environ[PIPE] = str(_pipe_with(words))
+    redacted, python = without_secrets(argv), sys.orig_argv[: len(sys.orig_argv) - len(sys.argv) + 1]
+    if redacted != list(argv):
+        os.environ[PIPE] = str(_write_to_pipe(argv))
     try:
-        os.execv(sys.executable, [*python, *shown])
+        os.execv(sys.executable, [*python, *redacted])
     finally:
         os.environ.pop(PIPE, None)
 
 
-def _pipe_with(words: Sequence[str]) -> int:
+def _write_to_pipe(argv: Sequence[str]) -> int:
     """Write the arguments to a pipe, and return the descriptor from which the re-executed program reads them."""
-    content = os.fsencode("\0".join(words))
-    reading, writing = os.pipe()
-    os.set_blocking(writing, False)
-    if os.write(writing, content) < len(content):
+    content = os.fsencode("\0".join(argv))
+    read_fd, write_fd = os.pipe()
+    os.set_blocking(write_fd, False)
+    if os.write(write_fd, content) < len(content):
         raise OSError("the command line is too long for a pipe")
-    os.close(writing)
-    os.set_inheritable(reading, True)
-    return reading
+    os.close(write_fd)
+    os.set_inheritable(read_fd, True)
+    return read_fd
 
 
-def _words_in(pipe: int) -> list[str]:
+def _read_from_pipe(pipe: int) -> list[str]:
     with open(pipe, "rb") as file:
         return os.fsdecode(file.read()).split("\0")

@@ -19,18 +19,18 @@ _PROGRESS_SECONDS = 0.2
 def main(arguments: Sequence[str]) -> int:
     """Check the directory, print the report, and return the exit status."""
     try:
-        given = build_parser().parse_args(arguments)
+        args = build_parser().parse_args(arguments)
     except SystemExit as ending:
         return NOT_CHECKED if ending.code else 0
-    bar = _Bar()
+    bar = _ProgressLine()
     try:
-        report = check_directory(given.directory, given.wal_dir, original=given.original, progress=bar)
+        report = check_directory(args.directory, args.wal_dir, original=args.original, progress=bar)
     except (CannotCheck, OSError) as error:
         bar.clear()
         print(f"Error: {sentence(error)}", file=sys.stderr)
         return NOT_CHECKED
     bar.clear()
-    print(json.dumps(_plain(report), indent=1) if given.json else _text(report))
+    print(json.dumps(_as_dict(report), indent=1) if args.json else _text(report))
     return CONSISTENT if report.consistent else INCONSISTENT
 
 
@@ -78,7 +78,7 @@ def _problems(part: Part) -> list[str]:
     return [*part.problems, f"and {part.more} more"] if part.more else part.problems
 
 
-def _plain(report: Report) -> dict[str, object]:
+def _as_dict(report: Report) -> dict[str, object]:
     return {
         "directory": report.directory,
         "kind": report.kind,
@@ -96,7 +96,7 @@ def _plain(report: Report) -> dict[str, object]:
     }
 
 
-class _Bar:
+class _ProgressLine:
     """Shows a progress line if standard error is a terminal."""
 
     def __init__(self) -> None:

@@ -20,12 +20,12 @@ INTERRUPTED, BROKEN_PIPE = 130, 141  # The statuses that a shell reports after S
 
 def main(arguments: Sequence[str] | None = None) -> int:
     """Run the server or a subcommand, and return the exit status."""
-    words = own_words() if arguments is None else list(arguments)
-    if words and words[0] in SUB_COMMANDS:
-        return _sub_command(words[0], words[1:])
+    argv = own_words() if arguments is None else list(arguments)
+    if argv and argv[0] in SUB_COMMANDS:
+        return _sub_command(argv[0], argv[1:])
     from pyetcd.cli.serve import run_server
 
-    return run_server(sys.argv[0], words)
+    return run_server(sys.argv[0], argv)
 
 
 def _sub_command(name: str, arguments: list[str]) -> int:

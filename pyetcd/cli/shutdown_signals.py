@@ -15,17 +15,17 @@ from types import FrameType
 ENDING = (signal.SIGTERM, signal.SIGINT, signal.SIGHUP)
 
 
-def on_end(told: Callable[[], object]) -> None:
-    """Call ``told`` for each shutdown signal, and make SIGHUP from a closed terminal shut down gracefully.
+def on_end(on_signal: Callable[[], object]) -> None:
+    """Call ``on_signal`` for each shutdown signal, and make SIGHUP from a closed terminal shut down gracefully.
 
     Call this function on the main thread, after server/process/signals.py has installed the member's own handler.
     """
-    in_order = signal.getsignal(signal.SIGTERM)
+    graceful_handler = signal.getsignal(signal.SIGTERM)
 
     def end(number: int, frame: FrameType | None) -> None:
-        told()
-        if callable(in_order):
-            in_order(signal.SIGTERM if number == signal.SIGHUP else number, frame)
+        on_signal()
+        if callable(graceful_handler):
+            graceful_handler(signal.SIGTERM if number == signal.SIGHUP else number, frame)
 
     for number in ENDING:
         if signal.getsignal(number) is not signal.SIG_IGN:  # An ignored signal stays ignored, as under nohup.

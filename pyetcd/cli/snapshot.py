@@ -29,15 +29,15 @@ def main(arguments: Sequence[str]) -> int:
     """Run a subcommand, and return the exit status that etcdutl would return."""
     parser = build_parser()
     try:
-        given = parser.parse_args(_plain_switches(arguments))
+        args = parser.parse_args(_plain_switches(arguments))
     except SystemExit as ending:
         return BAD_ARGUMENTS if ending.code else 0
     except ValueSyntax as error:
         print(f"Error: {error}", file=sys.stderr)
         return BAD_ARGUMENTS
     try:
-        run: Callable[[argparse.Namespace], int] = given.run
-        return run(given)
+        run: Callable[[argparse.Namespace], int] = args.run
+        return run(args)
     except BrokenPipeError:  # cli/main.py handles a closed pipe.
         raise
     except (BrokenFile, RestoreError, ConfigError, ValueSyntax, DiskFailure, OSError) as error:
@@ -47,14 +47,14 @@ def main(arguments: Sequence[str]) -> int:
 
 def _plain_switches(arguments: Sequence[str]) -> list[str]:
     """Convert ``--switch=true`` to ``--switch`` and drop ``--switch=false``, for argparse. Raises ValueSyntax."""
-    words = []
-    for word in arguments:
-        name, _, value = word.partition("=")
+    argv = []
+    for argument in arguments:
+        name, _, value = argument.partition("=")
         if name not in SWITCHES or not value:
-            words.append(word)
+            argv.append(argument)
         elif parse_bool(value):
-            words.append(name)
-    return words
+            argv.append(name)
+    return argv
 
 
 def build_parser() -> CommandParser:
@@ -144,28 +144,28 @@ def _add_restore(group: CommandParser) -> None:
     parser.set_defaults(run=_restore)
 
 
-def _status(given: argparse.Namespace) -> int:
-    if has_digest(given.filename):
-        check_digest(given.filename)
-    print(_PRINTERS[given.write_out](read_status(given.filename)))
+def _status(args: argparse.Namespace) -> int:
+    if has_digest(args.filename):
+        check_digest(args.filename)
+    print(_PRINTERS[args.write_out](read_status(args.filename)))
     return 0
 
 
-def _restore(given: argparse.Namespace) -> int:
-    if bool(given.bump_revision) != given.mark_compacted:
+def _restore(args: argparse.Namespace) -> int:
+    if bool(args.bump_revision) != args.mark_compacted:
         print("Error: --mark-compacted required if --bump-revision > 0", file=sys.stderr)
         return BAD_ARGUMENTS
     restore(
         Restore(
-            snapshot=given.filename,
-            data_dir=given.data_dir or f"{given.name}.etcd",
-            wal_dir=given.wal_dir,
-            name=given.name,
-            initial_cluster=given.initial_cluster,
-            initial_cluster_token=given.initial_cluster_token,
-            initial_advertise_peer_urls=parse_urls(given.initial_advertise_peer_urls.split(",")),
-            skip_hash_check=given.skip_hash_check,
-            bump_revision=given.bump_revision,
+            snapshot=args.filename,
+            data_dir=args.data_dir or f"{args.name}.etcd",
+            wal_dir=args.wal_dir,
+            name=args.name,
+            initial_cluster=args.initial_cluster,
+            initial_cluster_token=args.initial_cluster_token,
+            initial_advertise_peer_urls=parse_urls(args.initial_advertise_peer_urls.split(",")),
+            skip_hash_check=args.skip_hash_check,
+            bump_revision=args.bump_revision,
         )
     )
     return 0
@@ -217,14 +217,14 @@ def _table(status: SnapshotStatus) -> str:
 
 
 def _fields(status: SnapshotStatus) -> str:
-    shown = (
+    fields = (
         ("Hash", status.hash),
         ("Revision", status.revision),
         ("Keys", status.total_keys),
         ("Size", status.total_size),
         ("Version", status.version),
     )
-    return "\n".join(f'"{name}" : {value}' for name, value in shown)
+    return "\n".join(f'"{name}" : {value}' for name, value in fields)
 
 
 def _json(status: SnapshotStatus) -> str:

@@ -20,11 +20,11 @@ def end_with(text: str) -> None:
         print(f"\npyetcd: {text}", file=sys.stderr, flush=True)
 
 
-def end_as(ending: FatalExit, reason: str = "") -> int:
+def end_as(exit_error: FatalExit, reason: str = "") -> int:
     """Print the output of a fatal error, and return its exit status. ``reason`` overrides the error's own last line."""
-    sys.stderr.write(ending.text)
-    end_with(reason or ending.reason)
-    return ending.code
+    sys.stderr.write(exit_error.text)
+    end_with(reason or exit_error.reason)
+    return exit_error.code
 
 
 def of_usage(problem: UsageError) -> str:
@@ -36,28 +36,28 @@ def of_usage(problem: UsageError) -> str:
     return f"unknown flag --{problem.unknown}{did_you_mean(problem.unknown, FLAGS, '--')}"
 
 
-def is_mistyped_command(word: str) -> bool:
+def is_mistyped_command(argument: str) -> bool:
     """Return whether to report a leading argument as an unknown command, instead of with etcd's JSON log lines.
 
     Programs still get etcd's output, unless the argument resembles one of pyetcd's own commands.
     """
     from pyetcd.command_line.parser import did_you_mean
 
-    return sys.stderr.isatty() or bool(did_you_mean(word, SUB_COMMANDS))
+    return sys.stderr.isatty() or bool(did_you_mean(argument, SUB_COMMANDS))
 
 
-def of_word(word: str) -> str:
+def of_word(argument: str) -> str:
     """Return the message for an argument that is neither a flag nor a command."""
     from pyetcd.command_line.parser import did_you_mean
 
     advice = "; run 'pyetcd' without a command to start the server, or 'pyetcd help' to list the commands"
-    return f'"{word}" is not a command{did_you_mean(word, SUB_COMMANDS) or advice}'
+    return f'"{argument}" is not a command{did_you_mean(argument, SUB_COMMANDS) or advice}'
 
 
 def end_with_failure(error: Exception) -> None:
     """Print why the server did not start. If an address is in use, name the flags that select another address."""
-    found, flags = _IN_USE.search(str(error)), getattr(error, "flags", "")
-    if found and flags:
-        end_with(f"{found['address']} is in use by another process; choose another address with {flags}")
+    match, flags = _IN_USE.search(str(error)), getattr(error, "flags", "")
+    if match and flags:
+        end_with(f"{match['address']} is in use by another process; choose another address with {flags}")
     else:
         end_with(sentence(error))

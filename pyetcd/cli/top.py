@@ -15,14 +15,14 @@ if TYPE_CHECKING:
     from pyetcd.backup.write_stats import Churn, ChurnCounter
 
 FAILED = 1
-BEGIN_SECONDS = 15.0
+CONNECT_SECONDS = 15.0
 CLEAR = "\033[H\033[2J"
-UNSEEN = "Showing writes only. This command cannot show reads or identify clients."
+NOTICE = "Showing writes only. This command cannot show reads or identify clients."
 
 
 def main(arguments: Sequence[str]) -> int:
     """Print a table after each interval, until Ctrl-C or ``--count`` tables. Return the exit status."""
-    given = build_parser().parse_args(arguments)
+    args = build_parser().parse_args(arguments)
     from pyetcd.backup.errors import BackupError
     from pyetcd.backup.metrics_port import metrics_at
     from pyetcd.backup.write_stats import ChurnCounter, ChurnMetrics
@@ -30,29 +30,29 @@ def main(arguments: Sequence[str]) -> int:
     from pyetcd.remote_cluster.errors import SourceError
 
     try:
-        with metrics_at(given.metrics) as metrics:
-            counter = ChurnCounter(ClusterClient(endpoints_in(given.source), access_of(given)))
+        with metrics_at(args.metrics) as metrics:
+            counter = ChurnCounter(ClusterClient(endpoints_in(args.source), access_of(args)))
             metrics.register(ChurnMetrics(counter))
-            _show(counter, given)
+            _show(counter, args)
     except (SourceError, BackupError) as error:
         print(f"Error: {error}", file=sys.stderr)
         return FAILED
     return FAILED if counter.problem else 0
 
 
-def _show(counter: ChurnCounter, given: argparse.Namespace) -> None:
-    counter.wait(BEGIN_SECONDS)
+def _show(counter: ChurnCounter, args: argparse.Namespace) -> None:
+    counter.wait(CONNECT_SECONDS)
     counter.take()
-    while given.count != 0:
-        time.sleep(given.every)
-        print(f"{CLEAR if sys.stdout.isatty() else ''}{table(*counter.take(), given.lines)}", flush=True)
+    while args.count != 0:
+        time.sleep(args.every)
+        print(f"{CLEAR if sys.stdout.isatty() else ''}{table(*counter.take(), args.lines)}", flush=True)
         if counter.problem:
             print(
                 f"Changes are not being counted while the watch reconnects: {counter.problem}",
                 file=sys.stderr,
                 flush=True,
             )
-        given.count -= 1
+        args.count -= 1
 
 
 def build_parser() -> CommandParser:
@@ -105,6 +105,6 @@ def table(seconds: float, counts: dict[str, Churn], lines: int) -> str:
         written = f"{human_bytes(round(churn.bytes / seconds))}/s"
         return f"{churn.writes / seconds:>10.1f}{churn.deletes / seconds:>11.1f}{written:>11}{churn.growth:>+9}  {name}"
 
-    places = sorted(counts.items(), key=lambda each: (-each[1].writes - each[1].deletes, each[0]))
-    heading = f"{'WRITES/s':>10}{'DELETES/s':>11}{'WRITTEN':>11}{'KEYS':>9}  PREFIX"
-    return "\n".join([UNSEEN, heading, row("all", total(counts.values())), *(row(*each) for each in places[:lines])])
+    prefixes = sorted(counts.items(), key=lambda each: (-each[1].writes - each[1].deletes, each[0]))
+    header = f"{'WRITES/s':>10}{'DELETES/s':>11}{'WRITTEN':>11}{'KEYS':>9}  PREFIX"
+    return "\n".join([NOTICE, header, row("all", total(counts.values())), *(row(*each) for each in prefixes[:lines])])

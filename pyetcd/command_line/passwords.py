@@ -51,14 +51,14 @@ def add_login_flags(parser: ArgumentParser, prefix: str = "", whose: str = "User
     add(f"--{prefix}password-file", default="", metavar="FILE", help="Read the password from FILE, which has one line.")
 
 
-def login_of(given: Namespace, prefix: str = "", environ: Mapping[str, str] = os.environ) -> UserLogin:
+def login_of(args: Namespace, prefix: str = "", environ: Mapping[str, str] = os.environ) -> UserLogin:
     """Return the credentials from the options of ``add_login_flags``, prompting for a missing password.
 
     Environment variables apply only if there is no ``prefix``. Raises NoLogin, or OSError if the password file cannot
     be read.
     """
     user, password, file = (
-        getattr(given, f"{prefix}{name}".replace("-", "_")) for name in ("user", "password", "password-file")
+        getattr(args, f"{prefix}{name}".replace("-", "_")) for name in ("user", "password", "password-file")
     )
     if password and file:
         raise NoLogin(f"cannot use both --{prefix}password and --{prefix}password-file. Pass only one of them")
@@ -68,7 +68,7 @@ def login_of(given: Namespace, prefix: str = "", environ: Mapping[str, str] = os
     if not user or password:
         return UserLogin(user, password) if user else UserLogin()
     name, colon, password = user.partition(":")
-    return UserLogin(name, password if colon else _asked(user, prefix))
+    return UserLogin(name, password if colon else _prompt(user, prefix))
 
 
 def _with_environment(user: str, password: str, environ: Mapping[str, str]) -> tuple[str, str]:
@@ -94,12 +94,12 @@ def read_password(path: str) -> str:
     return password
 
 
-def _asked(user: str, prefix: str) -> str:
+def _prompt(user: str, prefix: str) -> str:
     """Prompt for the password. Raises NoLogin if there is no terminal or no input."""
     if sys.stdin is None or not sys.stdin.isatty():
-        ways = f"Pass --{prefix}password-file" + ("" if prefix else f" or set {PASSWORD}")
+        advice = f"Pass --{prefix}password-file" + ("" if prefix else f" or set {PASSWORD}")
         raise NoLogin(
-            f"cannot prompt for the password of user {user}, because standard input is not a terminal. {ways}"
+            f"cannot prompt for the password of user {user}, because standard input is not a terminal. {advice}"
         )
     try:
         return getpass(f"Password for {user} (--{prefix}user): ")

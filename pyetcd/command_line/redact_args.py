@@ -13,22 +13,22 @@ COMMANDS = frozenset(("fence-command", "unfence-command", "run"))
 TAKE_A_VALUE = PASSWORDS | LOGINS | COMMANDS
 
 
-def without_secrets(words: Iterable[str]) -> list[str]:
+def without_secrets(argv: Iterable[str]) -> list[str]:
     """Return the arguments with every secret replaced by HIDDEN."""
-    return list(_shown(words))
+    return list(_redact(argv))
 
 
-def _shown(words: Iterable[str]) -> Iterator[str]:
-    waiting = ""  # the flag whose value is the next argument
-    for word in words:
-        if waiting:
-            yield shown_value(waiting, word)
-            waiting = ""
+def _redact(argv: Iterable[str]) -> Iterator[str]:
+    pending_flag = ""  # the flag whose value is the next argument
+    for argument in argv:
+        if pending_flag:
+            yield shown_value(pending_flag, argument)
+            pending_flag = ""
             continue
-        flag, equals, value = word.partition("=")
+        flag, equals, value = argument.partition("=")
         name = flag.lstrip("-") if flag.startswith("-") else ""
-        waiting = name if name in TAKE_A_VALUE and not equals else ""
-        yield f"{flag}={shown_value(name, value)}" if equals else shown_value("", word)
+        pending_flag = name if name in TAKE_A_VALUE and not equals else ""
+        yield f"{flag}={shown_value(name, value)}" if equals else shown_value("", argument)
 
 
 def shown_value(flag: str, value: str) -> str:
@@ -45,8 +45,8 @@ def shown_value(flag: str, value: str) -> str:
 
 def shown_command(command: str) -> str:
     """Return only the program name of a user-supplied command. Its arguments and variables can contain secrets."""
-    words = [word for word in command.split() if "=" not in word]
-    return f"{words[0]} …" if words else HIDDEN
+    argv = [argument for argument in command.split() if "=" not in argument]
+    return f"{argv[0]} …" if argv else HIDDEN
 
 
 def without_url_passwords(text: str) -> str:

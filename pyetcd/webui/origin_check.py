@@ -43,12 +43,12 @@ class LocalPort:
         """
         if content_type and headers.get_content_type() != content_type:
             return RefusedRequest(HTTPStatus.UNSUPPORTED_MEDIA_TYPE, f"only {content_type}")
-        reason = self._foreign(headers) or self._keyless(headers)
+        reason = self._check_origin(headers) or self._check_token(headers)
         return RefusedRequest(HTTPStatus.FORBIDDEN, reason) if reason else None
 
-    def _foreign(self, headers: Message) -> str:
+    def _check_origin(self, headers: Message) -> str:
         host, origin = headers.get("Host", ""), headers.get("Origin")
-        if not self._is_ours(host):
+        if not self._is_local_host(host):
             return (
                 "the Host header does not name this machine. Use localhost, an IP address or this machine's host name"
             )
@@ -58,20 +58,20 @@ class LocalPort:
             return "cross-site requests are not allowed"
         return ""
 
-    def _keyless(self, headers: Message) -> str:
-        given = headers.get("Authorization", "").removeprefix("Bearer ")
-        if self._key and not secrets.compare_digest(given.encode(), self._key.encode()):
+    def _check_token(self, headers: Message) -> str:
+        token = headers.get("Authorization", "").removeprefix("Bearer ")
+        if self._key and not secrets.compare_digest(token.encode(), self._key.encode()):
             return "the access token is missing or incorrect"
         return ""
 
-    def _is_ours(self, host: str) -> bool:
+    def _is_local_host(self, host: str) -> bool:
         """Return whether ``host`` is this machine. IP addresses are safe, but another site's name can resolve here."""
         name = host.rpartition(":")[0] if not host.endswith("]") and ":" in host else host
         try:
             ipaddress.ip_address(name.strip("[]"))
         except ValueError:
-            return name.lower() in self._names or self._is_under_ours(name.lower())
+            return name.lower() in self._names or self._is_allowed_subdomain(name.lower())
         return True
 
-    def _is_under_ours(self, name: str) -> bool:
+    def _is_allowed_subdomain(self, name: str) -> bool:
         return any(name.endswith(each) for each in self._names if each.startswith("."))

@@ -6,11 +6,11 @@ const number = n => n.toLocaleString('en');
 const clock = at => new Date(at * 1000).toLocaleTimeString([], {hour12: false});
 
 function make(tag, text = '', classes = '', ...children) {
-  const made = document.createElement(tag);
-  made.textContent = text;
-  if (classes) made.className = classes;
-  made.append(...children);
-  return made;
+  const element = document.createElement(tag);
+  element.textContent = text;
+  if (classes) element.className = classes;
+  element.append(...children);
+  return element;
 }
 function size(bytes) {
   for (const unit of ['B', 'KiB', 'MiB']) {
@@ -30,7 +30,7 @@ function list(id, pairs) {
   const text = JSON.stringify(pairs);
   if ($(id).dataset.shown === text) return;
   $(id).dataset.shown = text;
-  $(id).replaceChildren(...pairs.flatMap(([term, said, classes]) => [make('dt', term), make('dd', said, classes)]));
+  $(id).replaceChildren(...pairs.flatMap(([term, detail, classes]) => [make('dt', term), make('dd', detail, classes)]));
 }
 
 /* Each copy button copies the text of the element that its data-copies attribute names. */

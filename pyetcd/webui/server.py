@@ -18,10 +18,10 @@ from .address import PageError, parse
 from .page import Page
 
 CONNECTIONS = 64  # maximum number of concurrent connections; additional connections are closed immediately
-STUCK_SECONDS = 10.0  # a connection that neither reads nor writes for this long is closed
+IDLE_TIMEOUT_SECONDS = 10.0  # a connection that neither reads nor writes for this long is closed
 POLL_SECONDS = 0.5  # ``handle_request`` returns after this long without a request
 JSON = "application/json"
-PROTECTION = {
+SECURITY_HEADERS = {
     "Cache-Control": "no-store",
     "Referrer-Policy": "no-referrer",
     "X-Content-Type-Options": "nosniff",
@@ -31,7 +31,7 @@ PROTECTION = {
 class PageServer(ThreadingMixIn, TCPServer):
     """Listens on ``[HOST]:PORT`` and serves up to CONNECTIONS connections, each on its own thread.
 
-    ``tell`` receives the errors that the browser did not cause. Raises PageError.
+    ``on_error`` receives the errors that the browser did not cause. Raises PageError.
     """
 
     allow_reuse_address = True
@@ -39,9 +39,9 @@ class PageServer(ThreadingMixIn, TCPServer):
     timeout = POLL_SECONDS
     request_queue_size = 32
 
-    def __init__(self, address: str, handler: Any, tell: Callable[[BaseException | None], object]) -> None:
-        self._tell = tell
-        self._room = threading.BoundedSemaphore(CONNECTIONS)
+    def __init__(self, address: str, handler: Any, on_error: Callable[[BaseException | None], object]) -> None:
+        self._on_error = on_error
+        self._connection_slots = threading.BoundedSemaphore(CONNECTIONS)
         self.host, port = parse(address)
         try:
             found = socket.getaddrinfo(self.host, port, type=socket.SOCK_STREAM, flags=socket.AI_PASSIVE)[0]
@@ -55,7 +55,7 @@ class PageServer(ThreadingMixIn, TCPServer):
         return int(self.server_address[1])
 
     def process_request(self, request: Any, client_address: Any) -> None:
-        if self._room.acquire(blocking=False):
+        if self._connection_slots.acquire(blocking=False):
             super().process_request(request, client_address)
         else:
             self.shutdown_request(request)
@@ -64,13 +64,13 @@ class PageServer(ThreadingMixIn, TCPServer):
         try:
             super().process_request_thread(request, client_address)
         finally:
-            self._room.release()
+            self._connection_slots.release()
 
     def handle_error(self, request: Any, client_address: Any) -> None:
         """Report an error from a request handler, unless the browser just disconnected."""
         problem = sys.exception()
         if not isinstance(problem, OSError):
-            self._tell(problem)
+            self._on_error(problem)
 
 
 class PageHandler(BaseHTTPRequestHandler):
@@ -79,7 +79,7 @@ class PageHandler(BaseHTTPRequestHandler):
     For the exception types in ``refusals``, the browser receives the exception's message with status 409.
     """
 
-    timeout = STUCK_SECONDS
+    timeout = IDLE_TIMEOUT_SECONDS
     refusals: ClassVar[tuple[type[Exception], ...]] = ()
 
     def __init__(self, page: Page, access: LocalPort, *arguments: Any) -> None:
@@ -104,8 +104,8 @@ class PageHandler(BaseHTTPRequestHandler):
         """Send the HTML document, which contains no data."""
         self.answer(HTTPStatus.OK, self.page.text.encode(), "text/html; charset=utf-8")
 
-    def answer_json(self, shown: Mapping[str, Any]) -> None:
-        self.answer(HTTPStatus.OK, json.dumps(shown).encode(), JSON)
+    def answer_json(self, content: Mapping[str, Any]) -> None:
+        self.answer(HTTPStatus.OK, json.dumps(content).encode(), JSON)
 
     def refuse(self, status: HTTPStatus, reason: str) -> None:
         """Send an error response with the body ``{"error": reason}``."""
@@ -116,10 +116,10 @@ class PageHandler(BaseHTTPRequestHandler):
         self.send_head(status, kind, {"Content-Length": str(len(body))})
         self.wfile.write(body)
 
-    def send_head(self, status: HTTPStatus, kind: str, more: Mapping[str, str] | None = None) -> None:
+    def send_head(self, status: HTTPStatus, kind: str, extra_headers: Mapping[str, str] | None = None) -> None:
         """Send the status line and the headers, including the security headers."""
         self.send_response_only(status)
         policy = {"Content-Security-Policy": self.page.policy}
-        for name, value in {"Content-Type": kind, **policy, **PROTECTION, **(more or {})}.items():
+        for name, value in {"Content-Type": kind, **policy, **SECURITY_HEADERS, **(extra_headers or {})}.items():
             self.send_header(name, value)
         self.end_headers()

@@ -66,9 +66,9 @@ def problems(data_dir: Path, capsys: pytest.CaptureFixture[str]) -> str:
 def test_intact_directory_is_reported_as_consistent(data_dir: Path, capsys: pytest.CaptureFixture[str]) -> None:
     before = fingerprint(data_dir / "member" / "wal")
     assert main([str(data_dir)]) == CONSISTENT
-    told = capsys.readouterr().out
-    assert told.endswith("\nconsistent\n") and "FAILED" not in told
-    assert "revisions       4 rows, 2 live keys, revision 5" in told and "1 leases, 1 keys on them" in told
+    reported = capsys.readouterr().out
+    assert reported.endswith("\nconsistent\n") and "FAILED" not in reported
+    assert "revisions       4 rows, 2 live keys, revision 5" in reported and "1 leases, 1 keys on them" in reported
     assert fingerprint(data_dir / "member" / "wal") == before
 
 
@@ -203,10 +203,10 @@ EDITS: dict[str, tuple[Edit, str]] = {
 @pytest.mark.parametrize("edit", EDITS)
 def test_each_database_inconsistency_is_reported(data_dir: Path, capsys: pytest.CaptureFixture[str], edit: str) -> None:
     backend = RocksBackend(str(data_dir / "member/snap/rocks"))
-    change, words = EDITS[edit]
+    change, argv = EDITS[edit]
     change(backend)
     backend.close()
-    assert words in problems(data_dir, capsys)
+    assert argv in problems(data_dir, capsys)
 
 
 def test_corrupt_files_are_reported_by_path(data_dir: Path, capsys: pytest.CaptureFixture[str]) -> None:
@@ -218,8 +218,8 @@ def test_corrupt_files_are_reported_by_path(data_dir: Path, capsys: pytest.Captu
         data = bytearray(path.read_bytes())
         data[at] ^= 0x20
         path.write_bytes(data)
-    told = problems(data_dir, capsys)
-    assert f"log: {segment}: " in told and f"snapshot files: {snap}: " in told and str(tables[-1]) in told
+    reported = problems(data_dir, capsys)
+    assert f"log: {segment}: " in reported and f"snapshot files: {snap}: " in reported and str(tables[-1]) in reported
 
 
 @pytest.fixture(scope="module")
@@ -266,8 +266,8 @@ def test_corrupt_etcd_files_are_reported_by_path(
     for at in range(3 * 4096 if path.name == "db" else 400, 20 * 4096, 4096):
         data[at : at + 8] = b"\xee" * 8
     path.write_bytes(data)
-    told = problems(tmp_path / "data", capsys)
-    assert words in told and str(path) in told
+    reported = problems(tmp_path / "data", capsys)
+    assert words in reported and str(path) in reported
 
 
 def test_wal_gap_covered_by_received_snapshot_is_not_an_error(tmp_path: Path) -> None:

@@ -33,18 +33,18 @@ def test_ready_server_prints_url_data_directory_and_next_steps(tmp_path: Path, e
         f"--advertise-client-urls=http://127.0.0.1:{client}",
         f"--listen-peer-urls=http://127.0.0.1:{peer}",
     ]
-    words = [sys.executable, "-m", "tools.serve", *flags]
-    server = subprocess.Popen(words, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, env={"PATH": etcdctl})
+    argv = [sys.executable, "-m", "tools.serve", *flags]
+    server = subprocess.Popen(argv, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, env={"PATH": etcdctl})
     assert server.stdout is not None
     try:
-        said = [server.stdout.readline() for _ in range(4)]
+        output = [server.stdout.readline() for _ in range(4)]
     finally:
         server.send_signal(signal.SIGINT)
         rest = server.communicate(timeout=60)[0]
-    assert f"http://127.0.0.1:{client}" in said[0]
-    assert f"{tmp_path}/data" in said[1]
-    assert f"etcdctl --endpoints=http://127.0.0.1:{client} put" in said[2]
-    assert "make cluster" in said[3]
+    assert f"http://127.0.0.1:{client}" in output[0]
+    assert f"{tmp_path}/data" in output[1]
+    assert f"etcdctl --endpoints=http://127.0.0.1:{client} put" in output[2]
+    assert "make cluster" in output[3]
     assert rest == ""
 
 

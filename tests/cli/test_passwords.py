@@ -18,10 +18,10 @@ NOBODY: Mapping[str, str] = {}
 FROM_THE_ENVIRONMENT = {"ETCDCTL_USER": "alice", "ETCDCTL_PASSWORD": "word"}
 
 
-def given(*words: str, environ: Mapping[str, str] = NOBODY, prefix: str = "") -> UserLogin:
+def given(*argv: str, environ: Mapping[str, str] = NOBODY, prefix: str = "") -> UserLogin:
     parser = ArgumentParser()
     add_login_flags(parser, prefix)
-    return login_of(parser.parse_args(words), prefix, environ)
+    return login_of(parser.parse_args(argv), prefix, environ)
 
 
 @pytest.mark.parametrize(

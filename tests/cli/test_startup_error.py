@@ -35,28 +35,28 @@ def on_a_terminal(words: list[str], folder: Path) -> tuple[int, str]:
     ours, theirs = pty.openpty()
     command = subprocess.Popen([*our_command(), *words], cwd=folder, stdin=theirs, stdout=theirs, stderr=theirs)
     os.close(theirs)
-    said = b""
+    output = b""
     with suppress(OSError):  # Linux reports the end of a closed terminal's output as an error.
         while piece := os.read(ours, 65536):
-            said += piece
+            output += piece
     os.close(ours)
-    return command.wait(), said.decode()
+    return command.wait(), output.decode()
 
 
 @pytest.mark.parametrize(("words", "status", "text"), LAST_LINES, ids=[each[0] for each in LAST_LINES])
 def test_last_line_on_terminal_explains_the_error(words: str, status: int, text: str, tmp_path: Path) -> None:
-    found, said = on_a_terminal(words.split(), tmp_path)
+    found, output = on_a_terminal(words.split(), tmp_path)
     assert found == status
-    assert text in said.splitlines()[-1]
+    assert text in output.splitlines()[-1]
 
 
 def test_address_in_use_error_names_the_flag_to_change(tmp_path: Path) -> None:
     port = next(free_ports)
     flags = [f"--listen-peer-urls=http://127.0.0.1:{port}", f"--listen-client-urls=http://127.0.0.1:{port}"]
-    status, said = on_a_terminal([*flags, f"--advertise-client-urls=http://127.0.0.1:{port}"], tmp_path)
+    status, output = on_a_terminal([*flags, f"--advertise-client-urls=http://127.0.0.1:{port}"], tmp_path)
     assert status == 1
-    assert said.splitlines()[-1].startswith(f"pyetcd: 127.0.0.1:{port} is in use by another process; choose another")
-    assert "--listen-client-urls" in said.splitlines()[-1]
+    assert output.splitlines()[-1].startswith(f"pyetcd: 127.0.0.1:{port} is in use by another process; choose another")
+    assert "--listen-client-urls" in output.splitlines()[-1]
 
 
 def test_extra_argument_without_terminal_prints_only_json_logs(tmp_path: Path) -> None:
