@@ -22,7 +22,7 @@ LATEST = "latest.json"
 class Archive:
     """The files of an archive, as listed when this object is created.
 
-    Raises ForeignArchive, DamagedArchive or OSError.
+    Raises ArchiveMismatch, CorruptArchive or OSError.
     """
 
     def __init__(self, storage: Storage) -> None:
@@ -35,7 +35,7 @@ class Archive:
     def blocks(self, changes: Changes) -> Iterator[tuple[str, ArchiveBlock]]:
         """Yield each block of a change file, together with the file's path for error messages.
 
-        Raises DamagedArchive, FileGone or OSError.
+        Raises CorruptArchive, ArchiveFileMissing or OSError.
         """
         path = f"{self.storage}/{changes.name}"
         for block in decode(self.storage.read(changes.name), path):

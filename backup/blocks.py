@@ -38,7 +38,7 @@ def join(files: Iterable[bytes]) -> bytes:
 
 
 def decode(data: bytes, name: str) -> Iterator[ArchiveBlock]:
-    """Yield the blocks of a file. Raises DamagedArchive with the file's name."""
+    """Yield the blocks of a file. Raises CorruptArchive with the file's name."""
     if not data.startswith(FILE_HEADER):
         raise DamagedArchive(f"cannot read {name}: it is not a change file, or a later version of pyetcd wrote it")
     offset = len(FILE_HEADER)
@@ -60,7 +60,7 @@ def _decode_block(packed: bytes, name: str, offset: int) -> ArchiveBlock:
 
 
 def changes_of(block: ArchiveBlock, name: str) -> Iterator[Change]:
-    """Yield every revision of a block, from first to last. Raises DamagedArchive."""
+    """Yield every revision of a block, from first to last. Raises CorruptArchive."""
     expected, events = block.first, list[Event]()
     for event in rpc.WatchResponse.FromString(block.changes).events:
         revision = event.kv.mod_revision

@@ -18,7 +18,7 @@ CHUNK_BYTES = 1 << 16
 def unpacked(path: Path) -> AbstractContextManager[Path]:
     """Return a context manager that yields the path of the uncompressed snapshot.
 
-    The format is detected from the contents, and ``path`` is never modified. Raises DamagedArchive or OSError.
+    The format is detected from the contents, and ``path`` is never modified. Raises CorruptArchive or OSError.
     """
     with path.open("rb") as file:
         beginning = file.read(2)

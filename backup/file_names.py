@@ -41,7 +41,8 @@ class Base(NamedTuple):
 
     @property
     def name(self) -> str:
-        return f"base_{self.history:04}_{self.revision:012}_{self.compacted:012}_{self.auth}_{stamp(self.moment)}.db"
+        created = stamp(self.moment)
+        return f"base_{self.history:04}_{self.revision:012}_{self.compacted:012}_{self.auth}_{created}.db"
 
     @property
     def oldest(self) -> int:

@@ -28,7 +28,7 @@ class KeyChange(NamedTuple):
 
 
 def history_of(archive: Archive, wanted: Callable[[bytes], bool], rows: Rows) -> Iterator[KeyChange]:
-    """Yield all changes to the selected keys, oldest first. Raises DamagedArchive, FileGone or OSError."""
+    """Yield all changes to the selected keys, oldest first. Raises CorruptArchive, ArchiveFileMissing or OSError."""
     for history in sorted({base.history for base in archive.timeline.bases}):
         found = list(_read_change_files(archive, history, wanted))
         known = {(each.revision, each.kv.key) for each in found}
@@ -61,7 +61,7 @@ def _read_block(history: int, path: str, block: ArchiveBlock, wanted: Callable[[
 
 
 def dated_changes(block: ArchiveBlock, path: str) -> Iterator[tuple[int, int, list[Event]]]:
-    """Yield each revision of a block with its arrival time and its events. Raises DamagedArchive."""
+    """Yield each revision of a block with its arrival time and its events. Raises CorruptArchive."""
     arrived = 0  # index of the arrival that contains the current revision
     for revision, events in changes_of(block, path):
         while block.arrived_revisions[arrived] < revision:

@@ -62,7 +62,7 @@ class RestorePoint:
     def changes(self) -> Iterator[Change]:
         """Yield the changes after the base snapshot. Each call reads them again.
 
-        Raises DamagedArchive, FileGone or OSError.
+        Raises CorruptArchive, ArchiveFileMissing or OSError.
         """
         known = self.way.base.revision
         for path, block in _blocks(self.archive, self.way):
@@ -75,7 +75,7 @@ class RestorePoint:
 
 @contextmanager
 def past(archive: Archive, plan: RestorePlan) -> Iterator[RestorePoint]:
-    """Open the restore point that ``plan`` describes. Raises DamagedArchive, FileGone or OSError."""
+    """Open the restore point that ``plan`` describes. Raises CorruptArchive, ArchiveFileMissing or OSError."""
     compacted, leases = plan.base.compacted, Leases()
     for _, block in _blocks(archive, plan):
         if min(block.first, block.last) <= plan.revision:

@@ -67,7 +67,7 @@ class TimeIndex:
 
 
 def revision_at(archive: Archive, timestamp: int) -> ResolvedRevision:
-    """Return the revision that was current at ``timestamp``. Raises NotArchived with the nearest restorable times."""
+    """Return the revision that was current at ``timestamp``. Raises NotRestorable with the nearest restorable times."""
     found, files = archive.timeline.around(timestamp)
     blocks = [block for each in files for _, block in archive.blocks(each)]
     marks = marks_of(blocks)
@@ -78,7 +78,8 @@ def revision_at(archive: Archive, timestamp: int) -> ResolvedRevision:
     if revision is None:
         before, after = index.nearest(timestamp)
         raise NotArchived(
-            f"cannot restore to {shown(timestamp)}: the archive has a gap from {shown(before)} to {shown(after)}. "
+            f"cannot restore to {shown(timestamp)}: "
+            f"the archive has a gap from {shown(before)} to {shown(after)}. "
             "Use --at with one of those times, or use --revision",
             before,
             after,

@@ -87,7 +87,7 @@ class Timeline:
     def way_to(self, revision: int, history: int = 0, moment: int = 0) -> RestorePlan:
         """Return the plan for restoring a revision, in the given history or else in the newest history that has it.
 
-        If ``moment`` is set, users and roles are restored as of that time. Raises NotArchived.
+        If ``moment`` is set, users and roles are restored as of that time. Raises NotRestorable.
         """
         histories = [history] if history else sorted({each.history for each in self.bases}, reverse=True)
         for each in histories:
@@ -177,7 +177,7 @@ class Timeline:
     # -- restoring a point in time -----------------------------------------------------------------------------------
 
     def around(self, timestamp: int) -> tuple[Changes, list[Changes]]:
-        """Return the file that covers ``timestamp``, and all files needed to resolve it. Raises NotArchived."""
+        """Return the file that covers ``timestamp``, and all files needed to resolve it. Raises NotRestorable."""
         at = bisect_right(self.changes, timestamp, key=lambda each: each.since) - 1
         if at < 0:
             beginning = f"begins at {shown(next_second(self.changes[0].since))}" if self.changes else "is empty"

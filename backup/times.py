@@ -134,5 +134,5 @@ def stamp(timestamp: int) -> str:
 
 
 def from_stamp(text: str) -> int:
-    """Parse the output of ``stamp``. Raises ValueError."""
+    """Parse the output of ``format_file_time``. Raises ValueError."""
     return _milliseconds(datetime.fromisoformat(text))

@@ -36,7 +36,7 @@ class SourcePoller:
         self._leases: set[int] | None = None
 
     def ask(self) -> None:
-        """Poll everything except the auth state. Raises OtherHistory, SourceError or grpc.RpcError."""
+        """Poll everything except the auth state. Raises TimelineChanged, SourceError or grpc.RpcError."""
         self._mark()
         self._poll_leases()
 
@@ -80,7 +80,7 @@ class SourcePoller:
             call.cancel()
 
     def ask_for_hash(self) -> None:
-        """Record the hash at the newest revision, for which the source reads all its data. Raises like ``ask``."""
+        """Record the hash at the newest revision, for which the source reads all its data. Raises like ``poll``."""
         revision = self.draft.last
         response = self.source.call(
             HASH_KV, rpc.HashKVRequest(revision=revision), rpc.HashKVResponse.FromString, timeout=HASH_SECONDS

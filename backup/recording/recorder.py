@@ -32,7 +32,7 @@ class Recorder:
     ``revisions_of`` reads a snapshot file. ``gaps`` counts the archive's gaps, including those that existed at startup.
     ``safe_until`` is the latest time that can be restored from ``storage``, as Unix time in milliseconds.
 
-    Raises DamagedArchive or OSError if the archive cannot be read, and SourceError if the source is unreachable.
+    Raises CorruptArchive or OSError if the archive cannot be read, and SourceError if the source is unreachable.
     """
 
     def __init__(

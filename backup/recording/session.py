@@ -52,7 +52,7 @@ class _Download(Progress):
 class Session:
     """Records into ``buffer`` until ``stop`` is called, or until ``ending`` shows that a new session is needed.
 
-    ``auth`` is the auth state in the last base snapshot, or None if this session has no base yet. ``auth_of_source`` is
+    ``auth`` is the auth state in the last base snapshot, or None if this session has no base yet. ``source_auth`` is
     the auth state that the source last reported. ``revisions_of`` reads a snapshot file.
     """
 

@@ -41,7 +41,7 @@ class Cipher:
     def decrypted(self, name: str, file: BinaryIO, location: object) -> Iterator[bytes]:
         """Yield the decrypted chunks of a file.
 
-        ``location`` is its location, for error messages. Raises DamagedArchive.
+        ``location`` is its location, for error messages. Raises CorruptArchive.
         """
         header = file.read(len(HEADING))
         aes = AESGCM(self._derive_key(file.read(SALT_BYTES), name))

@@ -62,6 +62,9 @@ class Encrypted(Layer):
 
 
 def unlocked(storage: Storage, key: bytes, local: Folder) -> Storage:
-    """Return a Storage that decrypts the archive if necessary. Raises WrongKey, and the errors of ``must_exist``."""
+    """Return a Storage that decrypts the archive if necessary.
+
+    Raises EncryptionKeyError, and the errors of ``require_metadata``.
+    """
     cipher = cipher_of(storage, must_exist(storage), key)
     return Encrypted(storage, cipher, local) if cipher else storage

@@ -14,7 +14,7 @@ _BASE64 = re.compile(r"[0-9a-zA-Z+/_-]{43}=")
 
 
 def read_key(path: str) -> bytes:
-    """Return the 32-byte key that a file contains in hex or base64. Raises WrongKey or OSError."""
+    """Return the 32-byte key that a file contains in hex or base64. Raises EncryptionKeyError or OSError."""
     with open(path, "rb") as file:
         text = "".join(_decode(file.read(MAX_FILE_BYTES)).split())
     if _HEX.fullmatch(text):

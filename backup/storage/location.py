@@ -51,7 +51,7 @@ class ArchiveLocation:
         self._files: Storage = self._bucket or Folder(Path(name))
 
     def readable(self) -> Storage:
-        """Open the archive for reading. Raises ForeignArchive, DamagedArchive, WrongKey or OSError."""
+        """Open the archive for reading. Raises ArchiveMismatch, CorruptArchive, EncryptionKeyError or OSError."""
         return unlocked(self._files, self.key, self._local)
 
     def refuse_other(self, cluster: int | None = None) -> None:
@@ -64,7 +64,7 @@ class ArchiveLocation:
     ) -> Iterator[Writable]:
         """Lock the archive for writing.
 
-        ``limit`` is passed to the spool and ``on_lock_lost`` to the uploader. Raises the same errors as ``owned``.
+        ``limit`` is passed to the spool and ``on_lock_lost`` to the uploader. Raises like ``lock_archive``.
         """
         with self._lock_archive(cluster):
             archive = self.readable()

@@ -29,7 +29,7 @@ class Record(NamedTuple):
 
 
 def record_of(storage: Storage) -> Record | None:
-    """Return the archive's metadata, or None for an empty location. Raises ForeignArchive or DamagedArchive."""
+    """Return the archive's metadata, or None for an empty location. Raises ArchiveMismatch or CorruptArchive."""
     with suppress(FileGone):
         return _parse_metadata(storage.read(RECORD), f"{storage}/{RECORD}")
     if unrelated_file := stranger_among(storage.sizes(), RECORD):
@@ -46,7 +46,7 @@ def stranger_among(names: Collection[str], record: str) -> str:
 
 
 def cluster_of(storage: Storage) -> int | None:
-    """Return the ID of the archive's cluster, or None for an empty location. Raises like ``record_of``."""
+    """Return the ID of the archive's cluster, or None for an empty location. Raises like ``read_metadata``."""
     record = record_of(storage)
     return record.cluster if record else None
 
@@ -66,7 +66,10 @@ def _parse_metadata(data: bytes, where: str) -> Record:
 
 
 def must_exist(storage: Storage) -> Record:
-    """Return the archive's metadata. Raises ForeignArchive if there is no archive, and the errors of ``record_of``."""
+    """Return the archive's metadata.
+
+    Raises ArchiveMismatch if there is no archive, and the errors of ``read_metadata``.
+    """
     record = record_of(storage)
     if record is None:
         raise ForeignArchive(f"no backup archive found in {storage}: {RECORD} is missing")
@@ -74,7 +77,7 @@ def must_exist(storage: Storage) -> Record:
 
 
 def cipher_of(storage: Storage, record: Record, key: bytes) -> Cipher | None:
-    """Return the archive's cipher, or None for an unencrypted archive and an empty key. Raises WrongKey."""
+    """Return the archive's cipher, or None for an unencrypted archive and an empty key. Raises EncryptionKeyError."""
     if key and not record.key_check:
         raise WrongKey(
             f"the archive {storage} is not encrypted. Omit --encryption-key-file, or start a new archive to use "
@@ -92,7 +95,7 @@ def cipher_of(storage: Storage, record: Record, key: bytes) -> Cipher | None:
 def owned(storage: Storage, cluster: int, key: bytes = b"") -> Iterator[Record]:
     """Lock this cluster's archive for writing, and create the archive if the location is empty.
 
-    Raises ForeignArchive, DamagedArchive, WrongKey or ArchiveInUse.
+    Raises ArchiveMismatch, CorruptArchive, EncryptionKeyError or ArchiveInUse.
     """
     refuse_other(storage, cluster, key)
     with storage.claimed():
@@ -110,7 +113,10 @@ def _create_archive(storage: Storage, cluster: int, key: bytes) -> Record:
 
 
 def refuse_other(storage: Storage, cluster: int | None, key: bytes) -> Record | None:
-    """Return the metadata after checking it against the key and, if it is known, the cluster. Raises like ``owned``."""
+    """Return the metadata after checking it against the key and, if it is known, the cluster.
+
+    Raises the same errors as ``lock_archive``.
+    """
     record = record_of(storage)
     if record is None:
         return None

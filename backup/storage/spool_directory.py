@@ -35,7 +35,7 @@ class SpoolFolder(Folder):
 
     @contextmanager
     def claimed(self) -> Iterator[None]:
-        """Lock the directory. Raises ArchiveInUse, ForeignArchive or DamagedArchive."""
+        """Lock the directory. Raises ArchiveInUse, ArchiveMismatch or CorruptArchive."""
         if unrelated_file := stranger_among(self.sizes(), RECORD):
             raise ForeignArchive(
                 f"{self} contains unrelated files, such as {unrelated_file}. Pass an empty directory to --spool"
@@ -50,7 +50,7 @@ class SpoolFolder(Folder):
         return {name: size for name, size in self.sizes().items() if parse_name(name)}
 
     def dedicate(self, record: Record) -> None:
-        """Record which archive this spool belongs to. Raises ForeignArchive if it has files for another archive."""
+        """Record which archive this spool belongs to. Raises ArchiveMismatch if it has files for another archive."""
         archive = f"{record.cluster:x}/{record.id}"
         if archive != self._archive and self.waiting():
             raise ForeignArchive(

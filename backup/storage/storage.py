@@ -20,10 +20,10 @@ class Storage(Protocol):
         """Return the size of every file by name. The result is empty if the location does not exist."""
 
     def read(self, name: str) -> bytes:
-        """Return the contents of a file. Raises FileGone."""
+        """Return the contents of a file. Raises ArchiveFileMissing."""
 
     def opened(self, name: str) -> AbstractContextManager[Path]:
-        """Return a context manager that provides the file at a local path. Raises FileGone."""
+        """Return a context manager that provides the file at a local path. Raises ArchiveFileMissing."""
 
     # -- writing ----------------------------------------------------------------------------------------------------
 

@@ -53,7 +53,10 @@ class Reading:
         return self._work.stands_still
 
     def read(self) -> None:
-        """Index the new files. Raises FileGone if files were merged in the meantime, but keeps what was indexed."""
+        """Index the new files.
+
+        Raises ArchiveFileMissing if files were merged in the meantime, but keeps what was indexed.
+        """
         self.archive = Archive(self._storage)
         for part in files_after(self.archive.timeline, self.index.last):
             if self._work.stopped.is_set():

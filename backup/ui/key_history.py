@@ -45,7 +45,10 @@ def versions(index: Index, key: bytes, step: int, limit: int = PAGE) -> list[Ver
 
 
 def value_of(archive: Archive, key: bytes, version: Version, key_at: KeyAt) -> KeyValue:
-    """Read a value. Raises NotArchived if retention has deleted it, and also DamagedArchive, FileGone or OSError."""
+    """Read a value from the archive.
+
+    Raises NotRestorable if retention has deleted the value, and also CorruptArchive, ArchiveFileMissing or OSError.
+    """
     history, revision = version.step.history, version.revision
     for changes in archive.timeline.changes:
         if changes.history == history and changes.first <= revision <= changes.last:

@@ -46,7 +46,7 @@ class Question:
 
 
 class Entry(NamedTuple):
-    """A key, or a folder with the number of keys in it (``keys``, at most COUNTED).
+    """A key, or a folder with the number of keys in it (``keys``, at most MAX_COUNT).
 
     ``what`` is "" for an existing key, or "new", "changed", "deleted" or "passing" (created and then deleted).
     """

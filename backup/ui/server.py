@@ -1,7 +1,7 @@
 """The read-only HTTP server of the web UI.
 
 - ``GET /`` returns the HTML document, which contains no data.
-- ``GET /NAME?...`` returns the result of the ``Answers`` method NAME as JSON. It requires the access token.
+- ``GET /NAME?...`` returns the result of the ``ArchiveAPI`` method NAME as JSON. It requires the access token.
 """
 
 from __future__ import annotations

@@ -35,7 +35,7 @@ def on_end(on_signal: Callable[[], object]) -> None:
 def end_at_once_from_now_on() -> None:
     """Make the next shutdown signal terminate the process immediately.
 
-    Any earlier signal has already been reported to the callback of ``on_end``.
+    Any earlier signal has already been reported to the callback of ``on_shutdown``.
     """
     for number in ENDING:
         if signal.getsignal(number) is not signal.SIG_IGN:

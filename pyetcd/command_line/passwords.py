@@ -1,6 +1,6 @@
 """Reads etcd credentials from options, environment variables, a file or a prompt, following etcdctl's conventions.
 
-A command calls ``add_login_flags`` on its parser, and then ``login_of`` on the parsed arguments.
+A command calls ``add_credential_flags`` on its parser, and then ``read_credentials`` on the parsed arguments.
 """
 
 from __future__ import annotations
@@ -52,10 +52,10 @@ def add_login_flags(parser: ArgumentParser, prefix: str = "", whose: str = "User
 
 
 def login_of(args: Namespace, prefix: str = "", environ: Mapping[str, str] = os.environ) -> UserLogin:
-    """Return the credentials from the options of ``add_login_flags``, prompting for a missing password.
+    """Return the credentials from the options of ``add_credential_flags``, prompting for a missing password.
 
-    Environment variables apply only if there is no ``prefix``. Raises NoLogin, or OSError if the password file cannot
-    be read.
+    Environment variables apply only if there is no ``prefix``. Raises CredentialsError, or OSError if the password
+    file cannot be read.
     """
     user, password, file = (
         getattr(args, f"{prefix}{name}".replace("-", "_")) for name in ("user", "password", "password-file")
@@ -81,7 +81,7 @@ def _with_environment(user: str, password: str, environ: Mapping[str, str]) -> t
 def read_password(path: str) -> str:
     """Return the password in a file, without the trailing newlines or the byte order mark that editors add.
 
-    Raises NoLogin or OSError.
+    Raises CredentialsError or OSError.
     """
     with open(path, "rb") as file:
         content = file.read()
@@ -95,7 +95,7 @@ def read_password(path: str) -> str:
 
 
 def _prompt(user: str, prefix: str) -> str:
-    """Prompt for the password. Raises NoLogin if there is no terminal or no input."""
+    """Prompt for the password. Raises CredentialsError if there is no terminal or no input."""
     if sys.stdin is None or not sys.stdin.isatty():
         advice = f"Pass --{prefix}password-file" + ("" if prefix else f" or set {PASSWORD}")
         raise NoLogin(

@@ -45,9 +45,11 @@ def test_a_variable_with_a_password_is_not_repeated_in_the_log(tmp_path: Path, n
     assert name in server.log_text() and SECRET not in server.log_text()
 
 
-PROGRAM = (
-    "import json, sys; from pyetcd.cli.argv_secrets import own_words; print(json.dumps([own_words(), sys.argv[1:]]))"
-)
+PROGRAM = """
+import json, sys
+from pyetcd.cli.argv_secrets import own_words as read_arguments
+print(json.dumps([read_arguments(), sys.argv[1:]]))
+"""
 
 
 @pytest.mark.parametrize(

@@ -82,8 +82,8 @@ def test_missing_password_without_terminal_suggests_file_or_variable(monkeypatch
 
 QUESTION = """
 from argparse import Namespace
-from pyetcd.command_line.passwords import login_of
-print("got", login_of(Namespace(user="root", password="", password_file=""), environ={}).password[::-1])
+from pyetcd.command_line.passwords import login_of as read
+print("got", read(Namespace(user="root", password="", password_file=""), environ={}).password[::-1])
 """
 
 

@@ -49,7 +49,7 @@ class Objects:
         return sizes | {f"{each}/": 0 for each in found["common_prefixes"]}
 
     def get(self, name: str) -> tuple[bytes, UpdateVersion]:
-        """Return an object's contents and version. Raises FileGone."""
+        """Return an object's contents and version. Raises ArchiveFileMissing."""
         with self._reading(name):
             found = self._store.get(name)
             version: UpdateVersion = {"e_tag": found.meta["e_tag"]}
@@ -58,7 +58,7 @@ class Objects:
             return bytes(found.bytes()), version
 
     def pieces(self, name: str) -> Iterator[bytes]:
-        """Yield an object's contents in chunks. Raises FileGone."""
+        """Yield an object's contents in chunks. Raises ArchiveFileMissing."""
         with self._reading(name):
             size = self._store.head(name)["size"]
             for start in range(0, size, PIECE_BYTES):

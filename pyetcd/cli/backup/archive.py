@@ -17,12 +17,18 @@ def storage_of(args: argparse.Namespace) -> Storage:
 
 
 def key_of(args: argparse.Namespace) -> bytes:
-    """Return the key from ``--encryption-key-file``, or no bytes without that option. Raises WrongKey or OSError."""
+    """Return the key from ``--encryption-key-file``, or no bytes without that option.
+
+    Raises EncryptionKeyError or OSError.
+    """
     return b"" if args.key_file is None else read_key(args.key_file)
 
 
 def is_snapshot_file(args: argparse.Namespace) -> bool:
-    """Return whether ARCHIVE is a single snapshot file. Raises WrongKey if a key was passed for such a file."""
+    """Return whether ARCHIVE is a single snapshot file.
+
+    Raises EncryptionKeyError if a key was passed for such a file.
+    """
     is_file = os.path.isfile(args.archive)
     if is_file and args.key_file is not None:
         raise WrongKey(

@@ -24,9 +24,8 @@ def dated_by(archive: Archive, args: argparse.Namespace) -> ResolvedRevision:
         return ResolvedRevision(args.revision)
     current_time = now()
     timestamp = archive.timeline.until if args.at == LATEST else parse_moment(args.at, current_time)
-    description = (
-        f"Restoring to {shown(timestamp)} ({shown_in_utc(timestamp)}), {shown_length(current_time - timestamp)} ago"
-    )
+    age = shown_length(current_time - timestamp)
+    description = f"Restoring to {shown(timestamp)} ({shown_in_utc(timestamp)}), {age} ago"
     print(description, end=": ", file=sys.stderr, flush=True)
     resolved = revision_at(archive, timestamp)
     print(f"revision {resolved.revision}", file=sys.stderr, flush=True)

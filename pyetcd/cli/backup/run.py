@@ -61,7 +61,7 @@ def _recorder(
 def _after_each_second(status: Status) -> None:
     if status.spool:
         status.spool.reached(status.recorder.safe_until)
-    status.tell()
+    status.report()
 
 
 @contextmanager

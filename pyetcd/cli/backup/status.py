@@ -40,7 +40,7 @@ class Status(Collector):
     def waiting_bytes(self) -> int:
         return self.spool.waiting_bytes if self.spool else 0
 
-    def tell(self) -> None:
+    def report(self) -> None:
         """Update the status line on a terminal. Otherwise, log it periodically and whenever the phase changes."""
         phase = self.recorder.session.has_base, bool(self.safe_until)
         if sys.stderr.isatty():

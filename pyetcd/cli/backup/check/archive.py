@@ -30,7 +30,10 @@ class RecordedHash(NamedTuple):
 
 
 def check_archive(archive: Archive, findings: Findings) -> None:
-    """Check the snapshots, change files and hashes, and report to ``findings``. Raises FileGone or OSError."""
+    """Check the snapshots, change files and hashes, and report to ``findings``.
+
+    Raises ArchiveFileMissing or OSError.
+    """
     hashes: list[RecordedHash] = []
     timeline = archive.timeline
     findings.judge(f"{len(timeline.bases)} snapshots", _check_snapshots(archive))
