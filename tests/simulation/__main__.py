@@ -1,4 +1,4 @@
-"""Simulated worlds by the thousand; the first that fails is printed as a short script that shows it again.
+"""Run random simulations, and print the first failure as a minimized script that reproduces the failure.
 
 usage: python -m tests.simulation [--seeds 500] [--first 1] [--worlds alone voters members guarded failover]
        python -m tests.simulation --script "put a 1; crash; start"
@@ -26,10 +26,12 @@ WORLDS = {
 
 def main() -> str | int:
     parser = argparse.ArgumentParser(prog="python -m tests.simulation")
-    parser.add_argument("--seeds", type=int, default=500, help="of each kind of world")
-    parser.add_argument("--first", type=int, default=1)
-    parser.add_argument("--worlds", nargs="+", choices=WORLDS, default=possible())
-    parser.add_argument("--script")
+    parser.add_argument("--seeds", type=int, default=500, help="Run this many seeds per world (default: 500).")
+    parser.add_argument("--first", type=int, default=1, help="Start with this seed (default: 1).")
+    parser.add_argument(
+        "--worlds", nargs="+", choices=WORLDS, default=possible(), help="Run only these kinds of simulation."
+    )
+    parser.add_argument("--script", help="Run this script instead. See tests/simulation/script.py for the steps.")
     options = parser.parse_args()
     if options.script:
         steps = options.script.split(";")
@@ -38,13 +40,13 @@ def main() -> str | int:
     for seed in range(options.first, options.first + options.seeds):
         for world in options.worlds:
             if failure := first_failure(WORLDS[world], [seed]):
-                return f"{world}, {failure}"
-    print(f"{options.seeds} worlds each of {', '.join(options.worlds)}: nothing wrong")
+                return f"world {world}, {failure}"
+    print(f"No violations in {options.seeds} seeds of each world: {', '.join(options.worlds)}")
     return 0
 
 
 def possible() -> list[str]:
-    """Return all kinds of worlds, or without the compiled engine the one that needs none."""
+    """Return the kinds of simulation that can run. Only ``alone``, the single node, runs without the Raft extension."""
     return list(WORLDS) if find_spec("pyetcd.consensus.raft.raftcore") else ["alone"]
 
 

@@ -1,4 +1,4 @@
-"""Steps of a script that change the membership or the leader; each is taken in a turn of its own."""
+"""Script steps that change the membership or the leader. Each step runs in its own event loop iteration."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ def _add(node: Node, step: Command) -> None:
 
 
 def _remove(node: Node, step: Command) -> None:
-    """Remove a member, unless it is the last one."""
+    """Remove a member, unless the cluster has only one voter."""
     if len(node.member.membership.conf_state().voters) > 1:
         _propose(node, changes.removal(int(step.words[0])))
 
@@ -31,7 +31,7 @@ def _lead(node: Node, step: Command) -> None:
 
 
 def _propose(node: Node, change: changes.ConfChange) -> None:
-    """Propose a change, whatever becomes of it."""
+    """Propose a membership change and ignore the result."""
     node.member.propose_conf_change(change, lambda result: None)
 
 

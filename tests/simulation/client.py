@@ -1,4 +1,4 @@
-"""Clients of a simulated node: they call its services, and every answer is judged as it comes."""
+"""Clients of a simulated node. They call the node's services directly and check each response when it arrives."""
 
 from __future__ import annotations
 
@@ -51,11 +51,11 @@ LOST = "connection lost"
 ENDINGS = (Stopped(), DiskFailure(), ProposalDropped(), DeadlineExceeded(), LeaderChanged(), LeaderFailed())
 TIMED_OUT = tuple(status(error)[1] for error in (Timeout(), ConnectionLost()))
 NO_LEADER = status(NoLeader())[1]
-UNKNOWN = (LOST, *TIMED_OUT, *(status(error)[1] for error in ENDINGS))  # it may happen yet
+UNKNOWN = (LOST, *TIMED_OUT, *(status(error)[1] for error in ENDINGS))  # The request may still take effect.
 
 
 class Call(RecordedCall):
-    """One request, or the first of a stream, over a connection that breaks when the node's process ends."""
+    """A unary request or the first request of a stream. The connection breaks when the node's process exits."""
 
     def __init__(self, client: Client, field: str, message: Any) -> None:
         path, response = RPCS[field]
@@ -96,20 +96,20 @@ class Call(RecordedCall):
             self.ended(text)
 
     def hang_up(self) -> None:
-        """End the call: the client has its answer."""
+        """Cancel the call from the client's side."""
         if self.open:
             self.client.calls.remove(self)
             self.reset()
 
     def heard(self, response: Any) -> None:
-        """Take one message of the node."""
+        """Handle one response from the node."""
 
     def ended(self, text: str) -> None:
-        """Take the status of the call; OK has no text."""
+        """Handle the final status of the call. ``text`` is empty if the status is OK."""
 
 
 class Request(Call):
-    """A unary call; ``op`` is its name in the model."""
+    """A unary request. ``op`` is the equivalent operation of the reference model."""
 
     def __init__(self, client: Client, field: str, message: Any, op: Op = None) -> None:
         self.op = op
@@ -126,7 +126,10 @@ class Request(Call):
         if text == NO_LEADER or "not stored" in text:
             client.history.denied[self.field, self.body] += 1
         elif text in TIMED_OUT and client.node.loop.now() < self.began + REQUEST_TIMEOUT:
-            client.history.complain(f"{self.field} timed out after {client.node.loop.now() - self.began:.3f} s")
+            elapsed = client.node.loop.now() - self.began
+            client.history.complain(
+                f"a {self.field} request timed out after {elapsed:.3f} s, expected {REQUEST_TIMEOUT} s"
+            )
         elif text and text not in UNKNOWN:
             self._judge(text)
 
@@ -187,7 +190,7 @@ class WatchCall(Call):
 
 
 class Watcher:
-    """A watcher that goes on after its connection breaks, and must get every event once, in order."""
+    """A watcher that reconnects after its connection breaks. It must receive every event exactly once and in order."""
 
     def __init__(self, client: Client, interval: DeleteRange, start: int) -> None:
         self.client = client
@@ -209,7 +212,7 @@ class Watcher:
         if response.created and not self.start:
             self.start = response.header.revision + 1
         self.got += [Event(event.type == 1, kv(event.kv), None) for event in response.events]
-        if response.compact_revision:  # what lies before is lost to this watcher
+        if response.compact_revision:  # Earlier events were compacted, so this watcher cannot receive them.
             self.check(to_the_end=False)
             self.start, self.got = response.compact_revision, []
             self.client.node.loop.soon(self._begin_again)
@@ -221,18 +224,18 @@ class Watcher:
             self.connect()
 
     def check(self, *, to_the_end: bool) -> None:
-        """Check the events since the start: none may be missing in between."""
+        """Check that the received events have no gaps. With ``to_the_end``, the latest event must also have arrived."""
         expected = self.client.history.events_of(self.interval, self.start)
         if self.got != expected[: None if to_the_end else len(self.got)]:
             self.client.history.complain(
-                f"a watcher of {self.interval} from {self.start} got {self.got}, not {expected}"
+                f"a watcher of {self.interval} from revision {self.start} received {self.got}, expected {expected}"
             )
 
 
 class Client:
     """A client of one node.
 
-    ``calls`` has those without an end yet; ``user`` makes the next one.
+    ``calls`` lists the requests that are in flight. ``user`` is the user who sends the next request.
     """
 
     user = ROOT
@@ -244,7 +247,7 @@ class Client:
         self.watchers: list[Watcher] = []
 
     def connect(self) -> None:
-        """Begin to call a node that has begun to serve."""
+        """Connect the watchers to a node that has started serving."""
         for watcher in self.watchers:
             watcher.connect()
 

@@ -1,4 +1,4 @@
-"""Steps of a script that are a client's calls."""
+"""Script steps that send client requests."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ TXN_OPERATIONS = 128
 
 
 def number(step: Command, name: str) -> int:
-    """Return an option as a number, 0 when it is not there."""
+    """Return a numeric option of the step, or 0 if the step does not have the option."""
     return int(step.options.get(name, 0))
 
 
@@ -57,13 +57,13 @@ def _watch(client: Client, step: Command) -> None:
 
 
 def _alarm(client: Client, step: Command) -> None:
-    """Raise or disarm an alarm of member 1, at whichever node."""
+    """Raise or disarm an alarm of member 1. The request can go to any node."""
     action = rpc.AlarmRequest.ACTIVATE if step.name == "alarm" else rpc.AlarmRequest.DEACTIVATE
     client.change("alarm", rpc.AlarmRequest(action=action, memberID=1, alarm=rpc.AlarmType.Value(step.words[0])))
 
 
 def _user(client: Client, step: Command) -> None:
-    """Add a user known by a certificate, with a role of the same name."""
+    """Add a user without a password, and grant the user a new role of the same name."""
     (name,) = step.words
     options = authpb.UserAddOptions(no_password=True)
     client.change("auth_role_add", rpc.AuthRoleAddRequest(name=name))

@@ -1,4 +1,7 @@
-"""One time for a whole world, and the threads of its processes, whose clocks run before it while they work."""
+"""The simulated clock, event loop and worker threads.
+
+All nodes share one clock. While a thread is busy, the thread's own time is ahead of the shared clock.
+"""
 
 from __future__ import annotations
 
@@ -12,11 +15,11 @@ Action = Callable[[], object]
 
 
 class Killed(BaseException):
-    """The process ends in the middle of its work; no ``except Exception`` may stop that."""
+    """Terminates a simulated process. This is a BaseException, so that ``except Exception`` cannot catch it."""
 
 
 class Clock:
-    """Simulated seconds with their actions; equal moments keep the order in which they were asked for."""
+    """Runs actions at simulated times. Actions with the same time run in the order in which they were scheduled."""
 
     def __init__(self) -> None:
         self.time = 1000.0
@@ -24,11 +27,11 @@ class Clock:
         self._number = count()
 
     def at(self, moment: float, action: Action) -> None:
-        """Run ``action`` at ``moment``."""
+        """Schedule ``action`` for the time ``when``."""
         heapq.heappush(self._due, (max(moment, self.time), next(self._number), action))
 
     def run(self, seconds: float = 0.0) -> None:
-        """Let time pass; with 0.0 everything happens that is due now."""
+        """Advance the clock, and run the actions that become due. With 0.0, run only the actions that are due now."""
         end = self.time + seconds
         while self._due and self._due[0][0] <= end:
             self.time, _, action = heapq.heappop(self._due)
@@ -37,7 +40,7 @@ class Clock:
 
 
 class Thread:
-    """The time of one thread: its work takes no real time, so its clock runs before the world's."""
+    """The time of one simulated thread. Work returns immediately and moves this time ahead of the shared clock."""
 
     def __init__(self, clock: Clock) -> None:
         self.clock = clock
@@ -47,12 +50,12 @@ class Thread:
         return max(self.clock.time, self._free)
 
     def spend(self, seconds: float) -> None:
-        """Work, or wait for the disk; nothing else happens on this thread until then."""
+        """Block this thread for ``seconds``, to simulate computation or a wait for the disk."""
         self._free = self.now() + seconds
 
 
 class Loop(Thread):
-    """A member.loop.Loop for one process; ``running`` is the thread that works at this moment."""
+    """Implements pyetcd.member.loop.Loop for one process. ``running`` is the thread that is currently executing."""
 
     def __init__(self, clock: Clock, died: Callable[[float], object]) -> None:
         super().__init__(clock)
@@ -65,7 +68,7 @@ class Loop(Thread):
         self._paused = False
 
     def soon(self, action: Callable[..., object], *arguments: object) -> None:
-        """Run an action in the next turn, in order."""
+        """Run an action in the next event loop iteration, after the actions that are already queued."""
         self._turns.append(partial(action, *arguments))
         if not self._awake:
             self._awake = True
@@ -85,11 +88,11 @@ class Loop(Thread):
         return cell.clear
 
     def failed(self, error: BaseException, _call: object) -> None:
-        """Raise the error: nothing fails here but by mistake."""
+        """Record an unexpected exception, which the simulation then reports as a violation."""
         self.errors.append(error)
 
     def run_on(self, thread: Thread, work: Action) -> None:
-        """Run an action on one of the process's threads; the process may die of it."""
+        """Run an action on one of the process's threads. The process exits if the action raises Killed."""
         if not self.alive:
             return
         self.running = thread
@@ -104,9 +107,9 @@ class Loop(Thread):
             self.running = self
 
     def _turn(self) -> None:
-        """Run the actions that were there at the beginning of the turn, as asyncio does.
+        """Run the actions that were queued before this iteration began, as asyncio does.
 
-        It begins later when the thread is busy.
+        The iteration is postponed while the thread is busy.
         """
         if self.now() > self.clock.time:
             self.clock.at(self.now(), self._turn)
@@ -122,7 +125,7 @@ class Loop(Thread):
 
 
 class Worker(Thread):
-    """A storage.worker.Worker: jobs in order, each as long as its disk operations take."""
+    """Implements pyetcd.storage.worker.Worker. Jobs run in order, and each job lasts as long as its disk operations."""
 
     def __init__(self, loop: Loop) -> None:
         super().__init__(loop.clock)
@@ -135,7 +138,7 @@ class Worker(Thread):
             self.clock.at(self._loop.running.now(), self._begin)
 
     def close(self) -> None:
-        """Do nothing: there is no thread to end."""
+        """Do nothing, because there is no real thread to stop."""
 
     def _begin(self) -> None:
         self._loop.run_on(self, self._work)

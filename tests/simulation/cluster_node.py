@@ -27,10 +27,11 @@ from tests.simulation.read_contexts import RawReadContexts
 
 
 class ClusterNode(Node):
-    """Member ``id`` of ``nodes``.
+    """One member of a multi-node cluster.
 
-    founders         ids of those that began the cluster; without them it joins one that runs
-    members_changed  called with the membership after every change that this node applies
+    nodes            all members of the cluster, by ID
+    founders         the IDs of the initial members, or an empty list if this member joins a running cluster
+    members_changed  called with the membership after each membership change that this node applies
     """
 
     kept_entries = 5
@@ -51,7 +52,7 @@ class ClusterNode(Node):
         self.network = network
         self.founders = founders
         self.members_changed = members_changed
-        self.received: dict[int, MemoryBackend] = {}  # states of snapshots, by index
+        self.received: dict[int, MemoryBackend] = {}  # the databases of received snapshots, by index
         self.raw_contexts: RawReadContexts | None = None
 
     def chance(self, below: int) -> int:
@@ -70,7 +71,7 @@ class ClusterNode(Node):
             neighbours.start()
 
     def _grow(self, then: Callable[[], object]) -> None:
-        """Get ready for another member, which is to be added."""
+        """Switch from the single-node engine to the Raft extension before a second member is added."""
         member = self.member
 
         def grown() -> None:
@@ -95,7 +96,7 @@ class ClusterNode(Node):
             self.network.elected(self.id)
 
     def receive(self, message: bytes, state: MemoryBackend | None) -> None:
-        """Take a raftpb.Message, and the state that comes with a snapshot."""
+        """Handle a serialized raftpb.Message. ``state`` is the database if the message is a snapshot."""
         if state is not None:
             self.received[raftpb.Message.FromString(message).snapshot.metadata.index] = state
         if taken := self.raw_contexts.incoming(message) if self.raw_contexts else message:
@@ -117,7 +118,7 @@ class ClusterNode(Node):
 
 
 class StateInMemory:
-    """A received_state.NewState for a simulated node."""
+    """Implements pyetcd.server.peers.snapshot_installer.NewState for a simulated node."""
 
     def __init__(self, node: ClusterNode, record: SnapshotRecord) -> None:
         self._node = node

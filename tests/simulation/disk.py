@@ -1,8 +1,9 @@
-"""A disk that knows what it has synced, for a process that works with real files in a folder.
+"""A simulated disk that tracks which writes have been synced.
 
-While the process lives its files are as the kernel would show them.  Beside them stands the disk: for every file the
-synced bytes and the changes since.  A power cut leaves the synced bytes, and of the changes nothing, or any of their
-sectors.  Operations take time, and one that is planned to fails half way.
+The simulated process works with real files in a directory, and those files represent the page cache. For each file, the
+disk also records the synced content and the later changes. A power loss keeps the synced content, and keeps either no
+unsynced sectors or a random subset of them. Operations take simulated time. An injected error interrupts an operation
+partway through.
 """
 
 from __future__ import annotations
@@ -27,7 +28,10 @@ USUAL_LATENCY = 0.001
 
 @dataclass
 class Change:
-    """Bytes written at ``offset``, or (None) a new size; in memory since ``made``, on disk from ``synced`` on."""
+    """A write of ``data`` at ``offset``, or a truncation to ``offset`` if ``data`` is None.
+
+    ``made`` is the time at which the change reached the page cache. ``synced`` is the time at which it became durable.
+    """
 
     offset: int
     data: bytes | None
@@ -43,7 +47,7 @@ class Change:
             content[self.offset : self.offset + len(self.data)] = self.data
 
     def tear(self, content: bytearray, random: Random) -> None:
-        """Keep any of the change's sectors, as a power cut does."""
+        """Apply a random subset of the change's sectors, to simulate a torn write during a power loss."""
         if self.data is None:
             if random.random() < 0.5:
                 self.carry_out(content)
@@ -57,7 +61,7 @@ class Change:
 
 @dataclass
 class File:
-    """The disk's copy of one file; its descriptor keeps the inode's number from being used again."""
+    """The on-disk state of one file. The open descriptor prevents reuse of the inode number."""
 
     descriptor: int
     synced: bytearray
@@ -81,7 +85,7 @@ class File:
 
 @dataclass
 class Names:
-    """The file of each name, with the times of changes."""
+    """One version of the directory tree, with the times at which that version was created and synced."""
 
     files: dict[str, File]
     made: float
@@ -89,15 +93,15 @@ class Names:
 
 
 def close_below(folder: Path, kept: Collection[int] = ()) -> None:
-    """Close every file in ``folder`` that this process has open."""
+    """Close every descriptor, except those in ``kept``, that this process has open in ``directory``."""
     for name in os.listdir("/proc/self/fd"):
-        with suppress(FileNotFoundError):  # the descriptor that listed them
+        with suppress(FileNotFoundError):  # The descriptor of the listing itself is closed by now.
             if os.readlink(f"/proc/self/fd/{name}").startswith(str(folder)) and int(name) not in kept:
                 os.close(int(name))
 
 
 class Disk(Files):
-    """The Files of a node's process, and its disk beyond the process's end, all in ``folder``."""
+    """Implements the file operations of one node in ``directory``. The disk outlives the node's processes."""
 
     def __init__(self, folder: Path) -> None:
         super().__init__()
@@ -111,20 +115,21 @@ class Disk(Files):
         self._begin()
 
     def mount(self, loop: Loop) -> None:
-        """Begin to serve a process with the files there are."""
+        """Attach the disk to the event loop of a new process."""
         self.loop = loop
 
     def _begin(self) -> None:
-        """Count everything that is there as on disk."""
+        """Treat all existing files as synced."""
         self._files: dict[int, File] = {}
         self._names = [Names(self._look(), 0.0, 0.0)]
 
     # -- faults -----------------------------------------------------------------------------------------------------
 
     def fail(self, operation: int, error: BaseException | None = None) -> None:
-        """Let an operation end half way: 1 is the next, 2 the one after it.
+        """Make a future operation fail partway through. ``operation`` is 1 for the next operation, 2 for the second.
 
-        Only one can be planned at a time: a disk that fails again when a failed write is cut off may hold anything.
+        Only one failure can be scheduled at a time. If the truncation after a failed write also failed, the file could
+        have any content.
         """
         self._planned = {self.operations + operation: error or OSError(EIO, os.strerror(EIO))}
 
@@ -135,12 +140,12 @@ class Disk(Files):
         self.latency = lambda: USUAL_LATENCY
 
     def close_all(self) -> None:
-        """End the process: its locks go as well, and its writes are still in memory."""
+        """Close the process's files, which releases their locks. Unsynced writes stay in the page cache."""
         self._planned.clear()
         close_below(self.folder, {file.descriptor for file in self._files.values()})
 
     def cut_power(self, moment: float, random: Random | None) -> None:
-        """Leave the bytes that were on disk at that moment; with ``random`` any part of the others, too."""
+        """Keep only the data that was synced by ``when``. With ``random``, also keep a random part of the rest."""
         left = self._after_power_cut(moment, random)
         for file in self._files.values():
             os.close(file.descriptor)
@@ -153,7 +158,7 @@ class Disk(Files):
         self._begin()
 
     def damage(self, pattern: str, random: Random) -> None:
-        """Change a bit of the last file with such a name, after a power cut."""
+        """Flip one bit in the last file that matches ``pattern``. Call this method after a power loss."""
         path = max(self.folder.rglob(pattern))
         content = bytearray(path.read_bytes())
         at = random.choice([at for at, byte in enumerate(content) if byte])
@@ -169,13 +174,13 @@ class Disk(Files):
         return {name: file.after_power_cut(moment, random) for name, file in names.files.items()}
 
     def _certain(self, moment: float) -> int:
-        """Return the number of the last names that are on disk for sure."""
+        """Return the index of the latest directory tree that was synced by ``when``."""
         return max(at for at, names in enumerate(self._names) if names.synced <= moment)
 
     # -- Files ------------------------------------------------------------------------------------------------------
 
     def write(self, fd: int, data: bytes, offset: int) -> None:
-        """Write; a fault comes when all is in memory and nothing synced, or when half of it is written."""
+        """Write ``data``. An injected error occurs before the sync, when half or all of the data is written."""
         begun = len(data) // (1 + self.operations % 2)
         change = self._change(fd, offset, data[:begun])
         os.pwrite(fd, data[:begun], offset)
@@ -229,10 +234,10 @@ class Disk(Files):
         with open(source, "rb") as old:
             self.write_file(target, old.read())
 
-    # -- what stands beside them ------------------------------------------------------------------------------------
+    # -- bookkeeping ------------------------------------------------------------------------------------------------
 
     def _operation(self, seconds: float | None = None) -> None:
-        """Count one more operation; a planned fault happens here."""
+        """Count an operation, simulate its latency, and raise the error that is scheduled for that operation."""
         if not self.loop.alive:
             raise Killed
         self.operations += 1
@@ -252,12 +257,12 @@ class Disk(Files):
         return self._files[number]
 
     def _open(self, path: str) -> File:
-        """Note a file: one that the process has just made is empty on disk, one it found there is not."""
+        """Start tracking a file. Its current content, which is empty for a new file, counts as synced."""
         descriptor = os.open(path, os.O_RDONLY)
         return File(descriptor, bytearray(os.pread(descriptor, os.fstat(descriptor).st_size, 0)))
 
     def _look(self) -> dict[str, File]:
-        """Return the names as they are now."""
+        """Return the files that currently exist, by relative path."""
         found = {}
         for directory, _, names in os.walk(self.folder):
             for name in names:

@@ -1,4 +1,4 @@
-"""What a member must have on disk: every entry that it synced, every entry that it acknowledged, and its vote."""
+"""Checks that a member persists its vote and every entry that the member has synced or acknowledged."""
 
 from __future__ import annotations
 
@@ -25,16 +25,16 @@ class Votes:
             return
         candidate = getattr(vote, "from") if vote.type == raftpb.MsgVote else vote.to
         if vote.term == self._term and candidate != self._candidate:
-            self._complain(f"{self._name} voted for {self._candidate} and for {candidate} in term {vote.term}")
+            self._complain(f"member {self._name} voted for both {self._candidate} and {candidate} in term {vote.term}")
         self._term, self._candidate = vote.term, candidate
 
     def recovered(self, state: HardState) -> None:
         if state.term < self._term or (state.term == self._term > 0 and state.vote != self._candidate):
-            self._complain(f"{self._name} lost its vote for {self._candidate} in term {self._term}")
+            self._complain(f"member {self._name} lost its vote for {self._candidate} in term {self._term}")
 
 
 class Durability:
-    """A reference model of the Raft log of one member.  ``complain`` is called for each violation."""
+    """A reference model of the Raft log of one member. ``report`` is called for each violation."""
 
     def __init__(self, name: str, complain: Callable[[str], object]) -> None:
         self._name = name
@@ -70,10 +70,10 @@ class Durability:
         if message[1] == raftpb.MsgAppResp:
             response = raftpb.Message.FromString(message)
             if not response.reject and response.index > self._last_index:
-                self._complain(f"{self._name} acknowledged entry {response.index} before the entry was on disk")
+                self._complain(f"member {self._name} acknowledged entry {response.index} before the entry was on disk")
 
     def recovered(self, applied: int, entries: list[Entry], state: HardState) -> None:
-        """Check the log after entry ``applied`` and the hard state, as a start has found them."""
+        """Check the hard state and the entries after index ``applied`` that the member recovered at startup."""
         self._votes.recovered(state)
         self._synced, self._writing = self.check_log(applied, entries), []
 
@@ -83,14 +83,18 @@ class Durability:
         while found != [entry.row() for entry in log[max(0, applied - self._base) :]]:
             if not unsynced:
                 self._complain(
-                    f"{self._name} recovered a log after entry {applied} that it never had: {_span(entries)}"
+                    f"member {self._name} recovered a log after entry {applied} that it never had: {_span(entries)}"
                 )
                 break
             self._append(log, unsynced.pop(0))
         return log
 
     def has_recent_overwrite(self, applied: int) -> bool:
-        """Return True from an overwrite until once after the state has passed all discarded entries."""
+        """Return whether entries were overwritten recently.
+
+        The result is True from the overwrite up to and including the first call in which ``applied`` has reached the
+        last discarded index.
+        """
         discarded_to = self._discarded_to
         if applied >= discarded_to:
             self._discarded_to = 0

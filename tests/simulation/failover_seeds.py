@@ -1,8 +1,8 @@
-"""Scripts by seed for a cluster under continuous load, with overlapping faults that mostly hit the leader.
+"""Generates random scripts for a cluster under continuous load, with overlapping faults that mostly hit the leader.
 
 A script repeats one episode three times with random variations: a condition degrades the cluster, faults hit members,
-and the faults are repaired.  Each seed concentrates on one condition and one fault, because most bugs need a specific
-pair and the right timing.  Any 35 consecutive seeds cover all pairs.  Other conditions and faults are mixed in rarely.
+and the faults are repaired. Each seed concentrates on one condition and one fault, because most bugs need a specific
+pair and the right timing. Any 35 consecutive seeds cover all pairs. Other conditions and faults are mixed in rarely.
 Some scripts end with two failovers in quick succession.
 """
 
@@ -14,8 +14,8 @@ from random import Random
 EPISODES = 3
 TARGETS = (*["leader"] * 6, "follower", "earlier")
 WAITS = (["await-leader"], ["await-leader", "wait 1"], *[["await-leader", "wait 4"]] * 3, ["await-leader", "wait 8"])
-REPAIRS = ("resume-all", "start-all", "release", "mend", "heal-all")
-"""In this order, a deposed leader runs and receives old messages before it hears of its successor."""
+REPAIRS = ("resume-all", "start-all", "release", "heal-network", "heal-all")
+"""In this order, a deposed leader runs and receives old messages before it learns of its successor."""
 Steps = Callable[[Random], list[str]]
 
 
@@ -58,7 +58,7 @@ def _episode(random: Random, condition: Steps, fault: Steps) -> list[str]:
 def _successive_failovers(random: Random) -> list[str]:
     """Make a leader return with uncommitted entries just as its successor fails, as in figure 8 of the Raft paper."""
     steps = ["wait 3", "target leader", "isolate target", *_burst(random), "await-leader", "wait 0.2"]
-    steps += ["target leader", "mend", *random.choice((["isolate target"], _crash(random))), "await-leader"]
+    steps += ["target leader", "heal-network", *random.choice((["isolate target"], _crash(random))), "await-leader"]
     return [*steps, "wait 1"]
 
 
@@ -90,7 +90,7 @@ def _slow_applies(random: Random) -> list[str]:
         "delete k l on=leader",
     ]
     # The member also falls behind in its log while it works on the entry.
-    return [*large_entry, "wait 0.2", "isolate target", f"wait {3.5 * seconds}", "mend", "wait 0.5"]
+    return [*large_entry, "wait 0.2", "isolate target", f"wait {3.5 * seconds}", "heal-network", "wait 0.5"]
 
 
 def _slow_disk(random: Random) -> list[str]:
@@ -116,7 +116,8 @@ def _pause(random: Random) -> list[str]:
 
 
 def _disk_stall(random: Random) -> list[str]:
-    slow_already = random.choice(([], *[["slow-disk 0.05 on=target", "wait 1"]] * 3))  # its writes leave the loop
+    # A slow disk moves WAL writes from the event loop to the worker thread.
+    slow_already = random.choice(([], *[["slow-disk 0.05 on=target", "wait 1"]] * 3))
     return [*slow_already, f"stall-disk {random.choice((2, 6, 9))} on=target"]
 
 

@@ -1,7 +1,7 @@
-"""The history of a whole world, beside the answers of tests/model.py.
+"""Records everything that happens in a simulation, and checks the results against the model in tests/model.py.
 
-The log is one, whatever nodes and crashes there are: an entry that was applied once is that entry for ever.  The model
-carries the entries out as well, and so knows the answer to every request and the state after every entry.
+All members must apply the same entry at each index, even across crashes. The reference model applies each entry too.
+The model therefore provides the expected response to every request and the expected state after every entry.
 """
 
 from __future__ import annotations
@@ -30,17 +30,17 @@ if TYPE_CHECKING:
 
 LEASE_EXISTS = "etcdserver: lease already exists"
 Outcome = Answer | int | str
-Request = tuple[str, bytes]  # its field in the log, and its bytes
+Request = tuple[str, bytes]  # the name of the request's field in a log entry, and the serialized request
 
 
 class History:
-    """Entries, states, events, and the outcomes of requests by their bytes; ``complain`` takes contradictions."""
+    """The entries, states, events and request outcomes of a simulation. ``report`` is called for each violation."""
 
     def __init__(self, complain: Callable[[str], object]) -> None:
         self.complain = complain
-        self.requests: dict[Request, Op] = {}  # of clients
+        self.requests: dict[Request, Op] = {}  # the model operation of each client request
         self.asked: Counter[Request] = Counter()
-        self.denied: Counter[Request] = Counter()  # clients were told that these were not carried out
+        self.denied: Counter[Request] = Counter()  # requests whose error said that they had no effect
         self.outcomes: dict[Request, list[Outcome]] = {}
         self._elected: dict[int, float] = {}  # when the leader of each term was elected
         self.leases = LeaseRules(complain)
@@ -48,18 +48,19 @@ class History:
         self.model = Model()
         self.states: dict[int, dict[bytes, KV]] = {1: {}}
         self.events: dict[int, list[Event]] = {}
-        self.seen = 1  # revision of the newest answer
+        self.seen = 1  # the highest revision in any response
         self._logs: dict[str, dict[int, Entry]] = {}  # by node and index
-        self._reached: dict[str, int] = {}  # by node: the last index it has applied
-        self._applied: list[Entry] = []  # by any node, from index 1
+        self._reached: dict[str, int] = {}  # the last applied index of each node
+        self._applied: list[Entry] = []  # the entries that any node has applied, starting at index 1
         self.refusals = Refusals(self.model)
-        self._moments = [(1, -1, self.refusals.users)]  # revision, compacted revision and users by index
+        # the revision, compact revision and users after each entry, by index
+        self._moments = [(1, -1, self.refusals.users)]
         self.rules = RaftRules(complain)
 
-    # -- what nodes do ----------------------------------------------------------------------------------------------
+    # -- events of nodes --------------------------------------------------------------------------------------------
 
     def recovered(self, node: Node, applied: int, contents: WalContents) -> None:
-        """Check the log after the applied index, as a start has found it."""
+        """Check the WAL contents after index ``applied`` that the node recovered at startup."""
         self._reached[node.name] = applied
         self._logs[node.name] = {entry.index: entry for entry in contents.entries}
         self.rules.wrote(contents.entries)
@@ -67,7 +68,7 @@ class History:
         disk.recovered(applied, contents.entries, contents.hard_state)
 
     def _lost_data(self, node: Node, text: str) -> None:
-        if not node.is_damaged:  # a corrupt last record cannot be told from a torn write
+        if not node.is_damaged:  # A corrupt last record is indistinguishable from a torn write.
             self.complain(text)
 
     def logged(self, node: Node, entries: list[Entry]) -> None:
@@ -93,19 +94,23 @@ class History:
             if at > len(self._applied):
                 self._carry_out(log[at], node)
             elif log[at].row() != self._applied[at - 1].row():
-                self.complain(f"{node.name} has another entry {at} than was applied")
+                self.complain(
+                    f"member {node.name} applied an entry at index {at} that differs from the committed entry"
+                )
         self.restored(node, index)
 
     def restored(self, node: Node, index: int) -> None:
-        """Check the state of a node, which is the one after this entry, wherever it comes from."""
+        """Check the node's revision at ``index``, which the node reached by applying entries or through a snapshot."""
         self._reached[node.name] = index
         self._try_recovery(node, index)
         revision = self._moments[index][0]
         if node.store.revision != revision:
-            self.complain(f"{node.name} is at revision {node.store.revision} after entry {index}, not {revision}")
+            self.complain(
+                f"member {node.name} has revision {node.store.revision} at index {index}, expected {revision}"
+            )
 
     def _try_recovery(self, node: Node, applied: int) -> None:
-        """Check what a restart would recover now.  A crash rarely comes in the short time after an overwrite."""
+        """Check what a restart would recover now.  Random crashes rarely hit the short time after an overwrite."""
         disk = self._disks[node.name]
         if node.accepted is None and disk.has_recent_overwrite(applied):
             disk.check_log(applied, read_wal(node.wal.directory, applied).entries)
@@ -120,11 +125,11 @@ class History:
         if not member.is_leader:
             return
         if member.applier.term == term and not member.lessor.primary:
-            self.complain(f"{node.name} has applied an entry of its own term and does not act as the leader")
+            self.complain(f"leader {node.name} applied an entry of its own term but did not take over the leases")
         replaced = min((moment for later, moment in self._elected.items() if later > term), default=inf)
         overlap = member.leadership.confirmed_until - replaced
         if overlap > member.limits.election_timeout:
-            self.complain(f"{node.name} would renew leases until {overlap:.3f} s after its successor was elected")
+            self.complain(f"leader {node.name} would renew leases for {overlap:.3f} s after its successor's election")
         if replaced == inf:
             for lease in member.lessor._leases.values():
                 self.leases.check_deadline(lease.id, lease.deadline)
@@ -168,20 +173,24 @@ class History:
             return model.delete_range(op)
         return model.revision
 
-    # -- judging clients --------------------------------------------------------------------------------------------
+    # -- checks of client responses ---------------------------------------------------------------------------------
 
     def ask(self, request: Request, op: Op) -> None:
-        """Note a request that a client is about to send."""
+        """Record a request that a client is about to send."""
         self.asked[request] += 1
         self.requests[request] = op
 
     def read(self, op: Range, got: Outcome, since: int, user: str) -> None:
-        """Check a read: it shows a moment of the call, with all writes that were answered before it began."""
+        """Check that a read is linearizable.
+
+        The response must match a state at or after revision ``since``, the highest revision that any client had seen
+        when the read began.
+        """
         moments = {*self._moments[bisect_left(self._moments, since, key=itemgetter(0)) :]}
         if got == OLD_REVISION and len({users for *_, users in moments}) > 1:
             return
         if got not in (self._answer(op, user, *moment) for moment in moments):
-            self.complain(f"{op} answered {got}, which was so at no moment since revision {since}")
+            self.complain(f"non-linearizable read: {op} returned {got}, which matches no state since revision {since}")
 
     def _answer(self, op: Range, user: str, revision: int, compacted: int, users: Users) -> Outcome:
         try:
@@ -191,17 +200,21 @@ class History:
             return refused.text
 
     def wrote(self, request: Request, got: Outcome) -> None:
-        """Check the answer to a write against the model's for its entry."""
+        """Check that the response to a write matches the model's result for the same entry."""
         if got not in self.outcomes.get(request, ()):
-            self.complain(f"{self.requests.get(request, request)} answered {got}, not {self.outcomes.get(request)}")
+            write = self.requests.get(request, request)
+            self.complain(f"{write} returned {got}, expected one of {self.outcomes.get(request)}")
 
     def events_of(self, interval: DeleteRange, start: int) -> list[Event]:
-        """Return the changes of the keys of ``interval`` from revision ``start`` on, without earlier values."""
+        """Return the events for the keys in ``interval`` from revision ``start`` on, without their previous values."""
         changes = [event for revision in sorted(self.events) if revision >= start for event in self.events[revision]]
         return [replace(e, prev=None) for e in changes if inside(e.kv.key, interval.key, interval.end)]
 
     def check_denied(self) -> None:
-        """Check that a write reported as not stored is not there; but leases end by themselves, too."""
+        """Check that no write was applied after its error said that the write had no effect.
+
+        Revocations are exempt, because the leader also revokes leases when they expire.
+        """
         for request, count in self.denied.items():
             if request[0] != "lease_revoke" and len(self.outcomes.get(request, ())) > self.asked[request] - count:
-                self.complain(f"{self.requests[request] or request} was said not to be stored, and is there")
+                self.complain(f"{self.requests[request] or request} was applied although it was reported as not stored")

@@ -1,4 +1,4 @@
-"""The guarantees for leases, checked in simulated time against what clients were told."""
+"""Checks the lease guarantees in simulated time, against the responses that clients received."""
 
 from __future__ import annotations
 
@@ -9,12 +9,12 @@ STALE_SECONDS = 1.0
 
 
 class LeaseRules:
-    """Checks three guarantees, and calls ``complain`` for each violation.
+    """Checks three guarantees, and calls ``report`` for each violation.
 
     1. A lease does not expire earlier than its TTL after a grant or renewal that was acknowledged.  The TTL counts from
        the time at which the client sent the request.
     2. A lease is not reported as missing between the response to its grant and its revocation.
-    3. A lease that a client revoked is not renewed any more.
+    3. A lease that a client revoked is no longer renewed.
     """
 
     def __init__(self, complain: Callable[[str], object]) -> None:

@@ -1,4 +1,4 @@
-"""The state machine of a member, loaded from any backend."""
+"""Loads the state machine of a member from any backend."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ CLUSTER_ID = 0x5678
 
 
 def load_machine(backend: Backend, checkpoint_interval: float | None = None) -> StateMachine:
-    """Load a state machine as server/bootstrap.py does; ``checkpoint_interval`` is that of long leases."""
+    """Load a state machine as server/bootstrap.py does. ``checkpoint_interval`` applies to lease checkpoints."""
     store = Store(backend)
     store.load()
     lessor = Lessor(backend, checkpoint_interval=checkpoint_interval)

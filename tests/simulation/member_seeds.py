@@ -1,4 +1,4 @@
-"""Scripts by seed for a cluster of members: calls to each, and all troubles of members and of the network."""
+"""Generates random scripts for a cluster, with client requests, membership changes, and member and network faults."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ GUARDS = (
 
 
 def members_script(seed: int) -> list[str]:
-    """Return a script for up to five members; another one may come, and some may go."""
+    """Return a script for a cluster of up to five members. The script may add one member and remove others."""
     random = Random(seed)
     size = random.choice((1, 3, 3, 5))
     members, coming = list(range(1, size + 1)), _changes(random, size)
@@ -37,7 +37,7 @@ def members_script(seed: int) -> list[str]:
 
 
 def guarded_script(seed: int) -> list[str]:
-    """Return such a script with alarms, users and checkpoints of leases among its steps."""
+    """Return a cluster script that also uses alarms, authentication and lease checkpoints."""
     steps, random = members_script(seed), Random(f"guarded {seed}")
     size = int(steps[1].split()[1])
     steps[1] += random.choice(("", " checkpoints"))
@@ -49,7 +49,7 @@ def guarded_script(seed: int) -> list[str]:
 
 
 def _users(random: Random) -> list[str]:
-    """Return the steps that add users, in most worlds."""
+    """Return the steps that add users and enable authentication, or no steps for 30% of the seeds."""
     return ["user root", "user u", "allow u a c", "auth-on"] if random.random() < 0.7 else []
 
 
@@ -58,7 +58,7 @@ def _may_be_of_u(step: str) -> bool:
 
 
 def damaged_script(seed: int) -> list[str]:
-    """Return a script for three members, of which one loses a part of its log; the others must go on."""
+    """Return a script in which the WAL of one of three members is corrupted. The other members must keep serving."""
     random = Random(seed)
     steps = [f"seed {seed}", "members 3", "put a 1 on=1"]
     while len(steps) < STEPS // 2:
@@ -73,7 +73,7 @@ def damaged_script(seed: int) -> list[str]:
 
 
 def _disk(random: Random, member: int) -> list[str]:
-    """Let a disk fail, or be full for a while; its member goes on with it, or begins anew."""
+    """Return steps in which a disk fails or is temporarily full. The member then keeps running or restarts."""
     end = random.choice(([], ["wait 3"], [f"crash on={member}", f"start on={member}"]))
     if random.random() < 0.5:
         return [f"break-disk {random.randint(1, 5)} on={member}", "wait 0.1", *end]
@@ -81,12 +81,15 @@ def _disk(random: Random, member: int) -> list[str]:
 
 
 def _somewhere(random: Random, members: list[int], steps: list[str]) -> list[str]:
-    """Send each step to any of the members, the one that may have come among them."""
+    """Send each step to a random member, which can be the member that the script adds."""
     return [f"{step} on={random.choice([*members, len(members) + 1])}" for step in steps]
 
 
 def _changes(random: Random, size: int) -> Iterator[str]:
-    """Yield changes: one member comes and one or two go, each proposed up to three times, because it may get lost."""
+    """Yield steps that add one member and remove one or two members.
+
+    Each change is proposed up to three times, because a proposal can be lost.
+    """
     new = size + 1
     added = [f"add {new}{random.choice(('', ' learner'))}", f"promote {new}"]
     removed = [f"remove {id}" for id in random.sample(range(1, new), max(1, size // 2))]

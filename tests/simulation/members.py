@@ -1,4 +1,4 @@
-"""A world of members with their clients, judged by tests/model.py."""
+"""A simulation of complete members and their clients, checked against the reference model in tests/model.py."""
 
 from __future__ import annotations
 
@@ -21,18 +21,18 @@ from tests.simulation.network import STEPS, Network
 from tests.simulation.node import Node
 from tests.simulation.world import World
 
-CHECKPOINT_SECONDS = 1.1  # a lease gets no checkpoint within the first second after a renewal
+CHECKPOINT_SECONDS = 1.1  # A lease gets no checkpoint within the first second after a renewal.
 ELECTED_SECONDS = 4.0
 SETTLE_SECONDS = 40.0
 REPLICATED = (Bucket.ALARM, Bucket.AUTH, Bucket.AUTH_USERS, Bucket.AUTH_ROLES, Bucket.LEASE)
-QUIET_SECONDS = 12.0  # until every call has its end, and what is behind has caught up
-REMOVED_SECONDS = 1.0  # until a removed member knows it and ends
+QUIET_SECONDS = 12.0  # enough for all requests to finish and for lagging members to catch up
+REMOVED_SECONDS = 1.0  # the time between a member's removal and its exit
 
 
 class Members(World):
-    """Members with a client each; alone, or ``size`` of them as a cluster.
+    """A cluster of ``size`` members with one client each. With size 0, ``add`` creates single nodes instead.
 
-    ``options`` are the words of the ``members`` step (script.py).
+    ``options`` are the options of the ``members`` step, which script.py documents.
     """
 
     def __init__(self, folder: Path, seed: int = 0, size: int = 0, options: Collection[str] = ()) -> None:
@@ -55,17 +55,17 @@ class Members(World):
 
     @property
     def nodes(self) -> dict[str, Node]:
-        """The nodes that are members of something, and have not lost their log."""
+        """The nodes that have not been removed from the cluster and have not lost their WAL."""
         return {name: node for name, node in self.members.items() if name not in self.removed and not node.is_lost}
 
     def add(self, name: str) -> None:
-        """Add a member that stands alone."""
+        """Add a single node."""
         node = Node(name, len(self.members) + 1, self.clock, self.folder / name, self.history)
         self._add(node)
         self.run(1.0)
 
     def _add_to_cluster(self, id: int, founders: list[int]) -> None:
-        from tests.simulation.cluster_node import ClusterNode  # needs the compiled engine
+        from tests.simulation.cluster_node import ClusterNode  # This import needs the Raft extension.
 
         if id in self._cluster:
             return
@@ -88,7 +88,7 @@ class Members(World):
         node.start()
 
     def _follow(self, membership: Membership) -> None:
-        """Start a member that was added, and end one that was removed soon afterwards."""
+        """Start the members that were added, and stop the members that were removed after a short delay."""
         for id in membership.members.keys() - self._cluster.keys() - set(self._founders):
             self.clock.at(self.clock.time, partial(self._add_to_cluster, id, []))
         for name in map(str, membership.removed):
@@ -101,7 +101,7 @@ class Members(World):
             self.members[name].crash()
 
     def take(self, step: Command) -> None:
-        """Take a step that adds a member, changes the network or the membership, or is a call."""
+        """Run a step that adds a node, changes the network or the membership, or sends a client request."""
         if step.name == "member":
             self.add(step.words[0])
         elif step.name in self._cluster_steps:
@@ -122,7 +122,7 @@ class Members(World):
     # -- roles ------------------------------------------------------------------------------------------------------
 
     def leader(self) -> Node | None:
-        """Return the running member that leads in the highest term."""
+        """Return the running leader with the highest term."""
         leaders = [node for node in self.nodes.values() if node.is_up and node.member.is_leader]
         return max(leaders, key=lambda node: node.member.engine.term, default=None)
 
@@ -203,7 +203,7 @@ class Members(World):
 
     def _end_faults(self) -> None:
         self._traffic.stop()
-        self.network.mend()
+        self.network.heal()
         self._resume_all()
 
     def _settle(self) -> None:
@@ -223,7 +223,7 @@ class Members(World):
             self.complain(f"{problem} within {SETTLE_SECONDS} s after the last fault")
         self._is_settled = True
 
-    # -- the end ----------------------------------------------------------------------------------------------------
+    # -- final checks -----------------------------------------------------------------------------------------------
 
     def finish(self) -> None:
         self._end_faults()
@@ -234,23 +234,23 @@ class Members(World):
         for node in nodes:
             self._check_node(node)
         if len({_state(node) for node in nodes}) != 1:
-            self.complain("at the end the members do not have the same state")
+            self.complain("the members have different states at the end of the simulation")
         self.history.check_denied()
         self.check()
 
     def _check_node(self, node: Node) -> None:
         model, client = self.history.model, self.clients[node.name]
         if node.store.revision != model.revision:
-            self.complain(f"{node.name} ended at revision {node.store.revision}, not {model.revision}")
+            self.complain(f"member {node.name} finished at revision {node.store.revision}, expected {model.revision}")
         for watcher in client.watchers:
             watcher.check(to_the_end=True)
         for call in client.calls:
             if call.field != "watch":
-                self.complain(f"a {call.field} from {call.began} never got an end")
+                self.complain(f"a {call.field} request that was sent at time {call.began} never finished")
         node.store.check()
 
 
 def _state(node: Node) -> tuple[object, ...]:
-    """Return the part of the state that must be the same everywhere."""
+    """Return the part of the node's state that must be identical on all members."""
     rows = tuple(tuple(node.backend.scan(bucket, b"", None)) for bucket in REPLICATED)
     return node.store.hash_kv(0), node.member.membership.conf_state(), rows

@@ -44,7 +44,7 @@ def mutation(changes: Callable[[], list[Change]]) -> Callable[[], list[Change]]:
 
 @contextmanager
 def planted(name: str) -> Iterator[None]:
-    """Activate a mutation.  Raises AttributeError if a method that it replaces does not exist any more."""
+    """Activate a mutation.  Raises AttributeError if a method that it replaces no longer exists."""
     with ExitStack() as stack:
         for owner, method, replacement in MUTATIONS[name]():
             stack.enter_context(patch.object(owner, method, partialmethod(replacement, getattr(owner, method))))
@@ -89,7 +89,7 @@ def stalled_leader_revokes() -> list[Change]:
 
 @mutation
 def lower_term_is_corruption() -> list[Change]:
-    """Recovery refuses an entry that overwrites an entry of a higher term."""
+    """Recovery rejects an entry that overwrites an entry of a higher term."""
 
     def add_entry(replay: LogReplay, original: Any, data: bytes) -> None:
         if (term := decode_entry(data).term) < replay.contents.last_term:
@@ -213,7 +213,7 @@ def vote_ignores_last_term() -> list[Change]:
 
 @mutation
 def read_without_quorum() -> list[Change]:
-    """A leader serves linearizable reads from its own state without confirming that it still leads."""
+    """A leader serves linearizable reads from its own state without confirming its leadership."""
 
     def linearizable(member: Member, original: Any, action: Any, call: Any = None) -> None:
         engine = member.engine

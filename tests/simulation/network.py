@@ -1,4 +1,4 @@
-"""Carries messages between nodes: late, in any order, twice, or not at all."""
+"""A simulated network that can delay, reorder, duplicate and drop messages."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ RELEASE_SECONDS = 0.2
 
 
 class Network:
-    """The network of a world.
+    """The network between the simulated members.
 
     cut           pairs of sender and receiver between which no message arrives
     refusing      members to which connections are refused, although their processes run
@@ -29,9 +29,9 @@ class Network:
         self.clock = clock
         self.random = random
         self._held: list[Callable[[], object]] = []
-        self.mend()
+        self.heal()
 
-    def mend(self) -> None:
+    def heal(self) -> None:
         """End all network faults."""
         self.cut: set[tuple[int, int]] = set()
         self.refusing: set[int] = set()
@@ -61,7 +61,10 @@ class Network:
             self.isolate({id})
 
     def send(self, sender: int, to: int, moment: float, arrive: Callable[[], object], *, once: bool = False) -> bool:
-        """Call ``arrive`` some time after ``moment``, and at most once if ``once``.  Return False if it is lost."""
+        """Call ``arrive`` after the send time ``when`` plus a random delay. Return False if the message is lost.
+
+        With ``once``, the message is never duplicated.
+        """
         if (sender, to) in self.cut or self.random.random() < self.loss:
             return False
         for _ in range(2 if self.random.random() < self.repeats and not once else 1):
@@ -72,7 +75,7 @@ class Network:
         return True
 
 
-# -- steps of a script --------------------------------------------------------------------------------------------
+# -- script steps -------------------------------------------------------------------------------------------------
 
 
 def _cut(network: Network, step: Command) -> None:
@@ -88,7 +91,7 @@ STEPS: dict[str, Callable[[Network, Command], None]] = {
     "cut": _cut,
     "isolate": lambda network, step: network.isolate(set(map(int, step.words))),
     "isolate-next-leader": lambda network, step: network.isolate_next_leader(),
-    "mend": lambda network, step: network.mend(),
+    "heal-network": lambda network, step: network.heal(),
     "release": lambda network, step: network.release(),
     "lose-appends": lambda network, step: setattr(network, "lose_appends", True),
     "hold": lambda network, step: network.hold.update({int(step.words[1]): float(step.words[0])}),

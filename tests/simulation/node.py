@@ -1,4 +1,7 @@
-"""One member on a disk of its own: the server's code from the log up to the services, without sockets and threads."""
+"""A simulated member with its own disk.
+
+The member runs the server's code from the WAL up to the RPC services, without sockets or threads.
+"""
 
 from __future__ import annotations
 
@@ -44,14 +47,14 @@ from tests.simulation.machine import CLUSTER_ID, load_machine
 from tests.simulation.process import Process
 from tests.simulation.slow_applies import SlowApplies
 
-SEGMENT_SIZE = 5000  # a few entries, so that segments end all the time
+SEGMENT_SIZE = 5000  # A segment holds only a few entries, so that the WAL rotates often.
 CHECKPOINT_ENTRIES = 10
 RETRY_SECONDS = 0.05
-NO_SPACE: Any = None  # of a disk, which only snapshots and sizes ask for
+NO_SPACE: Any = None  # Only snapshot and size requests use the disk usage, and the simulation sends neither.
 
 
 class WitnessedLog:
-    """The write-ahead log, with the witness beside it."""
+    """Wraps the WAL, and reports every write to the History."""
 
     def __init__(self, wal: WriteAheadLog, node: Node) -> None:
         self.wal = wal
@@ -66,16 +69,17 @@ class WitnessedLog:
             done(error)
 
         done_now = self.wal.save(ready, saved)
-        if done_now and ready.must_sync:  # by the loop's clock, which is ahead of the world's: a crash may come before
+        # The write finished by the loop's time, which is ahead of the shared clock. A crash can still come first.
+        if done_now and ready.must_sync:
             self.node.loop.soon(saved, None)
             return False
         return done_now
 
 
 class Node(Process):
-    """A member, its disk and its clients' way in."""
+    """A member, its disk, and the RPC methods that its clients call."""
 
-    checkpoint_interval: float | None = None  # of leases
+    checkpoint_interval: float | None = None  # the interval of lease checkpoints, in seconds
     config = build_config(Settings())
 
     def __init__(self, name: str, id: int, clock: Clock, folder: Path, witness: History) -> None:
@@ -85,7 +89,7 @@ class Node(Process):
         self.witness = witness
         self.backend = MemoryBackend(crashable=True)
         self.accepted: MemoryBackend | None = None  # the state that a restart opens instead of the current state
-        self.methods: dict[bytes, Method] = {}  # none until it serves
+        self.methods: dict[bytes, Method] = {}  # empty until the member is ready to serve
         self.serving: Callable[[], object] = lambda: None
 
     def lose_unsynced(self, random: Random | None) -> None:
@@ -93,7 +97,7 @@ class Node(Process):
         self.backend.crash(random.randint(0, self.backend.unflushed) if random else 0)
 
     def stop(self) -> None:
-        """End the process after flushing the state, as a clean shutdown does."""
+        """Flush the database and exit, as a clean shutdown does."""
         self.backend.flush()
         self.crash()
 
@@ -117,9 +121,8 @@ class Node(Process):
         machine = load_machine(backend, self.checkpoint_interval)
         machine.membership.alone = engine.is_alone
         self.store = store = machine.store
-        self.compactor = compactor = Compactor(
-            backend, loop, 0.1, batch_limit=3
-        )  # slow, so that faults hit compactions
+        # Compactions are slow, so that faults can interrupt them.
+        self.compactor = compactor = Compactor(backend, loop, 0.1, batch_limit=3)
         self.member = Member(
             State(machine, backend, WatchHub(store), compactor),
             engine,
@@ -136,7 +139,7 @@ class Node(Process):
         self._begin()
 
     def _ends(self, error: BaseException) -> None:
-        """End the process; only a failure of the disk is foreseen."""
+        """Exit after a disk failure. Record any other error as a violation."""
         if isinstance(error, DiskFailure | OSError):
             raise Killed from error
         self.loop.errors.append(error)
@@ -187,7 +190,8 @@ class Node(Process):
 
     def _begin(self) -> None:
         member = self.member
-        guard = Guard(member, lambda call: call.user)  # type: ignore[attr-defined]  # a client's, who need not log in
+        # A simulated request names its user, so clients need no auth token.
+        guard = Guard(member, lambda call: call.user)  # type: ignore[attr-defined]
         services = (
             KVService(member, self.compactor, 128, guard),
             LeaseService(member, guard),
@@ -200,11 +204,11 @@ class Node(Process):
         self._publish({method.path: method for service in services for method in service.methods()})
 
     def start_member(self) -> None:
-        """Start the member; alone it leads at once."""
+        """Start the member. A single node becomes the leader immediately."""
         self.member.start()
 
     def _publish(self, methods: dict[bytes, Method]) -> None:
-        """Serve once an entry of the member's own is applied, with all before it, as server/publish.py does."""
+        """Start serving after the member has applied an entry that it proposed itself, as server/publish.py does."""
 
         def done(result: Result) -> None:
             if isinstance(result, DiskFailure):

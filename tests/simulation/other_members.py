@@ -1,4 +1,4 @@
-"""The other members of a simulated cluster, as one of them sees them."""
+"""The simulated peer transport, which connects one member to the other members of its cluster."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ ANSWER_SECONDS = 0.5
 
 
 class Neighbours:
-    """member.peers.PeerAccess over a network that loses, repeats and delays."""
+    """Implements pyetcd.member.peers.PeerAccess over the simulated network."""
 
     def __init__(self, node: ClusterNode, nodes: Mapping[int, Node], network: Network) -> None:
         self.node = node
@@ -38,13 +38,13 @@ class Neighbours:
         self.install = node.install
 
     def start(self) -> None:
-        """Let time pass for raft, too."""
+        """Tick Raft, compact the in-memory log, and schedule the next tick."""
         self.member.tick()
         self.member.engine.compact(self.member.applied_index - self.node.kept_entries)
         self.node.loop.later(HEARTBEAT, self._next_heartbeat)
 
     def _next_heartbeat(self) -> None:
-        """Check the leader between turns.  The first call of ``start`` can come in the middle of a turn."""
+        """Check the leader between event loop iterations. The first ``start`` can run in the middle of an iteration."""
         self.node.witness.check_leadership(self.node)
         self.start()
 
@@ -52,14 +52,14 @@ class Neighbours:
         self.node.members_changed(self.member.membership)
 
     def welcome(self, then: Callable[[], object]) -> None:
-        """Go on at once: this member has others already."""
+        """Call ``then`` immediately, because this member is already part of a multi-node cluster."""
         then()
 
     def active_for(self, member: int) -> float:
         """Return infinity, so that every member counts as connected."""
         return inf
 
-    # -- raft ---------------------------------------------------------------------------------------------------------
+    # -- Raft ---------------------------------------------------------------------------------------------------------
 
     def send(self, messages: list[tuple[int, bytes]]) -> None:
         if self.node.raw_contexts is not None:
@@ -73,14 +73,15 @@ class Neighbours:
                 self._send(to, message, None)
 
     def _state_of(self, message: bytes) -> MemoryBackend:
-        """Return a node's present state, which must be the one that the message names."""
+        """Return a copy of the node's database, which must be at the index that the snapshot message names."""
         state = self.node.backend.copy()
         index = int.from_bytes(state.get(Bucket.META, CONSISTENT_INDEX) or b"", "big")
-        assert index == raftpb.Message.FromString(message).snapshot.metadata.index, "a snapshot of another state"
+        snapshot_index = raftpb.Message.FromString(message).snapshot.metadata.index
+        assert index == snapshot_index, f"the snapshot has index {snapshot_index}, but the database has index {index}"
         return state
 
     def _send(self, to: int, message: bytes, state: MemoryBackend | None) -> bool:
-        """Send a message, unless sender or receiver is no member any more."""
+        """Send a message, and return False if the message is dropped. Removed members exchange no messages."""
         if to in self.member.membership.removed or to not in self.nodes:
             return False
         if to in self.network.refusing:
@@ -101,9 +102,9 @@ class Neighbours:
             node.loop.soon(node.receive, message, state)
 
     def tell_end(self) -> None:
-        """Tell the members that reach this machine that the process has ended.
+        """Notify the reachable members that this process has exited.
 
-        They read its last words, and are refused.
+        Each member first receives the messages in flight, and then finds that its connection is refused.
         """
         moment = self.node.loop.now() + self.network.delay
         for id, other in self.nodes.items():
@@ -117,12 +118,12 @@ class Neighbours:
     # -- leases -------------------------------------------------------------------------------------------------------
 
     def ask_leader(self, path: str, body: bytes, answered: Answered, headers: Mapping[str, str] | None = None) -> None:
-        """Ask again and again until there is an answer, as server/peers/calls.py does."""
+        """Send a request to the leader, and retry until a response arrives, as server/peers/calls.py does."""
         LeaseRequest(self, Request("POST", path, body=body), answered).ask()
 
 
 class LeaseRequest:
-    """A request to the peer port of the leader, which the server's own handlers answer."""
+    """A lease request to the leader's peer port. The server's own handlers serve the request."""
 
     def __init__(self, neighbours: Neighbours, request: Request, answered: Answered) -> None:
         self._own = neighbours.node
@@ -130,11 +131,11 @@ class LeaseRequest:
         self._network = neighbours.network
         self._request = request
         self._heard: Answered | None = answered
-        self._loop = self._own.loop  # a restart replaces the loop, and ends the request
+        self._loop = self._own.loop  # A restart replaces the loop, which abandons the request.
         self._until = self._loop.now() + self._own.member.limits.request_timeout
 
     def ask(self) -> None:
-        """Ask until there is an answer or no time left."""
+        """Send the request repeatedly until a response arrives or the request times out."""
         if self._heard is None:
             return
         if self._loop.now() >= self._until:

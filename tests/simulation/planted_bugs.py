@@ -1,4 +1,4 @@
-"""Bugs planted on purpose: the simulation has to find them."""
+"""Helpers for tests that plant a bug and expect the simulation to find that bug."""
 
 from __future__ import annotations
 
@@ -11,12 +11,12 @@ from tests.simulation.seeds import violation
 
 
 def first_violation(script_of: Callable[[int], list[str]], seeds: Iterable[int]) -> str:
-    """Return the complaint of the first world in which the planted bug shows."""
+    """Return the message of the first violation that the seeds produce, or "" if all seeds pass."""
     return next((str(found) for seed in seeds if (found := violation(script_of(seed)))), "")
 
 
 def answer_before_the_write(log: WitnessedLog, ready: Ready, done: Any) -> None:
-    """Take the place of WitnessedLog.save, with a bug."""
+    """A faulty replacement for the WAL wrapper's ``save``, which reports success before the entries are written."""
     log.node.witness.logged(log.node, ready.entries)
     log.node.loop.soon(done, None)
     log.wal.save(ready, lambda error: None)

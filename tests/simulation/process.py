@@ -1,4 +1,4 @@
-"""A process on a simulated disk: it starts, and may end at any moment."""
+"""A simulated process with its own disk. The process can crash at any time."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from tests.simulation.disk import Disk
 
 
 class Process:
-    """The common part of all nodes; a kind of node says how it opens, and which part of its state a crash leaves."""
+    """The base class of all nodes. Subclasses define how a node starts and which state survives a crash."""
 
     def __init__(self, name: str, clock: Clock, folder: Path) -> None:
         self.name = name
@@ -21,25 +21,25 @@ class Process:
         self.disk = Disk(folder)
         self.loop = Loop(clock, self._gone)
         self.loop.alive = False
-        self.when_gone: list[Callable[[], object]] = []  # the ends of connections
+        self.when_gone: list[Callable[[], object]] = []  # callbacks that close connections when the process exits
         self._end = (False, 0)
-        self.is_damaged = False  # its log was, and it has to notice when it starts
-        self.is_lost = False  # it has, and stays down
+        self.is_damaged = False  # The WAL was corrupted, and the node must detect that at startup.
+        self.is_lost = False  # The node detected the corruption and stays down.
 
     @property
     def is_up(self) -> bool:
         return self.loop.alive
 
     def start(self) -> None:
-        """Begin anew with the files on the disk."""
+        """Start a new process with the files that are on the disk."""
         self.loop = Loop(self.clock, self._gone)
         self.disk.mount(self.loop)
         self.loop.run_on(self.loop, self._open_or_end)
 
     def crash(self, *, power_cut: bool = False, seed: int = 0, operation: int = 0) -> None:
-        """End the process, now or in the middle of one of its next disk operations.
+        """Kill the process now, or during the future disk operation with the number ``operation``.
 
-        ``seed`` decides which unsynced writes are left; 0 leaves none.
+        ``seed`` determines which unsynced writes survive. With 0, none survive.
         """
         self._end = (power_cut, seed)
         if operation:
@@ -49,15 +49,15 @@ class Process:
             self._gone(self.clock.time)
 
     def open(self) -> None:
-        """Read the files and begin to work."""
+        """Load the files and start working."""
         raise NotImplementedError
 
     def lose_unsynced(self, random: Random | None) -> None:
-        """Take the state back to its last flush, or to a later commit."""
+        """Roll the state back to its last flush. With ``random``, roll back to a random commit since that flush."""
         raise NotImplementedError
 
     def _open_or_end(self) -> None:
-        """Open the process; it ends with a sentence when the disk fails or is full."""
+        """Open the node. The process exits if the disk fails or is full, or if the script has corrupted the WAL."""
         try:
             self.open()
         except OSError as error:

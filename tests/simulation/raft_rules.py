@@ -1,4 +1,4 @@
-"""The promises of raft for every cluster, whatever its members do with the entries."""
+"""Checks the safety properties of Raft that do not depend on the state machine."""
 
 from __future__ import annotations
 
@@ -8,7 +8,10 @@ from pyetcd.consensus.raft import Entry
 
 
 class RaftRules:
-    """Checks for one leader a term, and one entry for each term and index; ``complain`` is called for breaches."""
+    """Checks that each term has at most one leader, and that each term and index identify only one entry.
+
+    ``report`` is called for each violation.
+    """
 
     def __init__(self, complain: Callable[[str], object]) -> None:
         self.complain = complain
@@ -16,12 +19,12 @@ class RaftRules:
         self._entries: dict[tuple[int, int], Entry] = {}  # by term and index
 
     def wrote(self, entries: Iterable[Entry]) -> None:
-        """Note entries in the log of a member."""
+        """Record and check entries that a member has written to its log."""
         for entry in entries:
             if self._entries.setdefault((entry.term, entry.index), entry).row() != entry.row():
-                self.complain(f"two entries are {entry.term}/{entry.index}")
+                self.complain(f"two different entries have term {entry.term} and index {entry.index}")
 
     def leads(self, name: str, term: int) -> None:
-        """Note that a member leads."""
+        """Record and check that a member is the leader in ``term``."""
         if (leader := self._leaders.setdefault(term, name)) != name:
-            self.complain(f"{name} and {leader} lead in term {term}")
+            self.complain(f"members {name} and {leader} are both leaders in term {term}")

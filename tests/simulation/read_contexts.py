@@ -20,7 +20,7 @@ class RawReadContexts:
     def __init__(self) -> None:
         self._term = 0
         self._pending: set[bytes] = set()
-        self._newest: dict[bytes, bytes] = {}  # each context that was received, and the same with its last serial
+        self._newest: dict[bytes, bytes] = {}  # maps each received context to that context with its latest serial
 
     def incoming(self, message: bytes) -> bytes | None:
         """Return the message for Raft, or None if the leader ignores the message."""

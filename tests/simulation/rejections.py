@@ -1,8 +1,8 @@
-"""Refusals by alarms and permissions, judged beside the model: tests/model.py knows neither.
+"""Predicts which requests alarms and permissions reject. The model in tests/model.py implements neither feature.
 
-The question of a simulation is not which rights users have, but whether every member says the same after the same
-entry.  So the real AuthStore answers here too: one that takes each entry once, never crashes, and is loaded anew after
-every change.
+The simulation does not test the permission rules. It tests that all members make the same decision after the same
+entry. The prediction therefore uses a real AuthStore, which applies each entry once, never crashes, and is reloaded
+after every change.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ WRITES = ("put", "delete_range", "txn", "compaction", "lease_grant", "lease_revo
 
 
 class Users:
-    """Users and roles between two changes of them; never changed itself."""
+    """An immutable snapshot of the users and roles."""
 
     def __init__(self, backend: MemoryBackend, model: Model) -> None:
         self.backend = backend
@@ -46,18 +46,18 @@ class Users:
             _refuse(lambda: self._checks.check(field, message, caller))
 
     def check_reader(self, name: str, message: Any) -> None:
-        """Raise Refused unless a read of this moment is allowed."""
+        """Raise Refused unless the user may perform this read."""
         self.check("range", message, Caller(name, self.auth.revision))
 
     def after(self, field: str, message: Any) -> Users:
-        """Return the users that an entry of the Auth service leaves; raises Refused."""
+        """Return the users and roles after an Auth request. Raises Refused if the request fails."""
         changed = Users(self.backend.copy(), self._model)
         _refuse(lambda: AuthApplier(changed.auth, self._model).handlers()[field](message, 0.0))
         return Users(changed.backend, self._model)
 
 
 class Refusals:
-    """Alarms and users after the last entry."""
+    """The alarms and users after the last applied entry."""
 
     def __init__(self, model: Model) -> None:
         backend = MemoryBackend()
@@ -75,7 +75,7 @@ class Refusals:
         self.users.check(field, message, caller)
 
     def carry_out(self, field: str, message: Any) -> None:
-        """Carry out an entry about alarms or users; raises Refused."""
+        """Apply an entry that changes alarms or users. Raises Refused if the entry fails."""
         if field == "alarm":
             change = self.alarms.add if message.action == rpc.AlarmRequest.ACTIVATE else self.alarms.discard
             change((message.memberID, message.alarm))

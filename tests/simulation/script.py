@@ -17,7 +17,7 @@ Requests:
     bulk-put k                  Put more than 1000 keys with this prefix.
     grant 5 10, keep 5, revoke 5              Grant lease 5 with a TTL of 10 seconds, renew it, or revoke it.
     alarm NOSPACE, disarm NOSPACE             The other alarm is CORRUPT.
-    user u, allow u a c, forbid u a c, auth-on, auth-off        Requests are root's unless they say as=u.
+    user u, allow u a c, forbid u a c, auth-on, auth-off        Requests run as root unless they have as=u.
     watch a [z] [from=2]        Start a watcher that reconnects after crashes.
     writer 0.3, reader 0.1      Put or get a key at this interval until the end of the script.
     holder 0.4 [ttl=2] [renewals=20]          Grant leases, and renew each up to that many times at this interval.
@@ -33,12 +33,12 @@ Faults of a node:
     stall-disk 5                Complete no synced write for 5 seconds.
     slow-apply 0.5              Wait that long between two entries of a batch, or two slices of a large entry.
     break-disk 2                Fail the second disk operation from now.
-    fill-disk, free-disk        Refuse or allow new WAL segments.
+    fill-disk, free-disk        Reject or allow new WAL segments.
     crash [at=3] [seed=4]       Kill the process, now or during its third disk operation from now.
     cut-power [at=3] [seed=4]   Also lose everything that is not synced, or with a seed a random part of it.
     damage-log [seed=4]         Cut the power, flip a bit in the WAL, and restart.
     stop, start                 Flush the state and exit, or start the process.
-    start-all, heal-all         Start all stopped members, or end all faults of disks and applies.
+    start-all, heal-all         Start all stopped members, or end all disk faults and slow applies.
 
 Faults of the network:
 
@@ -50,16 +50,16 @@ Faults of the network:
     isolate-next-leader         Isolate the winner of the next election before its first entry leaves.
     lose-appends                Drop messages with entries, but no heartbeats or votes.
     delay 0.3                   Delay each message by up to that many seconds.
-    mend                        End all faults of the network.
+    heal-network                End all faults of the network.
 
 Control:
 
     wait 6.8                    Advance the clock.  With 0, run everything that is due now.
-    await-leader                Advance the clock until another member leads, for at most 4 seconds.
+    await-leader                Advance the clock until the leader changes, for at most 4 seconds.
     target leader               Choose the member that ``target`` names: ``leader``, ``follower`` or an ``earlier`` one.
     settle                      End all faults, and check that writes succeed and leases expire.
 
-A step applies to the first node unless it says ``on=NAME``, ``on=target`` or ``on=leader``.  A step for a node that
+A step applies to the first node unless it has ``on=NAME``, ``on=target`` or ``on=leader``.  A step for a node that
 does not exist is ignored.  Each request arrives in its own event loop iteration.  With the word ``together``, it
 arrives in the same iteration as the previous request.
 """
@@ -89,7 +89,7 @@ def play(script: str, folder: Path) -> World:
 
 def _world(steps: list[Command], folder: Path, seed: int) -> World:
     if steps and steps[0].name == "voters":
-        from tests.simulation.voters import Voters  # needs the compiled engine
+        from tests.simulation.voters import Voters  # This import needs the Raft extension.
 
         return Voters(folder, int(steps.pop(0).words[0]), seed)
     if steps and steps[0].name == "members":
@@ -102,7 +102,7 @@ def _world(steps: list[Command], folder: Path, seed: int) -> World:
 
 
 def take(world: World, step: Command) -> None:
-    """Take one step, after all that was due before it."""
+    """Run the actions that are due, and then run one step."""
     if "together" not in step.words:
         world.run()
     step = world.resolve(step)
@@ -116,7 +116,7 @@ def take(world: World, step: Command) -> None:
     world.check()
 
 
-# -- what happens to a node ---------------------------------------------------------------------------------------
+# -- faults of a node ---------------------------------------------------------------------------------------------
 
 
 def _crash(world: World, node: Process, step: Command) -> None:

@@ -1,4 +1,4 @@
-"""Scripts by seed, and the reduction of one that fails to the steps it needs."""
+"""Generates random scripts for a single node, and minimizes any script that fails."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ KEYS = "abcd"
 
 
 def script(seed: int) -> list[str]:
-    """Return a world of its own for every seed, one step a line."""
+    """Return the steps of a random single-node script. The same seed always gives the same script."""
     random = Random(seed)
     steps = [f"seed {seed}"]
     while len(steps) < STEPS:
@@ -25,7 +25,7 @@ def script(seed: int) -> list[str]:
 
 
 def _some(random: Random, number: int) -> list[str]:
-    """Return a few steps that belong together; ``number`` makes their values unlike all others."""
+    """Return a few related steps. ``number`` makes their values unique within the script."""
     kinds = [
         (_writes, 12),
         (_reads, 4),
@@ -41,7 +41,7 @@ def _some(random: Random, number: int) -> list[str]:
 
 
 def calls(random: Random, number: int) -> list[str]:
-    """Return calls alone."""
+    """Return client requests without any faults."""
     return random.choices((_writes, _reads, _watch, _compaction), (12, 6, 1, 1))[0](random, number)
 
 
@@ -66,7 +66,7 @@ def _pause(random: Random, number: int) -> list[str]:
 
 
 def lease(random: Random, number: int) -> list[str]:
-    """Return the steps of a lease that is renewed, revoked or left alone, and of a key of it."""
+    """Return steps that grant a lease, attach a key, and then renew the lease, revoke the lease or do nothing."""
     ttl, key = random.choice((2, 5)), random.choice(KEYS)
     later = random.choice(([f"keep {number}", "wait 1"], [f"revoke {number}"], []))
     return [f"grant {number} {ttl}", "wait 0.01", f"put {key} {number} lease={number}", "wait 1", *later]
@@ -98,7 +98,7 @@ def _end(random: Random, number: int) -> list[str]:
 
 
 def violation(steps: list[str]) -> Violation | None:
-    """Return the violation that a script shows, None when all is well."""
+    """Run a script, and return its violation, or None if the script passes."""
     with tempfile.TemporaryDirectory() as folder:
         try:
             play("\n".join(steps), Path(folder) / "world")
@@ -110,7 +110,7 @@ def violation(steps: list[str]) -> Violation | None:
 
 
 def shrink(steps: list[str]) -> list[str]:
-    """Leave out the steps that the failure does not need: long parts first, then single steps."""
+    """Remove the steps that the failure does not need. Long runs of steps are tried first, and single steps last."""
     size = len(steps) // 2
     while size:
         at = 0
@@ -125,7 +125,7 @@ def shrink(steps: list[str]) -> list[str]:
 
 
 def _still_fails(steps: list[str]) -> bool:
-    """Tell whether the script still fails; False also when it makes no sense without the omitted steps."""
+    """Return whether the script still fails. Return False if the script is invalid without the removed steps."""
     try:
         return bool(violation(steps))
     except LookupError:
@@ -133,13 +133,13 @@ def _still_fails(steps: list[str]) -> bool:
 
 
 def explain(steps: list[str], found: Violation) -> str:
-    """Return the fault, and the command that shows it again."""
+    """Return the violation's message and the command that reproduces the violation."""
     text = "; ".join(step.strip() for step in steps)
-    return f"{found}\n\npython -m tests.simulation --script '{text}'"
+    return f"{found}\n\nTo reproduce the violation, run:\npython -m tests.simulation --script '{text}'"
 
 
 def first_failure(script_of: Callable[[int], list[str]], seeds: Iterable[int]) -> str:
-    """Return the first world that fails, explained by as few steps as show it; "" when all is well."""
+    """Return a report with a minimized script for the first seed that fails, or "" if all seeds pass."""
     for seed in seeds:
         if found := violation(script_of(seed)):
             steps = shrink(script_of(seed))

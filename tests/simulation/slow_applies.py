@@ -10,7 +10,7 @@ from pyetcd.member.member import Member
 
 
 class SlowApplies:
-    """The owner of a member's applier (applier.Owner).
+    """Implements pyetcd.member.applier.Owner, in place of the member.
 
     While ``seconds`` is not 0, each entry or slice uses up the applier's time for one event loop iteration, and the
     applier continues only after that many seconds.

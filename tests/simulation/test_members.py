@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-import tests.consensus.raft.extension  # noqa: F401  skips this file where the engine is not there
+import tests.consensus.raft.extension  # noqa: F401  This import skips the file without the Raft extension.
 from tests.model import Put
 from tests.simulation.failover_seeds import failover_script
 from tests.simulation.member_seeds import damaged_script, guarded_script, members_script

@@ -4,14 +4,14 @@ from __future__ import annotations
 
 import pytest
 
-import tests.consensus.raft.extension  # noqa: F401  skips this file where the engine is not there
+import tests.consensus.raft.extension  # noqa: F401  This import skips the file without the Raft extension.
 from tests.simulation.mutation_report import first_detection
 from tests.simulation.mutations import MUTATIONS, planted
 
 COMMON = {
     "acknowledge-before-sync": "before the entry was on disk",
     "vote-not-persisted": "lost its vote",
-    "read-before-apply": "at no moment",
+    "read-before-apply": "non-linearizable read",
 }
 """Mutations that nearly every seed finds, and their violations."""
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-import tests.consensus.raft.extension  # noqa: F401  skips this file where the engine is not there
+import tests.consensus.raft.extension  # noqa: F401  This import skips the file without the Raft extension.
 from pyetcd.state.cluster.alarms import Alarms
 from pyetcd.state.watch.hub import WatchHub
 from tests.simulation.member_seeds import guarded_script
@@ -23,7 +23,7 @@ def test_simulation_detects_snapshot_not_announced_to_watchers(monkeypatch: pyte
         "wait 3",
         *writes,
         "wait 3",
-        "mend",
+        "heal-network",
         "wait 3",
         "put a 30 on=1",
     ]

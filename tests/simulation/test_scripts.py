@@ -17,7 +17,10 @@ def test_follower_restarts_after_power_loss_during_committing_write(seed: int, t
     """The follower receives entries together with their commit, but part of the write may not reach the disk."""
     need_engine()
     script = "voters 3; isolate 3; propose on=1 count=3 size=700; propose on=2 count=3 size=700; wait 3"
-    play(f"{script}; slow-disk 0.3 on=3; mend; wait 0.2; cut-power on=3 seed={seed}; start on=3", tmp_path / "world")
+    play(
+        f"{script}; slow-disk 0.3 on=3; heal-network; wait 0.2; cut-power on=3 seed={seed}; start on=3",
+        tmp_path / "world",
+    )
 
 
 def test_batched_proposal_gets_its_full_timeout(tmp_path: Path) -> None:
@@ -72,9 +75,8 @@ def test_leader_removal_in_two_member_cluster_survives_message_loss(tmp_path: Pa
     """The removed leader keeps announcing the commit until the other member can continue alone."""
     need_engine()
     for seed in range(1, 6):
-        script = (
-            f"seed {seed}; members 1; add 2 on=1; wait 2; loss 0.5; remove 1 on=1; wait 3; mend; wait 5; put a 1 on=2"
-        )
+        removal = "add 2 on=1; wait 2; loss 0.5; remove 1 on=1; wait 3"
+        script = f"seed {seed}; members 1; {removal}; heal-network; wait 5; put a 1 on=2"
         play(script, tmp_path / str(seed))
 
 
@@ -92,8 +94,8 @@ def test_last_member_remembers_peer_removal_after_power_loss(seed: int, tmp_path
 def test_member_that_learned_of_removal_late_remembers_it_after_power_loss(seed: int, tmp_path: Path) -> None:
     """Member 3 gets the removal and its commit in one message. Later only 2 and 3 are running, and only 3 can win."""
     need_engine()
-    removal = "wait 1; isolate 3; remove 4 on=1; wait 2; mend; wait 0.15"
-    write = "isolate 2; put a 1 on=1; wait 0.05; cut-power on=1; cut-power on=3; mend; start on=3; wait 8"
+    removal = "wait 1; isolate 3; remove 4 on=1; wait 2; heal-network; wait 0.15"
+    write = "isolate 2; put a 1 on=1; wait 0.05; cut-power on=1; cut-power on=3; heal-network; start on=3; wait 8"
     world = Members(tmp_path, seed, 4)
     for line in f"lead 1 on=2; lead 1 on=3; lead 1 on=4; {removal}; {write}".split("; "):
         take(world, parse(line, 0))
@@ -114,5 +116,5 @@ def test_member_compacts_again_after_snapshot_interrupted_its_compaction(tmp_pat
     need_engine()
     writes = "; ".join(f"put a {value} on=1" for value in range(150))
     behind = "compact 140 on=1; wait 0.05; isolate 3; " + "; ".join(f"put b {value} on=1" for value in range(10))
-    script = f"members 3; lead 1 on=2; lead 1 on=3; wait 1; {writes}; wait 1; {behind}; wait 0.5; mend; wait 2"
+    script = f"members 3; lead 1 on=2; lead 1 on=3; wait 1; {writes}; wait 1; {behind}; wait 0.5; heal-network; wait 2"
     play(f"{script}; compact 155 on=1; wait 10", tmp_path / "world")

@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-import tests.consensus.raft.extension  # noqa: F401  skips this file where the engine is not there
+import tests.consensus.raft.extension  # noqa: F401  This import skips the file without the Raft extension.
 from pyetcd.consensus.raft import Ready
 from tests.simulation.seeds import first_failure, violation
 from tests.simulation.voter import Voter, WriteAheadLog
@@ -20,7 +20,7 @@ def test_random_raft_simulations_keep_invariants() -> None:
 
 
 def is_found(text: str = "") -> bool:
-    """Tell whether a world complains of the planted bug."""
+    """Return whether any seed produces a violation whose message contains ``text``."""
     found = (violation(voters_script(seed)) for seed in range(1, SEEDS + 1))
     return any(each is not None and text in str(each) for each in found)
 

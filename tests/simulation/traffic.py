@@ -16,7 +16,7 @@ FIRST_LEASE = 1000  # above the IDs that scripts use
 
 
 class Traffic:
-    """The background clients of a world.  They do not wait for a response before they send the next request."""
+    """The background clients of a simulation.  They do not wait for a response before they send the next request."""
 
     def __init__(self, clock: Clock, random: Random) -> None:
         self._clock = clock
@@ -57,7 +57,7 @@ class Holder:
         self._next_id = next_id
         self._lease = 0
         self._renewals_left = 0
-        self._patience = 0  # intervals until a grant without a response is given up
+        self._patience = 0  # the number of intervals until an unanswered grant is abandoned
 
     def act(self) -> None:
         client, random = self._client, self._random

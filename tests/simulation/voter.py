@@ -1,4 +1,4 @@
-"""A raft core with its log on a simulated disk, and a state that is a checksum over all it has applied."""
+"""A bare Raft core with its WAL on a simulated disk. The state machine is a checksum of all applied entries."""
 
 from __future__ import annotations
 
@@ -23,11 +23,11 @@ SEGMENT_SIZE = 3000
 HEARTBEAT = 0.1
 ELECTION_TICKS = 10
 CHECKPOINT_ENTRIES = 20
-KEPT_ENTRIES = 5  # behind a checkpoint, for members that are a little behind
+KEPT_ENTRIES = 5  # the entries that are kept before a checkpoint, for members that lag slightly
 
 
 class State(NamedTuple):
-    """The contents of a checkpoint; ``log`` is the number of the log that goes on behind it."""
+    """The contents of a checkpoint. ``log`` is the number of the WAL directory that has the later entries."""
 
     index: int = 0  # type: ignore[assignment]  # shadows tuple.index
     term: int = 0
@@ -48,7 +48,7 @@ class Observer(Protocol):
 
 
 class Voter(Process):
-    """Member ``id`` of ``count``; ``send(to, message)`` hands bytes to the network."""
+    """Member ``id`` of a cluster of ``count`` voters. ``send(voter, to, message)`` passes a message to the network."""
 
     def __init__(
         self,
@@ -67,9 +67,9 @@ class Voter(Process):
         self.observer = observer
         self.send = send
         self.state = State()
-        self._unflushed: list[State] = [self.state]  # the first is on disk
+        self._unflushed: list[State] = [self.state]  # Only the first state is on disk.
 
-    # -- start and end ----------------------------------------------------------------------------------------------
+    # -- startup and crashes ----------------------------------------------------------------------------------------
 
     def open(self) -> None:
         directory = self._log_directory(self.state)
@@ -83,7 +83,7 @@ class Voter(Process):
         rows = [entry.row() for entry in contents.entries]
         start = self.state.index, self.state.term
         self.core = Core(self.id, (self.voters, []), (term, vote, max(commit, start[0])), start, rows, ELECTION_TICKS)
-        self._counted = 0  # batches that are on disk, with all before them
+        self._counted = 0  # All batches up to this number are on disk.
         self._saves: dict[int, Callable[[], object]] = {}
         self._draw_timeout()
         self.loop.later(HEARTBEAT, self._tick)
@@ -108,10 +108,10 @@ class Voter(Process):
         )
         return wal, contents
 
-    # -- what happens -----------------------------------------------------------------------------------------------
+    # -- inputs -----------------------------------------------------------------------------------------------------
 
     def receive(self, message: bytes) -> None:
-        """Take a message from another member."""
+        """Handle a message from another member."""
         self.core.step(message)
         self._turn()
 
@@ -128,7 +128,7 @@ class Voter(Process):
     def _draw_timeout(self) -> None:
         self.timeout = self.random.randrange(ELECTION_TICKS, 2 * ELECTION_TICKS)
 
-    # -- what is to be done -----------------------------------------------------------------------------------------
+    # -- outputs of the Raft core -----------------------------------------------------------------------------------
 
     def _turn(self) -> None:
         while (batch := self.core.ready()) is not None:
@@ -157,7 +157,7 @@ class Voter(Process):
             self.loop.soon(saved, None)
 
     def _saved(self, number: int, then: Callable[[], object], error: BaseException | None) -> None:
-        """Count a batch as saved once those before it are."""
+        """Report each batch to Raft as persisted after all earlier batches are persisted."""
         if error is not None:
             raise Killed from error
         self._saves[number] = then
@@ -180,7 +180,7 @@ class Voter(Process):
     # -- checkpoints and snapshots ----------------------------------------------------------------------------------
 
     def _checkpoint(self) -> None:
-        """Flush the state, note that in the log, and remove everything that both no longer need."""
+        """Flush the state, record the checkpoint in the WAL, and then discard the entries that are no longer needed."""
         self._unflushed = [self.state]
         index, term = self.state[:2]
         self.wal.save_snapshot(SnapshotRecord(index, term), None, partial(self._recorded, index))
@@ -192,9 +192,9 @@ class Voter(Process):
         self.core.compact(index - KEPT_ENTRIES)
 
     def _restore(self, snapshot: raftpb.Snapshot, ready: Ready, messages: list[tuple[int, bytes]]) -> None:
-        """Take a state from another member, and a new log behind it: the old one may contradict it.
+        """Install a snapshot and start a new WAL, because the old WAL may conflict with the snapshot.
 
-        The log is on disk, with this member's vote, before the state that names it counts.
+        The new WAL, including this member's vote, is on disk before the state that refers to that WAL takes effect.
         """
         index, term = snapshot.metadata.index, snapshot.metadata.term
         logs = len(list(self.disk.folder.glob("wal-*")))

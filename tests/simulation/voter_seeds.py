@@ -1,4 +1,4 @@
-"""Scripts by seed for raft alone."""
+"""Generates random scripts for a cluster of bare Raft cores."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ STEPS = 40
 
 
 def voters_script(seed: int) -> list[str]:
-    """Return a script for three or five members, with all their troubles and those of the network."""
+    """Return a script for three or five voters, with proposals and with process, disk and network faults."""
     random = Random(seed)
     size = random.choice((3, 3, 5))
     steps = [f"seed {seed}", f"voters {size}"]
@@ -25,7 +25,7 @@ def _some(random: Random, members: list[int]) -> list[str]:
 
 
 def troubles(random: Random, members: list[int]) -> list[str]:
-    """Return pauses, ends of processes, bad disks and networks."""
+    """Return the steps of a random wait, crash, stall, disk fault or network fault."""
     one, *others = random.sample(members, random.randint(2, len(members)))
     ending = f"{random.choice(('crash', 'cut-power'))} on={one} seed={random.randint(0, 99)}"
     choices = {
@@ -40,6 +40,6 @@ def troubles(random: Random, members: list[int]) -> list[str]:
         (f"repeats {random.choice((0, 0.3))}",): 1,
         (f"delay {random.choice((0.002, 0.05, 0.5))}",): 1,
         (f"stall {random.choice((0.5, 3))} on={one}",): 1,
-        ("mend",): 2,
+        ("heal-network",): 2,
     }
     return list(random.choices(list(choices), list(choices.values()))[0])

@@ -1,4 +1,4 @@
-"""A world of raft cores over a bad network, held against raft's promises."""
+"""A simulation of bare Raft cores on an unreliable network, checked against Raft's safety properties."""
 
 from __future__ import annotations
 
@@ -16,17 +16,20 @@ from tests.simulation.voter import Voter
 from tests.simulation.world import World
 
 LEADER = 2
-QUIET_SECONDS = 5.0  # until there is a leader and the last member has caught up
+QUIET_SECONDS = 5.0  # enough to elect a leader and for all members to catch up
 
 
 class Voters(World):
-    """A world of ``size`` cores, and the promises: one leader a term, logs that match, committed entries that stay."""
+    """A cluster of ``size`` Raft cores.
+
+    Each term must have at most one leader, the logs must match, and committed entries must never change.
+    """
 
     def __init__(self, folder: Path, size: int, seed: int = 0) -> None:
         super().__init__(folder, seed)
         self.network = Network(self.clock, self.random, range(1, size + 1))
         self.rules = RaftRules(self.complain)
-        self.committed: dict[int, tuple[Entry, int]] = {}  # with the checksum behind it, by index
+        self.committed: dict[int, tuple[Entry, int]] = {}  # each entry and the checksum after that entry, by index
         self.votes: dict[str, Votes] = {}
         self.numbers = count(1)
         self.voters: dict[str, Voter] = {}
@@ -48,7 +51,7 @@ class Voters(World):
 
     def applied(self, voter: Voter, entry: Entry, checksum: int) -> None:
         if self.committed.setdefault(entry.index, (entry, checksum)) != (entry, checksum):
-            self.complain(f"{voter.name} applied another entry {entry.index} than others")
+            self.complain(f"member {voter.name} diverged from the other members at index {entry.index}")
 
     def recovered(self, voter: Voter) -> None:
         self.votes.setdefault(voter.name, Votes(voter.name, self.complain)).recovered(voter.hard_state)
@@ -61,7 +64,7 @@ class Voters(World):
     # -- network ----------------------------------------------------------------------------------------------------
 
     def _send(self, voter: Voter, to: int, message: bytes) -> None:
-        """Send a message; a snapshot takes the sender's state with it, and its sender hears whether it has arrived."""
+        """Send a message. A snapshot includes the sender's state, and the sender is notified of the delivery result."""
         self.votes[voter.name].sent(message)
         decoded = raftpb.Message.FromString(message)
         is_snapshot = decoded.type == raftpb.MsgSnap
@@ -81,7 +84,7 @@ class Voters(World):
     # -- steps ------------------------------------------------------------------------------------------------------
 
     def take(self, step: Command) -> None:
-        """Take a step of the network, or proposals to the named member, which may lead or not."""
+        """Run a network step, or send proposals to the named member, which need not be the leader."""
         if step.name in STEPS:
             STEPS[step.name](self.network, step)
             return
@@ -93,8 +96,8 @@ class Voters(World):
                 voter.loop.soon(voter.propose, data.ljust(int(step.options.get("size", 0)), b"."))
 
     def finish(self) -> None:
-        """Mend the network: then all come to the same state, and the cluster goes on."""
-        self.network.mend()
+        """End all faults, and check that the members converge on one state and commit new entries."""
+        self.network.heal()
         self.begin_anew()
         self.run(QUIET_SECONDS)
         before = max(self.committed)
@@ -103,5 +106,7 @@ class Voters(World):
         self.run(QUIET_SECONDS)
         states = {voter.state[:3] for voter in self.voters.values()}
         if len(states) > 1 or max(self.committed) == before:
-            self.complain(f"at the end the members are at {states}, entry {before} was committed before")
+            self.complain(
+                f"the members did not converge on an index above {before}: their (index, term, checksum) are {states}"
+            )
         self.check()

@@ -1,4 +1,4 @@
-"""Named nodes on one clock; the same steps always give the same world."""
+"""The base class of all simulations. A world is a set of named nodes that share one clock."""
 
 from __future__ import annotations
 
@@ -12,11 +12,11 @@ from tests.simulation.process import Process
 
 
 class Violation(AssertionError):
-    """A world breaks a rule that holds in every world."""
+    """The simulation violated an invariant."""
 
 
 class World:
-    """Named nodes on one clock; ``seed`` decides how long everything takes."""
+    """Named nodes that share one clock. ``seed`` determines all delays, so the same steps give the same result."""
 
     def __init__(self, folder: Path, seed: int = 0) -> None:
         self.folder = folder
@@ -30,11 +30,11 @@ class World:
         raise NotImplementedError
 
     def complain(self, text: str) -> None:
-        """Note a broken rule."""
+        """Record a violation, which the next ``check`` raises."""
         self.wrong.append(text)
 
     def set_latency(self, node: Process, seconds: float = 0.0) -> None:
-        """Set the seconds of every synced write; 0.0 is the usual, about a millisecond."""
+        """Set the duration of each synced write. 0.0 selects the default, a random time of about a millisecond."""
         node.disk.latency = lambda: seconds or self.random.uniform(0.0001, 0.002)
 
     def start(self, node: Process) -> None:
@@ -43,12 +43,12 @@ class World:
         self.check()
 
     def run(self, seconds: float = 0.0) -> None:
-        """Let time pass; raises Violation."""
+        """Advance the clock. Raises Violation if an invariant is violated."""
         self.clock.run(seconds)
         self.check()
 
     def check(self) -> None:
-        """Raise Violation when a rule was broken by now."""
+        """Raise Violation if a node raised an unexpected exception or an invariant was violated."""
         errors = [error for node in self.nodes.values() for error in node.loop.errors]
         if errors:
             raise Violation(f"{type(errors[0]).__name__}: {errors[0]}") from errors[0]
@@ -56,7 +56,7 @@ class World:
             raise Violation(self.wrong[0])
 
     def begin_anew(self) -> None:
-        """Mend everything, and begin every process anew after a power cut."""
+        """End all disk faults, and restart every process after a power loss."""
         for node in self.nodes.values():
             node.disk.heal()
             self.set_latency(node)
@@ -69,9 +69,9 @@ class World:
         return step
 
     def take(self, step: Command) -> None:
-        """Take one step of a script that not every world knows."""
+        """Run a step that is specific to this kind of world."""
         raise NotImplementedError
 
     def finish(self) -> None:
-        """End a script: everything that must be there is compared."""
+        """Run the final checks at the end of a script."""
         raise NotImplementedError
