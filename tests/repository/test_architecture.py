@@ -10,12 +10,11 @@ from __future__ import annotations
 
 import ast
 from collections.abc import Container, Iterator
-from pathlib import Path
 from typing import NamedTuple
 
 import pytest
 
-ROOT = Path(__file__).resolve().parents[2]
+from tests.repository.source_files import ROOT, TOOLS, modules
 
 LAYERS = {
     "errors": 0, "version": 0, "emulated_versions": 0, "go_compat": 0, "launch": 0, "log_interface": 0,
@@ -35,7 +34,7 @@ LAYERS = {
     "pytest_plugin": 25, "twistd": 25,
 }  # fmt: skip
 GROUPS = {"transport", "consensus", "state", "api", "operations"}
-"""Folders that hold nothing but folders."""
+"""Packages that contain only other packages."""
 CORE = {
     "errors", "go_compat", "pb", "cluster_version", "histogram", "transport.http2", "consensus.raft", "state.mvcc",
     "state.watch", "state.lease", "state.auth", "state.cluster", "state.apply",
@@ -44,8 +43,7 @@ FORBIDDEN_IN_CORE = {
     "twisted", "asyncio", "uvloop", "selectors", "socket", "ssl", "time", "datetime", "random", "secrets",
     "threading", "concurrent", "multiprocessing", "subprocess", "logging", "rocksdict",
 }  # fmt: skip
-PROCESS_WIDE = {"signal", "gc", "resource"}  # several servers may share one
-TOOLS = {"migrate", "backup", "conformance", "compat"}
+PROCESS_WIDE = {"signal", "gc", "resource"}  # These modules affect the entire process, which several servers may share.
 ALLOWED_IN_TOOLS = {
     "errors", "pb", "version", "launch", "grpc_client", "remote_cluster", "webui", "durable_files", "command_line",
 }  # fmt: skip
@@ -53,20 +51,24 @@ ALLOWED_IN_CLIENT = {"errors", "pb", "grpc_client", "lease_expiry_hooks"}  # The
 
 
 ON_ASYNCIO = ("pyetcd/transport/net/reactor/", "pyetcd/client/", "pyetcd/testing/")
-"""Below the reactor, and where the caller is a program on asyncio; all else is Twisted's."""
+"""Only the reactor and the APIs for asyncio applications may use asyncio. All other code uses Twisted."""
 
 
 class Arrow(NamedTuple):
-    """One import: from a folder to a folder of ours (``pyetcd.state.mvcc``) or to a foreign top-level package."""
+    """An import by a module in ``package``.
 
-    folder: str
+    If ``is_internal`` is True, ``target`` is a pyetcd package such as ``state.mvcc``. Otherwise it is an external
+    top-level package.
+    """
+
+    package: str
     target: str
-    ours: bool
+    is_internal: bool
     where: str
 
 
 def imports_of(source: str, module: str, is_package: bool) -> Iterator[tuple[str, int]]:
-    """(absolute dotted target, line) of every import in ``source``, those under TYPE_CHECKING too."""
+    """Yield the absolute target and the line number of every import in ``source``, even under TYPE_CHECKING."""
     package = module.split(".") if is_package else module.split(".")[:-1]
     for node in ast.walk(ast.parse(source)):
         if isinstance(node, ast.Import):
@@ -74,12 +76,12 @@ def imports_of(source: str, module: str, is_package: bool) -> Iterator[tuple[str
         elif isinstance(node, ast.ImportFrom):
             base = package[: len(package) - node.level + 1] if node.level else []
             stem = [*base, *(node.module.split(".") if node.module else [])]
-            # `from pyetcd import mvcc` names the folder only in the alias
+            # In `from pyetcd import storage`, the imported name is itself a package.
             yield from ((".".join([*stem, alias.name]), node.lineno) for alias in node.names)
 
 
 def room(dotted: str) -> str:
-    """The folder a module of ours is in: ``state.mvcc`` for ``pyetcd.state.mvcc.store``."""
+    """Return the layered package of a pyetcd module, for example ``state.mvcc`` for ``pyetcd.state.mvcc.store``."""
     _, outer, *inner = dotted.split(".")
     within = f"{outer}.{inner[0]}" if inner else outer
     return within if within in LAYERS else outer
@@ -96,16 +98,6 @@ def arrows_of(source: str, module: str, is_package: bool = False, where: str = "
     return arrows
 
 
-def modules() -> Iterator[tuple[Path, str]]:
-    """(file, dotted module name as installed) of every module of the distribution."""
-    for folder in ("pyetcd", *sorted(TOOLS)):
-        for path in sorted((ROOT / folder).rglob("*.py")):
-            parts = list(path.relative_to(ROOT).with_suffix("").parts)
-            if folder in TOOLS:
-                parts.insert(0, "pyetcd")
-            yield path, ".".join(parts[:-1] if parts[-1] == "__init__" else parts)
-
-
 @pytest.fixture(scope="module")
 def arrows() -> list[Arrow]:
     return [
@@ -116,24 +108,24 @@ def arrows() -> list[Arrow]:
 
 
 def wrong_way(arrow: Arrow) -> bool:
-    """Whether this arrow breaks the plan."""
-    if arrow.folder in CORE and not arrow.ours:
+    """Return whether an import violates the layering rules."""
+    if arrow.package in CORE and not arrow.is_internal:
         return arrow.target in FORBIDDEN_IN_CORE
-    if arrow.folder in ("server", "server.mirror", "testing") and arrow.target in PROCESS_WIDE:
+    if arrow.package in ("server", "server.mirror", "testing") and arrow.target in PROCESS_WIDE:
         return True
-    if not arrow.ours or not arrow.folder:
+    if not arrow.is_internal or not arrow.package:
         return False
-    if arrow.folder in TOOLS:
+    if arrow.package in TOOLS:
         return arrow.target not in ALLOWED_IN_TOOLS
-    if arrow.folder == "client":
+    if arrow.package == "client":
         return arrow.target not in ALLOWED_IN_CLIENT
-    if arrow.target not in LAYERS:  # a leaf, or a name of pyetcd/__init__.py
-        return arrow.target in TOOLS and arrow.folder != "cli"
-    return LAYERS[arrow.target] >= LAYERS[arrow.folder]
+    if arrow.target not in LAYERS:  # The target is a standalone tool or a name in pyetcd/__init__.py.
+        return arrow.target in TOOLS and arrow.package != "cli"
+    return LAYERS[arrow.target] >= LAYERS[arrow.package]
 
 
 def graph_of(sources: dict[str, tuple[str, bool]]) -> dict[str, set[str]]:
-    """Module -> modules it imports, from module -> (source, whether it is a package)."""
+    """Return the modules that each module imports. ``sources`` maps a module to its source and an is-package flag."""
     graph = {}
     for module, (source, is_package) in sources.items():
         targets = {nearest(dotted, sources) for dotted, _ in imports_of(source, module, is_package)}
@@ -142,14 +134,14 @@ def graph_of(sources: dict[str, tuple[str, bool]]) -> dict[str, set[str]]:
 
 
 def nearest(dotted: str, sources: Container[str]) -> str:
-    """The module an imported name lives in; "" when it is not ours."""
+    """Return the module that defines an imported name, or "" if the name is external."""
     while dotted and dotted not in sources:
         dotted = dotted.rpartition(".")[0]
     return dotted
 
 
 def circles_of(graph: dict[str, set[str]]) -> set[frozenset[str]]:
-    """The largest groups of modules each of which imports, by way of others, all the rest."""
+    """Return the import cycles, as the strongly connected components of the graph."""
     below = {module: reachable(graph, module) for module in graph}
     return {
         frozenset(other.removeprefix("pyetcd.") for other in below[module] if module in below[other])
@@ -171,11 +163,11 @@ def reachable(graph: dict[str, set[str]], module: str) -> set[str]:
 def test_every_package_is_assigned_to_a_layer() -> None:
     rooms = {room(module) for _, module in modules() if module.startswith("pyetcd.")}
     missing = sorted(rooms - LAYERS.keys() - TOOLS - GROUPS)
-    assert not missing, f"give these folders a floor in LAYERS: {missing}"
+    assert not missing, f"these packages have no layer: {missing}. Add them to LAYERS."
 
 
 def test_imports_follow_layers_and_core_does_no_io(arrows: list[Arrow]) -> None:
-    wrong = [f"{a.where}: {a.folder} must not import {a.target}" for a in arrows if wrong_way(a)]
+    wrong = [f"{a.where}: {a.package} must not import {a.target}" for a in arrows if wrong_way(a)]
     assert not wrong, "\n".join(wrong)
 
 

@@ -13,7 +13,7 @@ UNSAFE_COMMAND = re.compile(r"""(sys\.executable|python\d*\}?"\)?|python),\s*"-[
 def test_no_source_file_starts_python_without_safe_path():
     paths = [path for package in PACKAGES for end in ("*.py", "*.toml") for path in (ROOT / package).rglob(end)]
     unsafe = [str(path) for path in paths if UNSAFE_COMMAND.search(path.read_text(encoding="utf-8"))]
-    assert not unsafe, "use pyetcd.launch.python.python_module, or pass -P"
+    assert not unsafe, "these files start Python without -P. Pass -P, or use pyetcd.launch.python.python_module."
 
 
 def test_unsafe_commands_are_recognized():

@@ -8,19 +8,13 @@ from pathlib import Path
 
 import pytest
 
-from tests.repository.test_tracked_files import ROOT, tracked
+from tests.repository.headings import FENCED, HEADING, anchor
+from tests.repository.source_files import ROOT, tracked
 
 PROTOCOL = ROOT / "docs" / "protocol"
-HEADING = re.compile(r"^#{1,4} (.+)$", re.MULTILINE)
-FENCED = re.compile(r"^ *```.*?^ *```", re.MULTILINE | re.DOTALL)
 CITED = re.compile(r"docs/protocol/([a-z-]+\.md)(?:#([\w-]+))?")
 LINKED = re.compile(r"\]\(([a-z-]+\.md)?(?:#([\w-]+))?\)")
 RULES = re.compile(r"^rule: (.+)$", re.MULTILINE)
-
-
-def anchor(heading: str) -> str:
-    """As GitHub makes it."""
-    return re.sub(r"[^\w\- ]", "", heading.strip().lower()).replace(" ", "-")
 
 
 @pytest.fixture(scope="module")
@@ -30,7 +24,7 @@ def anchors() -> dict[str, set[str]]:
 
 
 def citations(path: Path, text: str) -> Iterator[tuple[str, str]]:
-    """(page, anchor) of each reference; the anchor is "" for the whole page."""
+    """Yield the page and the anchor of each reference. The anchor is "" for a reference to an entire page."""
     yield from CITED.findall(text)
     if path.parent == PROTOCOL:
         yield from ((page or path.name, heading) for page, heading in LINKED.findall(text) if page or heading)

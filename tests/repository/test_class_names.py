@@ -14,11 +14,12 @@ from pathlib import Path
 import pytest
 
 ROOT = Path(__file__).resolve().parents[2]
-BY_ITSELF = ("clients", "applications", "kubernetes")  # folders of programs that are run, never imported together
+# The programs in these directories run separately and are never imported together.
+BY_ITSELF = ("clients", "applications", "kubernetes")
 
 
 def sources(package: str) -> Iterator[tuple[str, str]]:
-    """(path, text) of every module written by hand."""
+    """Yield the path and the text of every module in the package's namespace, except generated modules."""
     for path in sorted((ROOT / package).rglob("*.py")):
         of_client = package == "pyetcd" and path.is_relative_to(ROOT / "pyetcd" / "client")
         if not path.stem.endswith("_pb2") and not set(path.parts) & set(BY_ITSELF) and not of_client:
@@ -26,7 +27,7 @@ def sources(package: str) -> Iterator[tuple[str, str]]:
 
 
 def shared(modules: Iterable[tuple[str, str]]) -> dict[str, list[str]]:
-    """Public classes that several modules define, and where."""
+    """Return the public class names that several modules define, with the paths of those modules."""
     places = defaultdict(list)
     for path, text in modules:
         for node in ast.parse(text).body:

@@ -16,12 +16,12 @@ import setuptools
 
 ROOT = Path(__file__).resolve().parents[2]
 TAKE_ALL = {"all", "any", "bytes", "frozenset", "join", "max", "min", "next", "sorted", "sum", "tuple", "update"}
-"""What goes through a generator expression at once, so that a list is as good."""
+"""Functions that consume a generator expression immediately, so that a list has the same effect."""
 
 
 @pytest.fixture
 def compiled(monkeypatch: pytest.MonkeyPatch) -> set[str]:
-    """The names of those modules."""
+    """Return the names of the modules that setup.py compiles."""
     monkeypatch.setattr(setuptools, "setup", lambda **_: None)
     monkeypatch.setenv("PYETCD_ENGINE", "without")
     monkeypatch.chdir(ROOT)

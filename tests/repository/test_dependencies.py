@@ -9,17 +9,17 @@ import tomllib
 from collections.abc import Iterator
 from pathlib import Path
 
-from tests.repository.test_architecture import ROOT, modules
+from tests.repository.source_files import ROOT, modules
 
 PACKAGE_OF = {
     "google_crc32c": "google-crc32c", "google": "protobuf", "grpc": "grpcio", "prometheus_client": "prometheus-client",
     "twisted": "Twisted", "yaml": "PyYAML", "zope": "Twisted",
 }  # fmt: skip
-"""Import names that are not their distribution's."""
+"""The distribution of each import name that differs from its distribution's name."""
 ELSEWHERE = {"opentelemetry", "obstore", "pytest"}
-"""The extras `tracing` and `buckets`, whose absence is reported, and pytest, which loads its plugin itself."""
+"""pyetcd reports a missing `tracing` or `buckets` extra. The pytest plugin is imported only by pytest."""
 OTHER_ENVIRONMENTS = ("compat/clients", "compat/applications")
-"""Programs that run beside other people's clients, with requirements of their own."""
+"""These programs test third-party clients, and run in separate environments with their own requirements."""
 
 
 def foreign_imports(path: Path) -> Iterator[str]:
@@ -55,10 +55,10 @@ def test_server_does_not_import_dependencies_of_other_commands() -> None:
 
 
 HOLDS = {
-    "bcrypt": (4, 3),  # before, a stored password that is cut short ends the process
-    "opentelemetry-sdk": (1, 43),  # before, not beside our protobuf
+    "bcrypt": (4, 3),  # Earlier versions crash the process on a truncated password hash.
+    "opentelemetry-sdk": (1, 43),  # Earlier versions conflict with the required protobuf version.
     "opentelemetry-exporter-otlp-proto-grpc": (1, 43),
-    "PyYAML": (6, 0, 1),  # before, not on Python 3.12
+    "PyYAML": (6, 0, 1),  # Earlier versions do not install on Python 3.12.
 }
 
 

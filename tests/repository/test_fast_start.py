@@ -12,12 +12,12 @@ import pytest
 from tests.fast_start import PROGRAM
 
 quick = pytest.mark.skipif(
-    sys.platform != "linux" or "PYETCD_UNDER_TEST" in os.environ, reason="every start is an ordinary one here"
+    sys.platform != "linux" or "PYETCD_UNDER_TEST" in os.environ, reason="the fork server is not in use"
 )
 
 
 def outcome(words: list[str], folder: Path, *, ordinary: bool) -> tuple[int, str, str]:
-    """Exit status and output; ``env`` before the program makes a start an ordinary one."""
+    """Run pyetcd, and return its exit status and output. Starting it through ``env`` bypasses the fork server."""
     command = ["env", PROGRAM, *words] if ordinary else [PROGRAM, *words]
     done = subprocess.run(command, cwd=folder, env={**os.environ, "ETCD_NAME": "x"}, capture_output=True, text=True)
     return done.returncode, done.stdout, done.stderr

@@ -19,7 +19,7 @@ THIS_PYTHON = f'exec "{sys.executable}" "$@"'
 
 
 def path_with(folder: Path, programs: dict[str, str]) -> str:
-    """Write a script for each name, and return their folder."""
+    """Write a shell script for each program name, and return the directory of the scripts."""
     (folder := folder / "programs").mkdir(exist_ok=True)
     for name, script in programs.items():
         (folder / name).write_text(f"#!/bin/sh\n{script}\n")

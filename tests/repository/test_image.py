@@ -98,7 +98,7 @@ def wheel(context, tmp_path_factory):
 
 @pytest.fixture(scope="module")
 def installed(wheel, tmp_path_factory):
-    """Return the `pyetcd` command of the wheel.  Its environment borrows our dependencies, but not our sources."""
+    """Return the wheel's `pyetcd` command. Its environment shares the tests' dependencies, not the sources."""
     place = tmp_path_factory.mktemp("environment")
     venv.create(place, symlinks=True)
     packages = Path(sysconfig.get_path("purelib", scheme="venv", vars={"base": str(place)}))

@@ -16,14 +16,14 @@ ROOT = Path(__file__).resolve().parents[2]
 
 @pytest.fixture(scope="module")
 def sources(tmp_path_factory: pytest.TempPathFactory) -> dict[str, str]:
-    """What pip is given; the wheel is made of the archive."""
+    """Return pip's argument for each kind of installation. The wheel is built from the source archive."""
     archive, wheel = build(tmp_path_factory.mktemp("dist"))
     return {"wheel": str(wheel), "archive": str(archive), "git": f"git+file://{ROOT}"}
 
 
 @pytest.fixture(scope="module")
 def python(sources: dict[str, str], tmp_path_factory: pytest.TempPathFactory) -> Path:
-    """Of an environment with the wheel, what that asks for, and pytest."""
+    """Return the Python of a new environment that has the wheel, its dependencies and pytest."""
     place = tmp_path_factory.mktemp("environment")
     subprocess.run([sys.executable, "-m", "venv", "--without-pip", str(place)], check=True)
     install(place / "bin" / "python", sources["wheel"], "pytest")
@@ -32,7 +32,8 @@ def python(sources: dict[str, str], tmp_path_factory: pytest.TempPathFactory) ->
 
 def install(python: Path, *arguments: str) -> None:
     pip = [sys.executable, "-m", "pip", "--disable-pip-version-check", "--python", str(python)]
-    around = {**os.environ, "PYETCD_ENGINE": "without"}  # compiling it takes minutes, and has its own test
+    # The Raft extension takes minutes to build, and has its own test.
+    around = {**os.environ, "PYETCD_ENGINE": "without"}
     subprocess.run([*pip, "install", "--quiet", "--no-compile", *arguments], env=around, check=True)
 
 
@@ -45,7 +46,8 @@ def test_installed_package_runs_client_conformance_migration_and_fixture(
         pytest.skip("not a git checkout")
     install(python, "--no-deps", "--force-reinstall", sources[kind])
     tried = [str(python), "-P", str(ROOT / "tools" / "installed.py")]
-    around = {**os.environ, "PYTHONDONTWRITEBYTECODE": ""}  # a dozen programs start, and each would compile all anew
+    # Write bytecode, because otherwise each of a dozen processes would recompile every module.
+    around = {**os.environ, "PYTHONDONTWRITEBYTECODE": ""}
     done = subprocess.run(tried, cwd=tmp_path, env=around, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True)
     assert done.returncode == 0, done.stdout
     assert [line for line in done.stdout.splitlines() if line.endswith(": works")] == [

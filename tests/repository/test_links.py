@@ -6,8 +6,8 @@ import re
 from functools import cache
 from pathlib import Path
 
-from tests.repository.test_citations import FENCED, HEADING, anchor
-from tests.repository.test_tracked_files import ROOT, tracked
+from tests.repository.headings import FENCED, HEADING, anchor
+from tests.repository.source_files import ROOT, tracked
 
 LINK = re.compile(r"\]\((?!\w+:)([^)#\s]*)(?:#([^)\s]+))?\)")
 

@@ -22,11 +22,11 @@ LEAVES = [leaf for leaf in ("migrate", "backup", "conformance", "compat") if (RO
 
 
 PLUGIN = "twisted/plugins/pyetcd_plugin.py"
-"""Where Twisted looks for it; the folder is Twisted's own."""
+"""The plugin is installed into Twisted's own directory, where Twisted looks for plugins."""
 
 
 def on_disk(pattern: str) -> set[str]:
-    """Paths of the matching files as a wheel names them, the leaves under pyetcd/."""
+    """Return the paths that the matching files have in a wheel, where the standalone tools are under pyetcd/."""
     found = {path.relative_to(ROOT).as_posix() for path in (ROOT / "pyetcd").rglob(pattern)}
     for leaf in LEAVES:
         found |= {"pyetcd/" + path.relative_to(ROOT).as_posix() for path in (ROOT / leaf).rglob(pattern)}

@@ -11,7 +11,7 @@ import pytest
 ROOT = Path(__file__).resolve().parents[2]
 
 
-@pytest.mark.all  # the types once more, for another system
+@pytest.mark.all  # This test repeats the type check for another platform.
 def test_server_uses_no_function_that_macos_lacks(tmp_path: Path) -> None:
     """mypy knows the standard library of each platform and understands hasattr."""
     pytest.importorskip("mypy")

@@ -79,7 +79,7 @@ def test_version_without_changelog_section_is_rejected(changelog: str, clone: Pa
 def test_checksum_file_is_accepted_by_sha256sum(tmp_path: Path) -> None:
     (tmp_path / "a.whl").write_text("a")
     (tmp_path / "b.tar.gz").write_text("b")
-    assert sums(str(tmp_path)) == sums(str(tmp_path))  # once more: without its own
+    assert sums(str(tmp_path)) == sums(str(tmp_path))  # The second run must not include the checksum file itself.
     checked = subprocess.run(["sha256sum", "--check", "SHA256SUMS"], cwd=tmp_path, capture_output=True, text=True)
     assert checked.stdout == "a.whl: OK\nb.tar.gz: OK\n"
 
@@ -98,7 +98,7 @@ def workflow(name: str) -> dict[str, Any]:
 
 
 def own_steps() -> list[str]:
-    """Commands of the release that are this project's."""
+    """Return the commands of the release workflow that run tools.release."""
     steps = [step for job in workflow("release.yml")["jobs"].values() for step in job.get("steps", ())]
     return [step["run"] for step in steps if "tools.release" in step.get("run", "")]
 

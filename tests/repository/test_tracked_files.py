@@ -6,25 +6,15 @@ Lock files and checksum lists are exempt because tools generate them.
 from __future__ import annotations
 
 import re
-import subprocess
-from pathlib import Path
 
 import pytest
 
-ROOT = Path(__file__).resolve().parents[2]
-WRITTEN_BY_TOOLS = (".lock", "go.sum", "package-lock.json")
-# In pieces, so that this file does not find itself.
+from tests.repository.source_files import ROOT, tracked
+
+# The patterns are split, so that this file does not match them.
 HOME = "|".join(["/" + "root/", "/" + "home/[a-z]", "/(" + "work|farm)/", r"\." + "library/"])
 REGISTRY = r"https?://[^\s]*(" + "debian|pypi|python" + "hosted|npmjs|goproxy|crates|maven)[^\\s]*/"
 FORBIDDEN = re.compile(f"{HOME}|{REGISTRY}")
-
-
-def tracked() -> list[Path]:
-    listed = subprocess.run(["git", "ls-files", "-z"], cwd=ROOT, capture_output=True, text=True)
-    if listed.returncode != 0:
-        pytest.skip("not a git checkout")
-    names = [name for name in listed.stdout.split("\0") if name and not name.endswith(WRITTEN_BY_TOOLS)]
-    return [ROOT / name for name in names]
 
 
 def findings(text: str) -> list[str]:

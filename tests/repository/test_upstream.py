@@ -1,4 +1,4 @@
-"""The tool that runs etcd's own test suites: parsing the output and maintaining the lists of tests."""
+"""Tests of tests/upstream, which runs etcd's own test suites. They cover output parsing and the lists of tests."""
 
 from __future__ import annotations
 
