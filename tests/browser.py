@@ -1,7 +1,7 @@
-"""Headless Chromium for tests of real pages, driven over its DevTools pipe: no driver, no port, no library.
+"""Headless Chromium for tests of the web UIs, controlled over its DevTools pipe without a driver, port or library.
 
-``PYETCD_CHROMIUM`` names another program.  Without one a test skips; in CI it fails.
-``PYETCD_SCREENSHOTS`` names a folder for pictures of every state, to be looked at after a change of a page.
+``PYETCD_CHROMIUM`` selects the browser binary. Without a browser, a test is skipped, or fails in CI.
+``PYETCD_SCREENSHOTS`` names a directory for screenshots of every UI state. Review them after you change a web UI.
 """
 
 from __future__ import annotations
@@ -39,26 +39,26 @@ PRESS = """button => {
   button.click();
   return true;
 }"""
-"""In one piece, because a page that draws itself anew moves its buttons."""
-PATIENCE = 60.0  # seconds, however slow the machine is
+"""Finds and clicks a button in one script, because a page can re-render and move the button between two commands."""
+PATIENCE = 60.0  # seconds, which is enough even on a slow machine
 
 
 def need_chromium() -> str:
-    """The program; skips, or in CI fails, where there is none."""
+    """Return the path of Chromium. If Chromium is not installed, skip the test, or fail the test in CI."""
     for name in (os.environ.get("PYETCD_CHROMIUM", ""), "chromium", "chromium-browser", "google-chrome"):
         if name and (found := shutil.which(name)):
             return found
-    missing("no Chromium: install it (Debian: apt-get install chromium) or set PYETCD_CHROMIUM")
+    missing("Chromium was not found. Install it (Debian: apt-get install chromium) or set PYETCD_CHROMIUM")
 
 
 class Browser:
-    """One page.  ``profile``: an empty folder for what Chromium keeps."""
+    """A Chromium process with one page. ``profile`` is an empty directory for Chromium's user data."""
 
     def __init__(self, program: str, profile: Path) -> None:
         theirs_in, self._to = os.pipe()
         self._from, theirs_out = os.pipe()
         command = [program, *QUIET, "--remote-debugging-pipe", f"--user-data-dir={profile}", "about:blank"]
-        # Chromium reads descriptor 3 and writes to 4; these may be others here.
+        # Chromium reads descriptor 3 and writes descriptor 4, so a shell moves the pipes to those numbers.
         shell = f'exec "$@" 3</proc/self/fd/{theirs_in} 4>/proc/self/fd/{theirs_out}'
         self.process = subprocess.Popen(
             ["sh", "-c", shell, "sh", *command],
@@ -82,7 +82,7 @@ class Browser:
             self.do(f"{domain}.enable")
 
     def do(self, method: str, **parameters: Any) -> dict[str, Any]:
-        """One command of the DevTools protocol and its result."""
+        """Run one command of the DevTools protocol, and return its result."""
         self._number += 1
         message = {"id": self._number, "method": method, "params": parameters}
         if self._session:
@@ -97,14 +97,14 @@ class Browser:
     def _read(self) -> dict[str, Any]:
         while b"\0" not in self._rest:
             part = os.read(self._from, 1 << 16)
-            assert part, "Chromium has ended"
+            assert part, "Chromium exited unexpectedly"
             self._rest += part
         message, self._rest = self._rest.split(b"\0", 1)
         found: dict[str, Any] = json.loads(message)
         return found
 
     def _note(self, event: dict[str, Any]) -> None:
-        """Errors of scripts and of the page's policy are the test's business."""
+        """Record script errors and security policy violations in ``problems``."""
         told = event.get("params", {})
         if event.get("method") == "Runtime.exceptionThrown":
             self.problems.append(json.dumps(told["exceptionDetails"]))
@@ -116,48 +116,48 @@ class Browser:
         self.wait("document.readyState === 'complete'")
 
     def run(self, script: str) -> Any:
-        """The value of an expression; a promise is waited for."""
+        """Evaluate a JavaScript expression and return its value. A promise is awaited."""
         done = self.do("Runtime.evaluate", expression=script, awaitPromise=True, returnByValue=True)
         assert "exceptionDetails" not in done, done["exceptionDetails"]
         return done["result"].get("value")
 
     def wait(self, condition: str, seconds: float = PATIENCE) -> None:
-        """Until an expression is true."""
+        """Wait until a JavaScript expression is true."""
         give_up = time.monotonic() + seconds
         while not self.run(f"Boolean({condition})"):
-            assert time.monotonic() < give_up, f"never true: {condition}\n{self.text()}"
+            assert time.monotonic() < give_up, f"timed out after {seconds} s waiting for {condition}\n{self.text()}"
             time.sleep(0.05)
 
     def text(self) -> str:
-        """What can be read on the page."""
+        """Return the visible text of the page."""
         return str(self.run("document.body.innerText"))
 
     def click(self, selector: str) -> None:
-        """Press what ``selector`` finds, once it can be pressed and nothing lies over it."""
+        """Click the element that matches ``selector`` as soon as the element is visible, enabled and not covered."""
         self.wait(f"({PRESS})(document.querySelector({selector!r}))")
 
     def look(self, width: int, height: int, dark: bool = False) -> None:
-        """Another window, another preference."""
+        """Set the viewport size and the preferred color scheme."""
         self.do("Emulation.setDeviceMetricsOverride", width=width, height=height, deviceScaleFactor=1, mobile=False)
         self.wait(f"innerWidth === {width}")  # The page is resized some time after the command has returned.
         scheme = {"name": "prefers-color-scheme", "value": "dark" if dark else "light"}
         self.do("Emulation.setEmulatedMedia", features=[scheme])
 
     def screenshot(self, path: Path, full: bool = True) -> None:
-        """A PNG of the whole page."""
+        """Save the page as a PNG file. If ``full`` is False, save only the viewport."""
         shot = self.do("Page.captureScreenshot", captureBeyondViewport=full)
         path.write_bytes(base64.b64decode(shot["data"]))
 
     def pictures(self, name: str, folder: Path) -> None:
-        """One on a desk and one on a phone at night; everything has to fit."""
+        """Save a dark phone screenshot and a light desktop screenshot, and check that the page fits both widths."""
         folder = Path(os.environ.get("PYETCD_SCREENSHOTS", folder))
         for width, dark in ((390, True), (1100, False)):
             self.look(width, 700, dark)
-            assert self.run("document.documentElement.scrollWidth") <= width, f"{name} is too wide"
+            assert self.run("document.documentElement.scrollWidth") <= width, f"page {name} is wider than {width} px"
             self.screenshot(folder / f"{name}-{width}.png")
 
     def close(self) -> None:
-        os.close(self._to)  # Chromium ends with its pipe
+        os.close(self._to)  # Chromium exits when its pipe closes.
         try:
             self.process.wait(10)
         except subprocess.TimeoutExpired:

@@ -20,13 +20,13 @@ from tests.servers import FEWER_COLLECTIONS
 pytest_plugins = ["tests.plugins.cleanup", "tests.plugins.hangs", "tests.plugins.leaks"]
 
 load_profiles()
-os.environ.update(exceptions(os.environ))  # the servers of tests are on this machine
+os.environ.update(exceptions(os.environ))  # Test servers run on localhost, so they must bypass any proxy.
 os.environ.update(FEWER_COLLECTIONS)
 
-# A shell starts its background jobs deaf to Ctrl-C, and what they start inherits that; servers must hear it.
+# A shell starts background jobs with SIGINT ignored, and children inherit that. Test servers must receive SIGINT.
 if signal.getsignal(signal.SIGINT) is signal.SIG_IGN:
     signal.signal(signal.SIGINT, signal.default_int_handler)
-# So does nohup with the end of the terminal.  A handler is not inherited.
+# nohup ignores SIGHUP in the same way. Unlike an ignored signal, a handler is not inherited.
 if signal.getsignal(signal.SIGHUP) is signal.SIG_IGN:
     signal.signal(signal.SIGHUP, lambda *_: None)
 
@@ -34,12 +34,12 @@ if signal.getsignal(signal.SIGHUP) is signal.SIG_IGN:
 FOLDER = Path(__file__).parent
 WAITING = ("api", "backup", "client", "clusters", "docs", "e2e", "server", "testing", "transport")
 BEGUN_BY = {"conformance": 0.3, "migrate": 0.5, **dict.fromkeys(WAITING, 0.7)}
-"""The part of the run in which a folder's files begin: what is left at the end is short."""
+"""The fraction of the run within which the files of a directory start, so that only short tests remain at the end."""
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:
-    parser.addoption("--rewrite", action="store_true", help="record the output of data-driven scripts anew")
-    parser.addoption("--offline", action="store_true", help="skip tests that start a process or ask for a socket")
+    parser.addoption("--rewrite", action="store_true", help="Record new expected output for data-driven scripts.")
+    parser.addoption("--offline", action="store_true", help="Skip tests that start a process or use a socket.")
 
 
 def pytest_configure(config: pytest.Config) -> None:
@@ -49,7 +49,7 @@ def pytest_configure(config: pytest.Config) -> None:
 
 @pytest.hookimpl(wrapper=True, optionalhook=True)
 def pytest_xdist_auto_num_workers(config: pytest.Config) -> Generator[None, int, int]:
-    """Three for each processor: tests of whole servers wait most of their time, for elections, leases and the disk."""
+    """Use three workers per CPU, because server tests mostly wait for elections, leases and the disk."""
     processors = yield
     return processors if config.getoption("--offline") else processors * 3
 
@@ -72,5 +72,5 @@ def pytest_collection_finish(session: pytest.Session) -> None:
 
 @pytest.fixture
 def rewrite(request: pytest.FixtureRequest) -> bool:
-    """Whether scripts record instead of compare."""
+    """Return whether data-driven scripts record their output instead of comparing it."""
     return bool(request.config.getoption("--rewrite"))

@@ -1,9 +1,9 @@
-"""Scripts with recorded output.
+"""Data-driven test scripts with recorded output.
 
-A script is text: comment lines (``#``), then cases of one command line, ``----`` and the output it gave, ended by an
-empty line.  ``pytest --rewrite`` records what the commands print now; the diff is the review.
+A script is a text file with comment lines (``#``) and cases. A case has one command line, a ``----`` line, the
+expected output, and an empty line. ``pytest --rewrite`` records the current output. Review the diff afterward.
 
-    # A deleted key is gone, its history is not.
+    # A deleted key is gone, but its history remains.
     delete foo
     ----
     revision 4: DELETE foo
@@ -21,7 +21,7 @@ SEPARATOR = "----"
 
 @dataclass(frozen=True)
 class Command:
-    """``name`` and words of the line; ``key=value`` words are in ``options``."""
+    """A parsed command line. ``options`` has the ``key=value`` arguments, and ``words`` has the other arguments."""
 
     name: str
     words: tuple[str, ...]
@@ -36,7 +36,7 @@ def parse(text: str, line: int) -> Command:
 
 
 def run_script(path: Path, handle: Callable[[Command], str], *, rewrite: bool) -> None:
-    """Run every command of a script; compare with what is recorded, or record it."""
+    """Run every command of a script and check its output. With ``rewrite``, record the output instead."""
     lines = path.read_text().splitlines()
     output: list[str] = []
     at = 0
@@ -51,14 +51,14 @@ def run_script(path: Path, handle: Callable[[Command], str], *, rewrite: bool) -
         printed = [text.rstrip() for text in handle(command).splitlines()]
         if not rewrite:
             where = f"{path.name}:{command.line}: {line}"
-            assert printed == recorded, f"{where}\nrecorded:\n{_show(recorded)}\nnow:\n{_show(printed)}"
+            assert printed == recorded, f"{where}\nexpected:\n{_show(recorded)}\nactual:\n{_show(printed)}"
         output += [SEPARATOR, *printed]
     if rewrite:
         path.write_text("\n".join(output).rstrip() + "\n")
 
 
 def _recorded(lines: list[str], at: int) -> tuple[int, list[str]]:
-    """The lines after the separator up to an empty one, and where the script goes on."""
+    """Return the index of the first line after the recorded output, and the lines of that output."""
     if at == len(lines) or lines[at] != SEPARATOR:
         return at, []
     end = at + 1

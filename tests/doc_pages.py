@@ -32,5 +32,5 @@ def rewrite(page: Path, program: str, text: str) -> None:
     begin, end = f"<!-- {program} writes from here -->\n", "<!-- to here -->"
     before, _, rest = page.read_text().partition(begin)
     if not rest:
-        raise ValueError(f"{page} has no place for {program}")
+        raise ValueError(f"cannot update {page}: the marker {begin.strip()!r} is missing")
     page.write_text(f"{before}{begin}\n{text.strip()}\n\n{end}{rest.partition(end)[2]}")

@@ -1,4 +1,7 @@
-"""How many examples a property test tries: `make test` two fifths of what `make test-all` does."""
+"""Hypothesis profiles, which set the number of examples per property test.
+
+`make test` runs 40% of the examples that `make test-all` runs.
+"""
 
 from __future__ import annotations
 
@@ -8,7 +11,7 @@ USUAL = 100
 
 
 def load_profiles() -> None:
-    """Seed all of them; ``--hypothesis-profile=long`` tries fifty times as many, and others each time."""
+    """Register the profiles. All use a fixed seed except ``long``, which runs 50 times as many random examples."""
     heavy = [HealthCheck.too_slow, HealthCheck.data_too_large]
     settings.register_profile(
         "modest", max_examples=USUAL, derandomize=True, deadline=None, suppress_health_check=heavy
@@ -19,5 +22,5 @@ def load_profiles() -> None:
 
 
 def examples(usual: int) -> int:
-    """Return how many the present profile wants of a test that usually tries so many."""
+    """Scale a test's usual number of examples to the current profile."""
     return usual * settings().max_examples // USUAL

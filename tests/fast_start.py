@@ -1,9 +1,10 @@
-"""Starts of ``pyetcd`` that take 0.05 s of CPU instead of 0.4: the tests make more than a thousand.
+"""Starts ``pyetcd`` processes with 0.05 s of CPU instead of 0.4 s. The tests start more than a thousand processes.
 
-What they save is the import of its modules: a process that has them forks for each start (fork_server.py).  The new
-process is a child of the test's like any other, with a number, signals, files and an exit status of its own.  Other
-programs, and starts with another environment for Python, are ordinary ones; with ``PYETCD_UNDER_TEST``, as in CI, all
-are.
+A fork server (fork_server.py) imports the modules once, and forks for each start. The new process is an ordinary child
+of the test process, with its own PID, signal handlers, files and exit status.
+
+Other programs start normally, and so does ``pyetcd`` with different Python environment variables. If
+``PYETCD_UNDER_TEST`` is set, every process starts normally.
 """
 
 from __future__ import annotations
@@ -26,19 +27,20 @@ from tests.fork_server import LARGEST_REQUEST
 PROGRAM = str(Path(sys.executable).parent / "pyetcd")
 _TAKE_ORPHANS = 36  # PR_SET_CHILD_SUBREAPER of <sys/prctl.h>
 _READ_AT_START = ("PYTHON", "LD_", "LC_", "LANG", "TZ")
-"""How the variables begin that an interpreter and its libraries read only once."""
+"""Prefixes of the environment variables that the interpreter and its libraries read only at startup."""
 _ORDINARY: Mapping[str, object] = {
     "preexec_fn": None, "pass_fds": (), "close_fds": True, "restore_signals": True, "shell": False, "process_group": -1,
     "executable": None, "gid": None, "gids": None, "uid": None, "umask": -1,
 }  # fmt: skip
-"""What subprocess hands on for a start that asks for nothing special."""
+"""The values that subprocess passes to ``_execute_child`` if the caller sets no special options."""
 
 
 def install() -> None:
-    """Have ``subprocess`` start ``pyetcd`` like this from now on, where the system can."""
+    """Make ``subprocess`` start ``pyetcd`` through the fork server. This function has an effect only on Linux."""
     if sys.platform != "linux" or "PYETCD_UNDER_TEST" in os.environ:
         return
-    start = subprocess.Popen._execute_child  # type: ignore[attr-defined]  # the only place where it makes a process
+    # _execute_child is the only method in which Popen creates a process.
+    start = subprocess.Popen._execute_child  # type: ignore[attr-defined]
     signature = inspect.signature(start)
     preloaded, owner, known = Preloaded(), os.getpid(), _read_at_start(os.environ)
 
@@ -55,7 +57,7 @@ def install() -> None:
 
 
 def _by_its_script(words: Any) -> Any:
-    """Take ``python -m pyetcd.cli.main`` for the program, which it is."""
+    """Replace ``python -m pyetcd.cli.main`` with the equivalent ``pyetcd`` script."""
     is_module = isinstance(words, list | tuple) and tuple(words[: len(PYETCD)]) == PYETCD
     return [PROGRAM, *words[len(PYETCD) :]] if is_module else words
 
@@ -65,7 +67,7 @@ def _read_at_start(environment: Mapping[str, str]) -> dict[str, str]:
 
 
 def _is_plain(asked: Mapping[str, Any]) -> bool:
-    """Tell whether ``pyetcd`` is to be started, with nothing special about it."""
+    """Return whether the arguments start ``pyetcd`` without any option that the fork server cannot handle."""
     words = asked["args"]
     return (
         isinstance(words, list | tuple)
@@ -76,7 +78,7 @@ def _is_plain(asked: Mapping[str, Any]) -> bool:
 
 
 def _start(preloaded: Preloaded, process: Any, asked: Mapping[str, Any], environment: dict[str, str]) -> None:
-    """Do for a Popen what its own method does: make the process, and close what is the other side's."""
+    """Replace ``Popen._execute_child``: create the process, and close the child's ends of the pipes."""
     request = {
         "words": [os.fspath(word) for word in asked["args"]],
         "environment": environment,
@@ -91,14 +93,14 @@ def _start(preloaded: Preloaded, process: Any, asked: Mapping[str, Any], environ
 
 
 class Preloaded:
-    """The process that forks.  It starts before the first test, so that no test module appears to leak it."""
+    """A client of the fork server. The server starts before the first test, so that no module appears to leak it."""
 
     def __init__(self) -> None:
         self._requests = self._launch()
         self._one_at_a_time = Lock()
 
     def start(self, request: bytes, files: list[int]) -> int:
-        """Return the number of the new process, whose parent is this one."""
+        """Start a process as a child of the current process, and return its PID."""
         take_orphans = ctypes.CDLL(None).prctl
         with self._one_at_a_time:
             requests = self._requests
@@ -112,7 +114,7 @@ class Preloaded:
         return pid
 
     def _launch(self) -> socket.socket:
-        """Return where it takes requests."""
+        """Start the fork server, and return the socket for requests."""
         ours, theirs = socket.socketpair(socket.AF_UNIX, socket.SOCK_SEQPACKET)
         program = [sys.executable, "-P", str(Path(__file__).with_name("fork_server.py"))]
         with theirs:

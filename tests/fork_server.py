@@ -1,6 +1,6 @@
-"""A process that has imported what a server needs, and forks for each request from its standard input.
+"""A process that imports the server's modules once, and forks for each request on its standard input.
 
-fast_start.py sends them, and says what for.
+fast_start.py sends the requests and explains the purpose.
 """
 
 from __future__ import annotations
@@ -21,28 +21,28 @@ MODULES = (
     "pyetcd.cli.migrate.command", "pyetcd.cli.migrate.config", "pyetcd.migrate.migration",
 )  # fmt: skip
 LARGEST_REQUEST = 100_000
-"""Bytes; Linux takes twice as much in one datagram."""
+"""The maximum size of a request, in bytes. Linux accepts twice as much in one datagram."""
 
 
 def import_all() -> None:
-    """Import what ``pyetcd`` does until it serves, alone, among others, and as the mirror of a migration."""
+    """Import the modules that ``pyetcd`` needs to serve as a single node, a cluster member or a migration target."""
     gc.disable()
     from pyetcd.server.process.unused_libraries import leave_out_unused_libraries
 
     leave_out_unused_libraries()
     for name in MODULES:
-        with suppress(ImportError):  # the engine may not be compiled
+        with suppress(ImportError):  # The Raft extension may not be built.
             import_module(name)
     gc.freeze()
     gc.enable()
 
 
 def new_process(requests: socket.socket) -> None:
-    """Return once for each request, each time in a new process; the present one ends with its requests.
+    """Fork for each request, and return in the new process. The fork server exits when the socket closes.
 
-    A process between the two ends at once: so the new one gets another parent, that of the tests.
+    An intermediate process exits immediately, so that the test process adopts the new process as its child.
     """
-    signal.signal(signal.SIGINT, signal.SIG_IGN)  # Ctrl-C is for the tests, whose end is the end of the requests
+    signal.signal(signal.SIGINT, signal.SIG_IGN)  # Ctrl-C stops the tests, which then close the socket.
     while True:
         data, files, _, _ = socket.recv_fds(requests, LARGEST_REQUEST, 3)
         if not data:
@@ -62,7 +62,7 @@ def new_process(requests: socket.socket) -> None:
 
 
 def become(request: dict[str, Any], files: list[int]) -> None:
-    """Take what a parent gives: arguments, environment, folder, session, and the three standard files."""
+    """Apply the request's arguments, environment, working directory and session, and the three standard streams."""
     for number, file in enumerate(files):
         os.dup2(file, number)
         os.close(file)

@@ -1,10 +1,11 @@
-"""The dumb twin: etcd's key-value semantics as whole states in a dict, obviously right and slow.
+"""A reference model of etcd's key-value semantics, written to be obviously correct rather than fast.
 
-Depends on nothing but the standard library; follows docs/protocol/kv.md, not our implementation, and is
-meant to be read beside it.  Property tests drive it together with the store, and it judges recorded histories.
+The model depends only on the standard library. It follows docs/protocol/kv.md and not pyetcd's implementation, so read
+the two together. Property tests compare the store with the model, and the simulation checks histories against the
+model.
 
-``Model.states[r]`` is the complete content after revision ``r``.  Every write copies the whole content; that is the
-point.  Requests and answers are plain dataclasses, errors are ``Refused`` with etcd's own text.
+``Model.states[r]`` is the complete content after revision ``r``. Every write copies the entire content on purpose.
+Requests and responses are plain dataclasses. A failed request raises ``Refused`` with etcd's error message.
 """
 
 from __future__ import annotations
@@ -27,7 +28,7 @@ FUTURE_REVISION = "etcdserver: mvcc: required revision is a future revision"
 
 
 class Refused(Exception):
-    """The request has no effect; ``text`` is what the client reads."""
+    """The request was rejected and had no effect. ``text`` is the error message that the client receives."""
 
     def __init__(self, text: str) -> None:
         super().__init__(text)
@@ -39,7 +40,7 @@ class Refused(Exception):
 
 @dataclass(frozen=True)
 class KV:
-    """One key as it is at some revision."""
+    """A key with its value and metadata at one revision."""
 
     key: bytes
     create: int
@@ -54,14 +55,17 @@ ABSENT = KV(b"", 0, 0, 0, b"")
 
 @dataclass(frozen=True)
 class Event:
-    """One change of a revision.  A delete's ``kv`` has only key and mod.  ``prev``: the state before the revision."""
+    """A change of one key. For a delete, ``kv`` has only ``key`` and ``mod``.
+
+    ``prev`` is the key's state before the revision.
+    """
 
     deleted: bool
     kv: KV
     prev: KV | None
 
 
-# -- requests: names and numbers of etcd's messages ---------------------------------------------------------------
+# -- requests, with the enum values of etcd's messages ------------------------------------------------------------
 
 
 @dataclass(frozen=True)
@@ -99,9 +103,11 @@ class DeleteRange:
 
 @dataclass(frozen=True)
 class Compare:
-    """``result``: 0 equal, 1 greater, 2 less, 3 not equal.  ``target``: 0 version, 1 create, 2 mod, 3 value, 4 lease.
+    """A condition of a transaction.
 
-    ``operand``: None when the request's oneof does not fit the target (read as zero or empty).
+    ``result`` is 0 for equal, 1 for greater, 2 for less, and 3 for not equal.
+    ``target`` is 0 for version, 1 for create, 2 for mod, 3 for value, and 4 for lease.
+    ``operand`` is None if the request's oneof does not match the target. None is treated as zero or as an empty value.
     """
 
     key: bytes
@@ -118,10 +124,10 @@ class Txn:
     failure: tuple[Op, ...] = ()
 
 
-Op = Union[Range, Put, DeleteRange, Txn, None]  # noqa: UP007  None: a RequestOp without any request
+Op = Union[Range, Put, DeleteRange, Txn, None]  # noqa: UP007  None is an empty RequestOp.
 
 
-# -- answers: ``revision`` is the header's (None: an empty header) ------------------------------------------------
+# -- responses: ``revision`` is the header's revision, or None for an empty header --------------------------------
 
 
 @dataclass(frozen=True)
@@ -159,10 +165,10 @@ Answer = Union[RangeAnswer, PutAnswer, DeleteAnswer, TxnAnswer]  # noqa: UP007
 
 
 def inside(key: bytes, start: bytes, end: bytes) -> bool:
-    """Whether ``key`` lies in the interval of a request: one key, from a key on (end b"\\0"), or [start, end)."""
+    """Return whether ``key`` is in a request's range: a single key, [start, end), or all keys from ``start`` on."""
     if not end:
         return key == start
-    return start <= key and (end == b"\0" or key < end)
+    return start <= key and (end == b"\0" or key < end)  # The end b"\0" means that there is no upper bound.
 
 
 # -- the model ----------------------------------------------------------------------------------------------------
@@ -170,14 +176,14 @@ def inside(key: bytes, start: bytes, end: bytes) -> bool:
 
 @dataclass
 class Model:
-    """All of etcd's key-value state: contents after every revision, events of every revision, known leases."""
+    """etcd's entire key-value state: the content and the events of every revision, and the existing leases."""
 
     revision: int = 1
     compacted: int = -1
     states: dict[int, dict[bytes, KV]] = field(default_factory=lambda: {1: {}})
     events: dict[int, list[Event]] = field(default_factory=dict)
     leases: set[int] = field(default_factory=set)
-    _draft: dict[bytes, KV] | None = None  # the content inside a write transaction, None outside
+    _draft: dict[bytes, KV] | None = None  # the content during a write transaction, and otherwise None
     _changes: list[Event] = field(default_factory=list)
 
     # -- reading
@@ -216,9 +222,9 @@ class Model:
         return self.states[revision]
 
     def changes(self, start: int, end: int) -> list[tuple[int, list[Event]]]:
-        """Events of the revisions start .. end - 1, as a watcher would read them back.
+        """Return the events of revisions ``start`` to ``end - 1``, as a watcher would receive them.
 
-        A ``prev`` whose revision (the one before) is compacted is None.
+        ``prev`` is None if the preceding revision has been compacted.
         """
         if start < self.compacted:
             raise Refused(COMPACTED)
@@ -246,7 +252,7 @@ class Model:
         return answer
 
     def txn(self, r: Txn, max_ops: int = MAX_TXN_OPS) -> TxnAnswer:
-        """Checked as a whole, compared as a whole, then executed: nothing fails half way."""
+        """Validate the request and evaluate all conditions before executing, so that no transaction fails partway."""
         _check_txn(r, max_ops)
         _check_keys(r.success)
         _check_keys(r.failure)
@@ -270,7 +276,7 @@ class Model:
         self._draft, self._changes = None, []
 
     def _check_put(self, r: Put) -> None:
-        """What depends on the state; looked at before anything is written."""
+        """Run the checks that depend on the state, before anything is written."""
         if r.lease and r.lease not in self.leases:
             raise Refused(LEASE_NOT_FOUND)
         if (r.ignore_value or r.ignore_lease) and r.key not in self.states[self.revision]:
@@ -297,7 +303,7 @@ class Model:
         return DeleteAnswer(len(old), main if self._changes else self.revision, tuple(old) if r.prev_kv else ())
 
     def batch(self, ops: tuple[Put | DeleteRange | Range, ...]) -> list[Answer]:
-        """Operations under one revision, with none of a transaction's checks but the ranges' own."""
+        """Run operations in one revision. Only the revisions of ranges are validated."""
         self._open()
         answers = [self._one(op) for op in ops]
         self._close()
@@ -311,7 +317,7 @@ class Model:
     # -- transactions
 
     def _compare(self, r: Txn) -> list[bool]:
-        """Which branch each transaction takes, depth first; all on the state before the transaction."""
+        """Return the branch that each transaction takes, depth first. All conditions see the initial state."""
         succeeded = all(self._holds(c) for c in r.compare)
         path = [succeeded]
         for op in r.success if succeeded else r.failure:
@@ -362,11 +368,11 @@ class Model:
             del self.events[old]
 
     def grant(self, lease: int) -> None:
-        """The lease exists from now on."""
+        """Create a lease."""
         self.leases.add(lease)
 
     def revoke(self, lease: int) -> int:
-        """The lease and its keys are gone, in one revision; returns how many keys."""
+        """Delete a lease and its keys in one revision, and return the number of deleted keys."""
         if lease not in self.leases:
             raise Refused(LEASE_NOT_FOUND)
         self.leases.remove(lease)
@@ -378,7 +384,7 @@ class Model:
         return len(keys)
 
 
-# -- a Range's steps ----------------------------------------------------------------------------------------------
+# -- stages of a Range --------------------------------------------------------------------------------------------
 
 
 def _explicit(q: Range) -> bool:
@@ -390,7 +396,7 @@ def _has_filter(q: Range) -> bool:
 
 
 def _fetched(q: Range, kvs: list[KV]) -> list[KV]:
-    """With neither filter nor explicit order etcd reads limit + 1 keys and sorts only those."""
+    """Without a filter or an explicit order, etcd reads limit + 1 keys and sorts only those keys."""
     if q.limit > 0 and not _explicit(q) and not _has_filter(q):
         return kvs[: q.limit + 1]
     return kvs
@@ -404,9 +410,10 @@ def _filtered(q: Range, kvs: list[KV]) -> list[KV]:
 
 
 def _sorted(q: Range, kvs: list[KV]) -> list[KV]:
-    """A target other than KEY sorts even with order NONE.
+    """Sort the keys. A target other than KEY causes sorting even if the order is NONE.
 
-    Ties keep key order, descending too; etcd promises that only up to twelve entries (Go's sort is not stable).
+    Ties stay in key order, even in a descending sort. etcd does that only for up to twelve entries, because Go's sort
+    is not stable.
     """
     names = ("key", "version", "create", "mod", "value")
     return sorted(kvs, key=lambda kv: getattr(kv, names[q.target]), reverse=q.order == 2)
@@ -416,7 +423,7 @@ def _cut(kvs: list[KV], limit: int) -> list[KV]:
     return kvs[:limit] if limit > 0 else kvs
 
 
-# -- a Txn's checks -----------------------------------------------------------------------------------------------
+# -- validation of a Txn ------------------------------------------------------------------------------------------
 
 
 def _compares(c: Compare, kv: KV) -> bool:
@@ -443,7 +450,7 @@ def _check_txn(r: Txn, budget: int) -> None:
 
 
 def _check_op(op: Op, budget: int) -> None:
-    """What is wrong with an operation whatever the state is."""
+    """Run the checks of an operation that do not depend on the state."""
     if op is None:
         raise Refused(KEY_NOT_FOUND)
     if isinstance(op, Txn):
@@ -461,10 +468,10 @@ def _check_op(op: Op, budget: int) -> None:
 
 
 def _check_keys(ops: tuple[Op, ...]) -> tuple[set[bytes], list[tuple[bytes, bytes]]]:
-    """The duplicate-key rule.  Returns the keys put and the intervals deleted, here and below.
+    """Reject duplicate keys. Return the keys that are put and the ranges that are deleted, including nested ones.
 
-    Two quirks: a delete in a nested transaction meets only the puts of later siblings and of this level, and a
-    from-key delete (end b"\\0") is the literal interval [key, b"\\0"), which holds nothing.
+    etcd has two quirks. A delete in a nested transaction conflicts only with the puts of later siblings and of this
+    level. A from-key delete (end b"\\0") is treated as the literal range [key, b"\\0"), which is empty.
     """
     dels = [(op.key, op.end) for op in ops if isinstance(op, DeleteRange)]
     puts: set[bytes] = set()

@@ -8,7 +8,7 @@ from tests.upstream_tools import ROOT
 
 
 def enter(module, arguments, *, network):
-    """Like ``namespaces.enter``, which does not import from the current directory, for a module under ``tests``.
+    """Call ``namespaces.enter`` for a module under ``tests``. That function does not import from the current directory.
 
     The clone is on PYTHONPATH only until the module has restarted, so that servers still run the code under test.
     """

@@ -1,6 +1,6 @@
-"""``--offline``, for `make quick`: a test is skipped at the moment it starts a process or asks for a socket.
+"""The ``--offline`` option of `make quick`, which skips a test when the test starts a process or uses a socket.
 
-An audit hook sees that wherever it happens, so no test has to be marked, and none can be marked wrongly.
+An audit hook detects these operations anywhere in the process, so tests need no marker.
 """
 
 from __future__ import annotations
@@ -14,7 +14,7 @@ _OUTSIDE = {"subprocess.Popen", "os.fork", "os.posix_spawn", "socket.bind", "soc
 
 
 class Offline:
-    """A plugin of pytest; in force from the first test until the process ends, as audit hooks are."""
+    """A pytest plugin that is active from the first test until the process exits. Audit hooks cannot be removed."""
 
     def __init__(self) -> None:
         self._refused = ""
@@ -25,15 +25,15 @@ class Offline:
     def _refuse(self, event: str, _arguments: tuple[object, ...]) -> None:
         if event in _OUTSIDE:
             self._refused = event
-            pytest.skip(f"--offline: no {event}")
+            pytest.skip(f"--offline does not allow {event}")
 
     @pytest.hookimpl(wrapper=True)
     def pytest_runtest_call(self) -> Generator[None, None, None]:
-        """What a refused test cannot clean up is no failure."""
+        """Skip a test whose cleanup fails after one of its operations was blocked."""
         self._refused = ""
         try:
             yield
         except Exception:
             if self._refused:
-                pytest.skip(f"--offline: no {self._refused}")
+                pytest.skip(f"--offline does not allow {self._refused}")
             raise

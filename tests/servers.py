@@ -1,8 +1,8 @@
-"""Start and stop whole servers, official or ours, for end-to-end tests and benchmarks.
+"""Start and stop etcd and pyetcd processes for end-to-end tests and benchmarks.
 
-Both take etcd's flags, so a server is a command and a folder.  Advertised URLs are the same constants for every
-server unless asked otherwise: the identity (cluster id, member id) is a hash of them, so two servers
-started side by side on different ports carry the same ids and their answers can be compared unmasked.
+Both servers accept etcd's flags, so a command and a directory define a server. By default, all servers advertise the
+same URLs. The cluster ID and the member ID are hashes of those URLs. Two servers on different ports therefore have the
+same IDs, and their responses can be compared without masking.
 """
 
 from __future__ import annotations
@@ -27,18 +27,18 @@ ADVERTISED_PEER = "http://127.0.0.1:2380"
 ADVERTISED = Advertised("http://127.0.0.1:2379", ADVERTISED_PEER)
 OFFICIAL = (str(FOLDER / "etcd"),)
 FEWER_COLLECTIONS = {"GOGC": "400"}
-"""For official programs that live a short time: etcdctl takes a third less CPU, etcd a fifth."""
+"""Makes short-lived Go programs collect garbage less often. etcdctl uses a third less CPU, and etcd a fifth less."""
 CHEAP_HASHES = "--bcrypt-cost=4"
 HIDE_ENGINE = "import sys; sys.modules['pyetcd.consensus.raft.raftcore'] = None"
 WITHOUT_ENGINE = (sys.executable, "-c", f"{HIDE_ENGINE}; from pyetcd.cli.main import main; sys.exit(main())")
-"""Ours as it is installed without Rust."""
+"""The command for pyetcd as it behaves when it is installed without the Raft extension."""
 free_ports = iter(free_port, 0)
 
 
 def our_command() -> tuple[str, ...]:
-    """The installed ``pyetcd`` of the environment that runs this.
+    """Return the command of the ``pyetcd`` that is installed in the current Python environment.
 
-    ``PYETCD_UNDER_TEST`` names another command: official etcd in its place proves a test itself.
+    ``PYETCD_UNDER_TEST`` overrides the command. Set the variable to upstream etcd to validate a test itself.
     """
     if instead := os.environ.get("PYETCD_UNDER_TEST"):
         return tuple(shlex.split(instead))
@@ -47,7 +47,7 @@ def our_command() -> tuple[str, ...]:
 
 
 class Server(EtcdProcess):
-    """One server process on a data directory that outlives its restarts; it is ready when its log says so."""
+    """A server process whose data directory survives restarts. The server is ready when it has logged ``READY``."""
 
     cwd = ROOT
 
@@ -69,7 +69,7 @@ class Server(EtcdProcess):
         return super().start(timeout)
 
     def launch(self) -> int:
-        """Start it; it ends with the tests at the latest, also behind one that failed or was skipped halfway."""
+        """Start the process. The process is killed when pytest exits, even if a test failed or was skipped partway."""
         log_start = super().launch()
         assert self.process is not None
         atexit.register(self.process.kill)
@@ -82,9 +82,9 @@ class Server(EtcdProcess):
 def etcdctl(
     endpoint: str, *arguments: str, stdin: str | None = None, timeout: float = 120
 ) -> subprocess.CompletedProcess[bytes]:
-    """One call of official etcdctl; no ETCDCTL_* of the environment leaks in.
+    """Run upstream etcdctl once, without the ETCDCTL_* variables of the environment.
 
-    By itself it gives a connection two seconds and a call five, which a busy machine may need.
+    The timeouts are raised, because a busy machine can exceed the defaults of 2 s to connect and 5 s per command.
     """
     patience = ("--dial-timeout=60s", "--command-timeout=60s")
     return subprocess.run(

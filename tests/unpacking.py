@@ -1,4 +1,4 @@
-"""Unpack the tar files that tests have made or recorded themselves."""
+"""Unpack tar files that the tests have created or recorded."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from pathlib import Path
 
 
 def unpack(archive: tarfile.TarFile, folder: Path) -> None:
-    """Use tarfile's filter where there is one: newer Pythons ask for it, and Debian 12's has none."""
+    """Extract with tarfile's data filter if available. Newer Pythons expect a filter, but Debian 12's has none."""
     if hasattr(tarfile, "data_filter"):
         archive.extraction_filter = tarfile.data_filter
     archive.extractall(folder)

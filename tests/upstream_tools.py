@@ -42,5 +42,5 @@ def need(name: str) -> Path:
     path = FOLDER / name
     if not path.exists():
         target = "releases" if name.startswith("etcd-") else "peers"
-        missing(f"upstream {name} is not built: run `make {target}` (needs Go)")
+        missing(f"upstream {name} is not built: install Go and run `make {target}`")
     return path

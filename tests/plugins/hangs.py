@@ -1,4 +1,4 @@
-"""A pytest plugin that closes the gaps through which a test could hang despite pytest-timeout.
+"""A pytest plugin that stops tests that would hang despite pytest-timeout.
 
 pytest-timeout interrupts a test once, and stops its timer when the test fails.  Cleanup code that waits for a child
 process could therefore still block forever.

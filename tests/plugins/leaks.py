@@ -95,7 +95,7 @@ def _check_for_leaks(request):
     deadline = time.monotonic() + request.config.getini("leak_timeout")
     while (leaked := _new_since(before)) and time.monotonic() < deadline:
         gc.collect()
-        time.sleep(0.02)  # Threads and connections end shortly after they were told to.
+        time.sleep(0.02)  # Threads and connections need a short time to shut down.
     if leaked:
         _kill(leaked)
         lines = "".join(f"\n  {text}" for text in sorted(leaked.values()))
