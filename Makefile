@@ -179,8 +179,8 @@ simulate-mutations: $(VENV)/.installed-test
 # The tests are linked into a directory without pyetcd's source, so that Python imports the mypyc build.
 .PHONY: simulate-compiled
 simulate-compiled: compiled
-	@mkdir -p build/compiled/beside && ln -sfn $(CURDIR)/tests build/compiled/beside/tests
-	PYTHONPATH=build/compiled/beside build/compiled/bin/python -P -m tests.simulation $(SIMULATE)
+	@mkdir -p build/compiled/test-path && ln -sfn $(CURDIR)/tests build/compiled/test-path/tests
+	PYTHONPATH=build/compiled/test-path build/compiled/bin/python -P -m tests.simulation $(SIMULATE)
 
 upstream: $(VENV)/.installed-test $(PEERS)/.built releases
 	$(BIN)/python -m tests.upstream $(UPSTREAM)
@@ -201,12 +201,13 @@ upgrade: $(VENV)/.installed-test bytecode $(PEERS)/.built
 round-trip: $(VENV)/.installed-test $(PEERS)/.built
 	PYETCD_ROUND_TRIP_KEYS=200000 $(BIN)/python -m pytest -p no:cacheprovider tests/e2e/test_round_trip.py
 
-ALONE := auth election kv lease lock maintenance traps txn watch
+# The groups of single-node conformance cases that `make duel` also runs on three members.
+SINGLE_NODE_CASES := auth election kv lease lock maintenance traps txn watch
 
 duel: $(VENV)/.installed-test $(PEERS)/.built
 	$(BIN)/pyetcd conformance duel --reference $(PEERS)/etcd --endpoint $(BIN)/pyetcd --seeds 20 --steps 10000
 	$(BIN)/pyetcd conformance duel --reference $(PEERS)/etcd --endpoint $(BIN)/pyetcd --members 3 --seeds 5 --steps 5000
-	$(BIN)/pyetcd conformance duel --reference $(PEERS)/etcd --endpoint $(BIN)/pyetcd --members 3 $(ALONE:%=--cases %)
+	$(BIN)/pyetcd conformance duel --reference $(PEERS)/etcd --endpoint $(BIN)/pyetcd --members 3 $(SINGLE_NODE_CASES:%=--cases %)
 
 fuzz: $(VENV)/.installed-test
 	$(BIN)/python -m pip install --quiet --disable-pip-version-check --editable '.[test,fuzz]'

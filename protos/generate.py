@@ -1,10 +1,12 @@
-"""Compile protos/etcd/*.proto into pyetcd/pb, bound to a private descriptor pool.
+"""Compile protos/etcd/*.proto into pyetcd/pb, with a private descriptor pool.
 
-Other clients (etcd3, aetcd, the official grpcio-health package) register files called
-``rpc.proto`` or packages called ``etcdserverpb`` in protobuf's default pool.  The modules written
-here name ``pyetcd.pb.pool.POOL`` instead, so both can live in one process.
+Other packages (etcd3, aetcd and grpcio-health) register files named ``rpc.proto`` or packages named ``etcdserverpb`` in
+protobuf's default pool. The generated modules use ``pyetcd.pb.pool.POOL`` instead, so that those packages can be
+imported in the same process.
 
-usage: python protos/generate.py [--check]     (--check: exit 1 when the committed files are stale)
+usage: python protos/generate.py [--check]
+
+With --check, the script writes nothing, and exits with status 1 if the committed files are out of date.
 """
 
 from __future__ import annotations
@@ -27,7 +29,7 @@ def compile_into(folder: Path) -> None:
     names = sorted(str(p.relative_to(ROOT)) for p in (ROOT / "etcd").glob("*.proto"))
     args = ["protoc", f"-I{ROOT}", f"--python_out={folder}", f"--pyi_out={folder}", *names]
     if protoc.main(args) != 0:
-        raise SystemExit("protoc failed")
+        raise SystemExit("protoc could not compile protos/etcd/*.proto. See its errors above.")
     for path in sorted((folder / "etcd").glob("*_pb2.py*")):
         (folder / path.name).write_text(adapt(path.read_text(), stub=path.suffix == ".pyi"))
     shutil.rmtree(folder / "etcd")
@@ -52,7 +54,7 @@ def main() -> int:
         if "--check" in sys.argv:
             stale = [n for n in produced if not same(folder / n, TARGET / n)]
             for name in stale:
-                print(f"pyetcd/pb/{name} is not what protos/ gives: run python protos/generate.py")
+                print(f"pyetcd/pb/{name} is out of date. Run 'python protos/generate.py' to regenerate it.")
             return 1 if stale else 0
         for name in produced:
             shutil.copyfile(folder / name, TARGET / name)

@@ -1,4 +1,5 @@
-# A tag vX.Y.Z becomes a release: wheels, source archive, checksums, notes and container image (CONTRIBUTING.md#releasing).
+# Publishes a release for each tag vX.Y.Z: wheels, a source archive, checksums, release notes and a container image.
+# See CONTRIBUTING.md#releasing.
 name: release
 on:
   push:
@@ -56,9 +57,9 @@ jobs:
         with:
           python-version: "3.13"
       - run: python -m pip install "$CIBUILDWHEEL"
-      - name: Compiled, one for each Python
+      - name: Build a mypyc wheel for each Python version
         run: python -m cibuildwheel --output-dir dist
-      - name: Not compiled, one for all Pythons
+      - name: Build the abi3 wheel for all Python versions
         run: python -m cibuildwheel --output-dir dist
         env:
           CIBW_BUILD: cp311-*
@@ -86,11 +87,11 @@ jobs:
       - uses: actions/checkout@v5
         with:
           persist-credentials: false
-      - name: Build
+      - name: Build the image
         run: docker build --build-arg PYETCD_COMPILED=1 --build-arg PYETCD_COMMIT="$GITHUB_SHA" --tag pyetcd .
-      - name: Try
+      - name: Test the image
         run: docker run --rm --volume "$PWD/tools:/tools:ro" --entrypoint python pyetcd -P /tools/installed.py client judge migration
-      - name: Push
+      - name: Push the image
         env:
           TOKEN: ${{ github.token }}
           ARCHITECTURE: ${{ matrix.architecture }}
@@ -125,7 +126,7 @@ jobs:
         with:
           name: notes
       - run: python -m tools.release sums dist
-      - name: One image for both architectures
+      - name: Create the multi-architecture image
         run: |
           image="ghcr.io/${GITHUB_REPOSITORY,,}" version="${GITHUB_REF_NAME#v}"
           docker login ghcr.io --username "$GITHUB_ACTOR" --password-stdin <<< "$GH_TOKEN"

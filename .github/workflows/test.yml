@@ -1,4 +1,4 @@
-# Checks and all tests, as .ci/run has them; and `make test` on a machine with only Python.
+# Runs all checks and tests with .ci/run, and runs `make test` on a machine that has only Python.
 name: test
 on:
   push:
@@ -15,14 +15,14 @@ concurrency:
 
 jobs:
   test:
-    # A branch of this repository was tested when it was pushed.
+    # Pull requests run only for forks, because a branch of this repository is tested when it is pushed.
     if: github.event_name != 'pull_request' || github.event.pull_request.head.repo.fork
     runs-on: ubuntu-24.04
     timeout-minutes: 180
     steps:
       - uses: actions/checkout@v5
         with:
-          fetch-depth: 0  # tests of upgrades start earlier versions
+          fetch-depth: 0  # The upgrade tests run earlier commits.
           persist-credentials: false
       - uses: actions/setup-python@v6
         with:
@@ -39,13 +39,13 @@ jobs:
         env:
           PYETCD_CHROMIUM: google-chrome
 
-  # As a newcomer has it: Debian's Python and no compiler, so tests that need one skip.
+  # A new contributor's setup: Debian's Python and no compiler. Tests that need a compiler are skipped.
   only-python:
     if: github.event_name != 'pull_request' || github.event.pull_request.head.repo.fork
     runs-on: ubuntu-24.04
     container:
       image: debian:12
-      options: --init  # tests leave orphans, which some process must wait for
+      options: --init  # The tests leave orphaned processes, which an init process must reap.
     timeout-minutes: 30
     steps:
       - run: apt-get update && apt-get install --yes --no-install-recommends python3-venv make git curl openssl ca-certificates
