@@ -24,15 +24,15 @@ ROOT = Path(__file__).resolve().parent
 TARGET = ROOT.parent / "pyetcd" / "pb"
 
 
-def compile_into(folder: Path) -> None:
+def compile_into(directory: Path) -> None:
     """Run protoc over every file and rewrite the result for the private pool."""
     names = sorted(str(p.relative_to(ROOT)) for p in (ROOT / "etcd").glob("*.proto"))
-    args = ["protoc", f"-I{ROOT}", f"--python_out={folder}", f"--pyi_out={folder}", *names]
+    args = ["protoc", f"-I{ROOT}", f"--python_out={directory}", f"--pyi_out={directory}", *names]
     if protoc.main(args) != 0:
         raise SystemExit("protoc could not compile protos/etcd/*.proto. See its errors above.")
-    for path in sorted((folder / "etcd").glob("*_pb2.py*")):
-        (folder / path.name).write_text(adapt(path.read_text(), stub=path.suffix == ".pyi"))
-    shutil.rmtree(folder / "etcd")
+    for path in sorted((directory / "etcd").glob("*_pb2.py*")):
+        (directory / path.name).write_text(adapt(path.read_text(), stub=path.suffix == ".pyi"))
+    shutil.rmtree(directory / "etcd")
 
 
 def adapt(text: str, *, stub: bool) -> str:
@@ -48,20 +48,20 @@ def adapt(text: str, *, stub: bool) -> str:
 
 def main() -> int:
     with tempfile.TemporaryDirectory() as scratch:
-        folder = Path(scratch)
-        compile_into(folder)
-        produced = sorted(p.name for p in folder.iterdir())
+        directory = Path(scratch)
+        compile_into(directory)
+        generated = sorted(p.name for p in directory.iterdir())
         if "--check" in sys.argv:
-            stale = [n for n in produced if not same(folder / n, TARGET / n)]
+            stale = [n for n in generated if not is_up_to_date(directory / n, TARGET / n)]
             for name in stale:
                 print(f"pyetcd/pb/{name} is out of date. Run 'python protos/generate.py' to regenerate it.")
             return 1 if stale else 0
-        for name in produced:
-            shutil.copyfile(folder / name, TARGET / name)
+        for name in generated:
+            shutil.copyfile(directory / name, TARGET / name)
     return 0
 
 
-def same(new: Path, old: Path) -> bool:
+def is_up_to_date(new: Path, old: Path) -> bool:
     return old.exists() and filecmp.cmp(new, old, shallow=False)
 
 

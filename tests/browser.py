@@ -17,7 +17,7 @@ from typing import Any
 
 from tests.upstream_tools import missing
 
-QUIET = (
+CHROMIUM_FLAGS = (
     "--headless",
     "--no-sandbox",  # Chromium refuses to run as root without it
     "--disable-gpu",
@@ -30,7 +30,7 @@ QUIET = (
     "--no-proxy-server",
     "--hide-scrollbars",
 )
-PRESS = """button => {
+CLICK_SCRIPT = """button => {
   if (!button?.checkVisibility() || button.disabled) return false;
   button.scrollIntoView({block: 'center'});
   const place = button.getBoundingClientRect();
@@ -40,7 +40,7 @@ PRESS = """button => {
   return true;
 }"""
 """Finds and clicks a button in one script, because a page can re-render and move the button between two commands."""
-PATIENCE = 60.0  # seconds, which is enough even on a slow machine
+TIMEOUT_SECONDS = 60.0  # seconds, which is enough even on a slow machine
 
 
 def need_chromium() -> str:
@@ -55,24 +55,24 @@ class Browser:
     """A Chromium process with one page. ``profile`` is an empty directory for Chromium's user data."""
 
     def __init__(self, program: str, profile: Path) -> None:
-        theirs_in, self._to = os.pipe()
-        self._from, theirs_out = os.pipe()
-        command = [program, *QUIET, "--remote-debugging-pipe", f"--user-data-dir={profile}", "about:blank"]
+        child_input, self._write_fd = os.pipe()
+        self._read_fd, child_output = os.pipe()
+        command = [program, *CHROMIUM_FLAGS, "--remote-debugging-pipe", f"--user-data-dir={profile}", "about:blank"]
         # Chromium reads descriptor 3 and writes descriptor 4, so a shell moves the pipes to those numbers.
-        shell = f'exec "$@" 3</proc/self/fd/{theirs_in} 4>/proc/self/fd/{theirs_out}'
+        shell = f'exec "$@" 3</proc/self/fd/{child_input} 4>/proc/self/fd/{child_output}'
         self.process = subprocess.Popen(
             ["sh", "-c", shell, "sh", *command],
-            pass_fds=(theirs_in, theirs_out),
+            pass_fds=(child_input, child_output),
             stdin=subprocess.DEVNULL,
             stdout=subprocess.DEVNULL,
             stderr=subprocess.DEVNULL,
             start_new_session=True,
         )
-        os.close(theirs_in)
-        os.close(theirs_out)
-        self._answers = os.fdopen(self._from, "rb")
-        self._rest = b""
-        self._number = 0
+        os.close(child_input)
+        os.close(child_output)
+        self._output = os.fdopen(self._read_fd, "rb")
+        self._buffer = b""
+        self._last_id = 0
         self._session = ""
         self.problems: list[str] = []
         target = next(each for each in self.do("Target.getTargets")["targetInfos"] if each["type"] == "page")
@@ -83,33 +83,33 @@ class Browser:
 
     def do(self, method: str, **parameters: Any) -> dict[str, Any]:
         """Run one command of the DevTools protocol, and return its result."""
-        self._number += 1
-        message = {"id": self._number, "method": method, "params": parameters}
+        self._last_id += 1
+        message = {"id": self._last_id, "method": method, "params": parameters}
         if self._session:
             message["sessionId"] = self._session
-        os.write(self._to, json.dumps(message).encode() + b"\0")
-        while (answer := self._read()).get("id") != self._number:
-            self._note(answer)
-        assert "error" not in answer, f"{method}: {answer['error']}"
-        result: dict[str, Any] = answer["result"]
+        os.write(self._write_fd, json.dumps(message).encode() + b"\0")
+        while (response := self._read()).get("id") != self._last_id:
+            self._record_problem(response)
+        assert "error" not in response, f"{method}: {response['error']}"
+        result: dict[str, Any] = response["result"]
         return result
 
     def _read(self) -> dict[str, Any]:
-        while b"\0" not in self._rest:
-            part = os.read(self._from, 1 << 16)
+        while b"\0" not in self._buffer:
+            part = os.read(self._read_fd, 1 << 16)
             assert part, "Chromium exited unexpectedly"
-            self._rest += part
-        message, self._rest = self._rest.split(b"\0", 1)
+            self._buffer += part
+        message, self._buffer = self._buffer.split(b"\0", 1)
         found: dict[str, Any] = json.loads(message)
         return found
 
-    def _note(self, event: dict[str, Any]) -> None:
+    def _record_problem(self, event: dict[str, Any]) -> None:
         """Record script errors and security policy violations in ``problems``."""
-        told = event.get("params", {})
+        parameters = event.get("params", {})
         if event.get("method") == "Runtime.exceptionThrown":
-            self.problems.append(json.dumps(told["exceptionDetails"]))
-        elif event.get("method") == "Log.entryAdded" and told["entry"]["source"] in ("security", "javascript"):
-            self.problems.append(told["entry"]["text"])
+            self.problems.append(json.dumps(parameters["exceptionDetails"]))
+        elif event.get("method") == "Log.entryAdded" and parameters["entry"]["source"] in ("security", "javascript"):
+            self.problems.append(parameters["entry"]["text"])
 
     def open(self, url: str) -> None:
         self.do("Page.navigate", url=url)
@@ -121,11 +121,11 @@ class Browser:
         assert "exceptionDetails" not in done, done["exceptionDetails"]
         return done["result"].get("value")
 
-    def wait(self, condition: str, seconds: float = PATIENCE) -> None:
+    def wait(self, condition: str, seconds: float = TIMEOUT_SECONDS) -> None:
         """Wait until a JavaScript expression is true."""
-        give_up = time.monotonic() + seconds
+        deadline = time.monotonic() + seconds
         while not self.run(f"Boolean({condition})"):
-            assert time.monotonic() < give_up, f"timed out after {seconds} s waiting for {condition}\n{self.text()}"
+            assert time.monotonic() < deadline, f"timed out after {seconds} s waiting for {condition}\n{self.text()}"
             time.sleep(0.05)
 
     def text(self) -> str:
@@ -134,7 +134,7 @@ class Browser:
 
     def click(self, selector: str) -> None:
         """Click the element that matches ``selector`` as soon as the element is visible, enabled and not covered."""
-        self.wait(f"({PRESS})(document.querySelector({selector!r}))")
+        self.wait(f"({CLICK_SCRIPT})(document.querySelector({selector!r}))")
 
     def look(self, width: int, height: int, dark: bool = False) -> None:
         """Set the viewport size and the preferred color scheme."""
@@ -148,19 +148,19 @@ class Browser:
         shot = self.do("Page.captureScreenshot", captureBeyondViewport=full)
         path.write_bytes(base64.b64decode(shot["data"]))
 
-    def pictures(self, name: str, folder: Path) -> None:
+    def pictures(self, name: str, directory: Path) -> None:
         """Save a dark phone screenshot and a light desktop screenshot, and check that the page fits both widths."""
-        folder = Path(os.environ.get("PYETCD_SCREENSHOTS", folder))
+        directory = Path(os.environ.get("PYETCD_SCREENSHOTS", directory))
         for width, dark in ((390, True), (1100, False)):
             self.look(width, 700, dark)
             assert self.run("document.documentElement.scrollWidth") <= width, f"page {name} is wider than {width} px"
-            self.screenshot(folder / f"{name}-{width}.png")
+            self.screenshot(directory / f"{name}-{width}.png")
 
     def close(self) -> None:
-        os.close(self._to)  # Chromium exits when its pipe closes.
+        os.close(self._write_fd)  # Chromium exits when its pipe closes.
         try:
             self.process.wait(10)
         except subprocess.TimeoutExpired:
             self.process.kill()
             self.process.wait()
-        self._answers.close()
+        self._output.close()

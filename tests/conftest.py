@@ -31,9 +31,9 @@ if signal.getsignal(signal.SIGHUP) is signal.SIG_IGN:
     signal.signal(signal.SIGHUP, lambda *_: None)
 
 
-FOLDER = Path(__file__).parent
-WAITING = ("api", "backup", "client", "clusters", "docs", "e2e", "server", "testing", "transport")
-BEGUN_BY = {"conformance": 0.3, "migrate": 0.5, **dict.fromkeys(WAITING, 0.7)}
+TESTS_DIRECTORY = Path(__file__).parent
+IO_BOUND_DIRECTORIES = ("api", "backup", "client", "clusters", "docs", "e2e", "server", "testing", "transport")
+START_WITHIN = {"conformance": 0.3, "migrate": 0.5, **dict.fromkeys(IO_BOUND_DIRECTORIES, 0.7)}
 """The fraction of the run within which the files of a directory start, so that only short tests remain at the end."""
 
 
@@ -57,11 +57,11 @@ def pytest_xdist_auto_num_workers(config: pytest.Config) -> Generator[None, int,
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
     """Interleave the files in a fixed order, so that CPU-bound tests run while other tests wait."""
     if not config.getoption("--random-order"):
-        items.sort(key=lambda item: place(item.path.relative_to(FOLDER)))
+        items.sort(key=lambda item: sort_key(item.path.relative_to(TESTS_DIRECTORY)))
 
 
-def place(file: Path) -> float:
-    return crc32(bytes(file)) * BEGUN_BY.get(file.parts[0], 1)
+def sort_key(file: Path) -> float:
+    return crc32(bytes(file)) * START_WITHIN.get(file.parts[0], 1)
 
 
 def pytest_collection_finish(session: pytest.Session) -> None:

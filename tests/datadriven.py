@@ -47,17 +47,17 @@ def run_script(path: Path, handle: Callable[[Command], str], *, rewrite: bool) -
         if not line.strip() or line.startswith("#"):
             continue
         command = parse(line, at)
-        at, recorded = _recorded(lines, at)
+        at, recorded = _read_recorded_output(lines, at)
         printed = [text.rstrip() for text in handle(command).splitlines()]
         if not rewrite:
             where = f"{path.name}:{command.line}: {line}"
-            assert printed == recorded, f"{where}\nexpected:\n{_show(recorded)}\nactual:\n{_show(printed)}"
+            assert printed == recorded, f"{where}\nexpected:\n{_indent(recorded)}\nactual:\n{_indent(printed)}"
         output += [SEPARATOR, *printed]
     if rewrite:
         path.write_text("\n".join(output).rstrip() + "\n")
 
 
-def _recorded(lines: list[str], at: int) -> tuple[int, list[str]]:
+def _read_recorded_output(lines: list[str], at: int) -> tuple[int, list[str]]:
     """Return the index of the first line after the recorded output, and the lines of that output."""
     if at == len(lines) or lines[at] != SEPARATOR:
         return at, []
@@ -67,5 +67,5 @@ def _recorded(lines: list[str], at: int) -> tuple[int, list[str]]:
     return end, lines[at + 1 : end]
 
 
-def _show(lines: list[str]) -> str:
+def _indent(lines: list[str]) -> str:
     return "\n".join(f"    {line}" for line in lines) or "    (nothing)"

@@ -37,7 +37,7 @@ def import_all() -> None:
     gc.enable()
 
 
-def new_process(requests: socket.socket) -> None:
+def fork_per_request(requests: socket.socket) -> None:
     """Fork for each request, and return in the new process. The fork server exits when the socket closes.
 
     An intermediate process exits immediately, so that the test process adopts the new process as its child.
@@ -47,38 +47,38 @@ def new_process(requests: socket.socket) -> None:
         data, files, _, _ = socket.recv_fds(requests, LARGEST_REQUEST, 3)
         if not data:
             sys.exit()
-        between = os.fork()
-        if not between:
+        intermediate_pid = os.fork()
+        if not intermediate_pid:
             if pid := os.fork():
                 requests.send(b"%d" % pid)
                 os._exit(0)
             requests.close()
             signal.signal(signal.SIGINT, signal.default_int_handler)
-            return become(json.loads(data), files)
-        os.waitpid(between, 0)
+            return configure_process(json.loads(data), files)
+        os.waitpid(intermediate_pid, 0)
         for file in files:
             os.close(file)
         requests.send(b"its parent has ended")
 
 
-def become(request: dict[str, Any], files: list[int]) -> None:
+def configure_process(request: dict[str, Any], files: list[int]) -> None:
     """Apply the request's arguments, environment, working directory and session, and the three standard streams."""
     for number, file in enumerate(files):
         os.dup2(file, number)
         os.close(file)
     if request["session"]:
         os.setsid()
-    os.chdir(request["folder"])
+    os.chdir(request["cwd"])
     os.environ.clear()
     os.environ.update(request["environment"])
-    sys.argv[:] = request["words"]
+    sys.argv[:] = request["argv"]
     sys.orig_argv[:] = [sys.executable, *sys.argv]
     sys.path.insert(0, os.path.dirname(sys.argv[0]))
 
 
 if __name__ == "__main__":
     import_all()
-    new_process(socket.socket(fileno=os.dup(0)))
+    fork_per_request(socket.socket(fileno=os.dup(0)))
     from pyetcd.cli.main import main
 
     sys.exit(main())

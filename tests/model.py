@@ -183,7 +183,7 @@ class Model:
     states: dict[int, dict[bytes, KV]] = field(default_factory=lambda: {1: {}})
     events: dict[int, list[Event]] = field(default_factory=dict)
     leases: set[int] = field(default_factory=set)
-    _draft: dict[bytes, KV] | None = None  # the content during a write transaction, and otherwise None
+    _pending: dict[bytes, KV] | None = None  # the content during a write transaction, and otherwise None
     _changes: list[Event] = field(default_factory=list)
 
     # -- reading
@@ -203,8 +203,8 @@ class Model:
         count = len(found)
         if q.count_only:
             return RangeAnswer((), count, False, current)
-        kvs = _cut(_sorted(q, _filtered(q, _fetched(q, found))), q.limit)
-        more = len(kvs) < len(_filtered(q, found))
+        kvs = _apply_limit(_sort(q, _filter(q, _fetch(q, found))), q.limit)
+        more = len(kvs) < len(_filter(q, found))
         if q.keys_only:
             kvs = [replace(kv, value=b"", lease=kv.lease if q.target == 4 else 0) for kv in kvs]
         return RangeAnswer(tuple(kvs), count, more, current)
@@ -217,8 +217,8 @@ class Model:
 
     def _content(self, revision: int) -> dict[bytes, KV]:
         if self._changes and revision == self.revision + 1:
-            assert self._draft is not None
-            return self._draft
+            assert self._pending is not None
+            return self._pending
         return self.states[revision]
 
     def changes(self, start: int, end: int) -> list[tuple[int, list[Event]]]:
@@ -239,17 +239,17 @@ class Model:
     def put(self, r: Put) -> PutAnswer:
         _check_op(r, 0)
         self._check_put(r)
-        self._open()
-        answer = self._put(r)
-        self._close()
-        return answer
+        self._begin_write()
+        response = self._put(r)
+        self._commit_write()
+        return response
 
     def delete_range(self, r: DeleteRange) -> DeleteAnswer:
         _check_op(r, 0)
-        self._open()
-        answer = self._delete_range(r)
-        self._close()
-        return answer
+        self._begin_write()
+        response = self._delete_range(r)
+        self._commit_write()
+        return response
 
     def txn(self, r: Txn, max_ops: int = MAX_TXN_OPS) -> TxnAnswer:
         """Validate the request and evaluate all conditions before executing, so that no transaction fails partway."""
@@ -258,22 +258,22 @@ class Model:
         _check_keys(r.failure)
         path = self._compare(r)
         self._check_branch(r, list(path))
-        self._open()
-        answer = self._execute(r, list(path))
-        self._close()
-        return replace(answer, revision=self.revision)
+        self._begin_write()
+        response = self._execute(r, list(path))
+        self._commit_write()
+        return replace(response, revision=self.revision)
 
-    def _open(self) -> None:
-        self._draft = dict(self.states[self.revision])
+    def _begin_write(self) -> None:
+        self._pending = dict(self.states[self.revision])
         self._changes = []
 
-    def _close(self) -> None:
-        assert self._draft is not None
+    def _commit_write(self) -> None:
+        assert self._pending is not None
         if self._changes:
             self.revision += 1
-            self.states[self.revision] = self._draft
+            self.states[self.revision] = self._pending
             self.events[self.revision] = self._changes
-        self._draft, self._changes = None, []
+        self._pending, self._changes = None, []
 
     def _check_put(self, r: Put) -> None:
         """Run the checks that depend on the state, before anything is written."""
@@ -283,33 +283,33 @@ class Model:
             raise Refused(KEY_NOT_FOUND)
 
     def _put(self, r: Put) -> PutAnswer:
-        assert self._draft is not None
-        main, old = self.revision + 1, self._draft.get(r.key)
+        assert self._pending is not None
+        main, old = self.revision + 1, self._pending.get(r.key)
         value = old.value if r.ignore_value and old else r.value
         lease = old.lease if r.ignore_lease and old else r.lease
         new = KV(r.key, old.create if old else main, main, old.version + 1 if old else 1, value, lease)
-        self._draft[r.key] = new
+        self._pending[r.key] = new
         self._changes.append(Event(False, new, self.states[self.revision].get(r.key)))
         return PutAnswer(main, old if r.prev_kv else None)
 
     def _delete_range(self, r: DeleteRange) -> DeleteAnswer:
-        assert self._draft is not None
+        assert self._pending is not None
         main = self.revision + 1
-        old = [self._draft[key] for key in sorted(self._draft) if inside(key, r.key, r.end)]
+        old = [self._pending[key] for key in sorted(self._pending) if inside(key, r.key, r.end)]
         for kv in old:
-            del self._draft[kv.key]
+            del self._pending[kv.key]
             before = self.states[self.revision].get(kv.key)
             self._changes.append(Event(True, KV(kv.key, 0, main, 0, b""), before))
         return DeleteAnswer(len(old), main if self._changes else self.revision, tuple(old) if r.prev_kv else ())
 
     def batch(self, ops: tuple[Put | DeleteRange | Range, ...]) -> list[Answer]:
         """Run operations in one revision. Only the revisions of ranges are validated."""
-        self._open()
-        answers = [self._one(op) for op in ops]
-        self._close()
-        return answers
+        self._begin_write()
+        responses = [self._execute_one(op) for op in ops]
+        self._commit_write()
+        return responses
 
-    def _one(self, op: Put | DeleteRange | Range) -> Answer:
+    def _execute_one(self, op: Put | DeleteRange | Range) -> Answer:
         if isinstance(op, Range):
             return self._range(op)
         return self._put(op) if isinstance(op, Put) else self._delete_range(op)
@@ -346,13 +346,13 @@ class Model:
 
     def _execute(self, r: Txn, path: list[bool]) -> TxnAnswer:
         succeeded = path.pop(0)
-        answers: list[Answer] = []
+        responses: list[Answer] = []
         for op in r.success if succeeded else r.failure:
             if isinstance(op, Txn):
-                answers.append(self._execute(op, path))
+                responses.append(self._execute(op, path))
             elif op is not None:
-                answers.append(self._one(op))
-        return TxnAnswer(succeeded, tuple(answers), None)
+                responses.append(self._execute_one(op))
+        return TxnAnswer(succeeded, tuple(responses), None)
 
     # -- compaction, leases, history
 
@@ -377,17 +377,17 @@ class Model:
             raise Refused(LEASE_NOT_FOUND)
         self.leases.remove(lease)
         keys = sorted(kv.key for kv in self.states[self.revision].values() if kv.lease == lease)
-        self._open()
+        self._begin_write()
         for key in keys:
             self._delete_range(DeleteRange(key))
-        self._close()
+        self._commit_write()
         return len(keys)
 
 
 # -- stages of a Range --------------------------------------------------------------------------------------------
 
 
-def _explicit(q: Range) -> bool:
+def _has_explicit_order(q: Range) -> bool:
     return q.order != 0 and not (q.target == 0 and q.order == 1)
 
 
@@ -395,21 +395,21 @@ def _has_filter(q: Range) -> bool:
     return bool(q.min_mod or q.max_mod or q.min_create or q.max_create)
 
 
-def _fetched(q: Range, kvs: list[KV]) -> list[KV]:
+def _fetch(q: Range, kvs: list[KV]) -> list[KV]:
     """Without a filter or an explicit order, etcd reads limit + 1 keys and sorts only those keys."""
-    if q.limit > 0 and not _explicit(q) and not _has_filter(q):
+    if q.limit > 0 and not _has_explicit_order(q) and not _has_filter(q):
         return kvs[: q.limit + 1]
     return kvs
 
 
-def _filtered(q: Range, kvs: list[KV]) -> list[KV]:
+def _filter(q: Range, kvs: list[KV]) -> list[KV]:
     kvs = [kv for kv in kvs if not q.max_mod or kv.mod <= q.max_mod]
     kvs = [kv for kv in kvs if not q.min_mod or kv.mod >= q.min_mod]
     kvs = [kv for kv in kvs if not q.max_create or kv.create <= q.max_create]
     return [kv for kv in kvs if not q.min_create or kv.create >= q.min_create]
 
 
-def _sorted(q: Range, kvs: list[KV]) -> list[KV]:
+def _sort(q: Range, kvs: list[KV]) -> list[KV]:
     """Sort the keys. A target other than KEY causes sorting even if the order is NONE.
 
     Ties stay in key order, even in a descending sort. etcd does that only for up to twelve entries, because Go's sort
@@ -419,7 +419,7 @@ def _sorted(q: Range, kvs: list[KV]) -> list[KV]:
     return sorted(kvs, key=lambda kv: getattr(kv, names[q.target]), reverse=q.order == 2)
 
 
-def _cut(kvs: list[KV], limit: int) -> list[KV]:
+def _apply_limit(kvs: list[KV], limit: int) -> list[KV]:
     return kvs[:limit] if limit > 0 else kvs
 
 
@@ -428,14 +428,14 @@ def _cut(kvs: list[KV], limit: int) -> list[KV]:
 
 def _compares(c: Compare, kv: KV) -> bool:
     if c.target == 3:
-        wanted: int | bytes = c.operand if isinstance(c.operand, bytes) else b""
+        expected: int | bytes = c.operand if isinstance(c.operand, bytes) else b""
         actual: int | bytes = kv.value
     elif 0 <= c.target <= 4:
-        wanted = c.operand if isinstance(c.operand, int) else 0
+        expected = c.operand if isinstance(c.operand, int) else 0
         actual = (kv.version, kv.create, kv.mod, 0, kv.lease)[c.target]
     else:
-        wanted = actual = 0
-    outcome = (actual > wanted) - (actual < wanted)  # type: ignore[operator]
+        expected = actual = 0
+    outcome = (actual > expected) - (actual < expected)  # type: ignore[operator]
     return {0: outcome == 0, 1: outcome > 0, 2: outcome < 0, 3: outcome != 0}.get(c.result, True)
 
 

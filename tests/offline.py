@@ -10,30 +10,30 @@ from collections.abc import Generator
 
 import pytest
 
-_OUTSIDE = {"subprocess.Popen", "os.fork", "os.posix_spawn", "socket.bind", "socket.connect"}
+_BLOCKED_EVENTS = {"subprocess.Popen", "os.fork", "os.posix_spawn", "socket.bind", "socket.connect"}
 
 
 class Offline:
     """A pytest plugin that is active from the first test until the process exits. Audit hooks cannot be removed."""
 
     def __init__(self) -> None:
-        self._refused = ""
+        self._blocked_event = ""
 
     def pytest_collection_finish(self) -> None:
-        sys.addaudithook(self._refuse)
+        sys.addaudithook(self._skip_if_blocked)
 
-    def _refuse(self, event: str, _arguments: tuple[object, ...]) -> None:
-        if event in _OUTSIDE:
-            self._refused = event
+    def _skip_if_blocked(self, event: str, _arguments: tuple[object, ...]) -> None:
+        if event in _BLOCKED_EVENTS:
+            self._blocked_event = event
             pytest.skip(f"--offline does not allow {event}")
 
     @pytest.hookimpl(wrapper=True)
     def pytest_runtest_call(self) -> Generator[None, None, None]:
         """Skip a test whose cleanup fails after one of its operations was blocked."""
-        self._refused = ""
+        self._blocked_event = ""
         try:
             yield
         except Exception:
-            if self._refused:
-                pytest.skip(f"--offline does not allow {self._refused}")
+            if self._blocked_event:
+                pytest.skip(f"--offline does not allow {self._blocked_event}")
             raise

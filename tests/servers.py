@@ -17,10 +17,8 @@ from pathlib import Path
 
 from pyetcd.launch.etcd_process import PYETCD, Advertised, EtcdProcess
 from pyetcd.launch.ports import free_port
-from pyetcd.launch.program import NotReady
+from pyetcd.launch.program import NotReady  # noqa: F401  Tests import this exception together with Server.
 from tests.upstream_tools import FOLDER, ROOT, need
-
-__all__ = ["ADVERTISED_PEER", "OFFICIAL", "NotReady", "Server", "etcdctl", "free_ports", "our_command"]
 
 READY = "ready to serve client requests"
 ADVERTISED_PEER = "http://127.0.0.1:2380"
@@ -40,8 +38,8 @@ def our_command() -> tuple[str, ...]:
 
     ``PYETCD_UNDER_TEST`` overrides the command. Set the variable to upstream etcd to validate a test itself.
     """
-    if instead := os.environ.get("PYETCD_UNDER_TEST"):
-        return tuple(shlex.split(instead))
+    if override := os.environ.get("PYETCD_UNDER_TEST"):
+        return tuple(shlex.split(override))
     script = Path(sys.executable).parent / "pyetcd"
     return (str(script),) if script.exists() else PYETCD
 
@@ -86,9 +84,9 @@ def etcdctl(
 
     The timeouts are raised, because a busy machine can exceed the defaults of 2 s to connect and 5 s per command.
     """
-    patience = ("--dial-timeout=60s", "--command-timeout=60s")
+    timeouts = ("--dial-timeout=60s", "--command-timeout=60s")
     return subprocess.run(
-        [str(need("etcdctl")), f"--endpoints={endpoint}", *patience, *arguments],
+        [str(need("etcdctl")), f"--endpoints={endpoint}", *timeouts, *arguments],
         input=None if stdin is None else stdin.encode(),
         stdin=subprocess.DEVNULL if stdin is None else None,
         capture_output=True,

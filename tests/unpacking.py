@@ -6,8 +6,8 @@ import tarfile
 from pathlib import Path
 
 
-def unpack(archive: tarfile.TarFile, folder: Path) -> None:
+def unpack(archive: tarfile.TarFile, directory: Path) -> None:
     """Extract with tarfile's data filter if available. Newer Pythons expect a filter, but Debian 12's has none."""
     if hasattr(tarfile, "data_filter"):
         archive.extraction_filter = tarfile.data_filter
-    archive.extractall(folder)
+    archive.extractall(directory)

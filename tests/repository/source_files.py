@@ -11,7 +11,7 @@ import pytest
 ROOT = Path(__file__).resolve().parents[2]
 TOOLS = {"migrate", "backup", "conformance", "compat"}
 """The top-level packages that are installed as subpackages of pyetcd."""
-WRITTEN_BY_TOOLS = (".lock", "go.sum", "package-lock.json")
+GENERATED_SUFFIXES = (".lock", "go.sum", "package-lock.json")
 
 
 def tracked() -> list[Path]:
@@ -19,15 +19,15 @@ def tracked() -> list[Path]:
     listed = subprocess.run(["git", "ls-files", "-z"], cwd=ROOT, capture_output=True, text=True)
     if listed.returncode != 0:
         pytest.skip("not a git checkout")
-    names = [name for name in listed.stdout.split("\0") if name and not name.endswith(WRITTEN_BY_TOOLS)]
+    names = [name for name in listed.stdout.split("\0") if name and not name.endswith(GENERATED_SUFFIXES)]
     return [ROOT / name for name in names]
 
 
 def modules() -> Iterator[tuple[Path, str]]:
     """Yield the path and the installed name of every module of the distribution."""
-    for folder in ("pyetcd", *sorted(TOOLS)):
-        for path in sorted((ROOT / folder).rglob("*.py")):
+    for directory in ("pyetcd", *sorted(TOOLS)):
+        for path in sorted((ROOT / directory).rglob("*.py")):
             parts = list(path.relative_to(ROOT).with_suffix("").parts)
-            if folder in TOOLS:
+            if directory in TOOLS:
                 parts.insert(0, "pyetcd")
             yield path, ".".join(parts[:-1] if parts[-1] == "__init__" else parts)

@@ -50,11 +50,11 @@ ALLOWED_IN_TOOLS = {
 ALLOWED_IN_CLIENT = {"errors", "pb", "grpc_client", "lease_expiry_hooks"}  # The client must work without the server.
 
 
-ON_ASYNCIO = ("pyetcd/transport/net/reactor/", "pyetcd/client/", "pyetcd/testing/")
+ASYNCIO_ALLOWED = ("pyetcd/transport/net/reactor/", "pyetcd/client/", "pyetcd/testing/")
 """Only the reactor and the APIs for asyncio applications may use asyncio. All other code uses Twisted."""
 
 
-class Arrow(NamedTuple):
+class ImportEdge(NamedTuple):
     """An import by a module in ``package``.
 
     If ``is_internal`` is True, ``target`` is a pyetcd package such as ``state.mvcc``. Otherwise it is an external
@@ -67,7 +67,7 @@ class Arrow(NamedTuple):
     where: str
 
 
-def imports_of(source: str, module: str, is_package: bool) -> Iterator[tuple[str, int]]:
+def find_imports(source: str, module: str, is_package: bool) -> Iterator[tuple[str, int]]:
     """Yield the absolute target and the line number of every import in ``source``, even under TYPE_CHECKING."""
     package = module.split(".") if is_package else module.split(".")[:-1]
     for node in ast.walk(ast.parse(source)):
@@ -80,105 +80,105 @@ def imports_of(source: str, module: str, is_package: bool) -> Iterator[tuple[str
             yield from ((".".join([*stem, alias.name]), node.lineno) for alias in node.names)
 
 
-def room(dotted: str) -> str:
+def layered_package(dotted: str) -> str:
     """Return the layered package of a pyetcd module, for example ``state.mvcc`` for ``pyetcd.state.mvcc.store``."""
     _, outer, *inner = dotted.split(".")
     within = f"{outer}.{inner[0]}" if inner else outer
     return within if within in LAYERS else outer
 
 
-def arrows_of(source: str, module: str, is_package: bool = False, where: str = "") -> list[Arrow]:
-    folder = room(module) if "." in module else ""
-    arrows = []
-    for dotted, line in imports_of(source, module, is_package):
-        ours = dotted.split(".")[0] == "pyetcd"
-        target = room(dotted) if ours and "." in dotted else dotted.split(".")[0]
-        if not ours or target != folder:
-            arrows.append(Arrow(folder, target, ours, f"{where or module}:{line}"))
-    return arrows
+def find_import_edges(source: str, module: str, is_package: bool = False, where: str = "") -> list[ImportEdge]:
+    package = layered_package(module) if "." in module else ""
+    edges = []
+    for dotted, line in find_imports(source, module, is_package):
+        is_internal = dotted.split(".")[0] == "pyetcd"
+        target = layered_package(dotted) if is_internal and "." in dotted else dotted.split(".")[0]
+        if not is_internal or target != package:
+            edges.append(ImportEdge(package, target, is_internal, f"{where or module}:{line}"))
+    return edges
 
 
 @pytest.fixture(scope="module")
-def arrows() -> list[Arrow]:
+def edges() -> list[ImportEdge]:
     return [
-        arrow
+        edge
         for path, module in modules()
-        for arrow in arrows_of(path.read_text(), module, path.stem == "__init__", str(path.relative_to(ROOT)))
+        for edge in find_import_edges(path.read_text(), module, path.stem == "__init__", str(path.relative_to(ROOT)))
     ]
 
 
-def wrong_way(arrow: Arrow) -> bool:
+def violates_layering(edge: ImportEdge) -> bool:
     """Return whether an import violates the layering rules."""
-    if arrow.package in CORE and not arrow.is_internal:
-        return arrow.target in FORBIDDEN_IN_CORE
-    if arrow.package in ("server", "server.mirror", "testing") and arrow.target in PROCESS_WIDE:
+    if edge.package in CORE and not edge.is_internal:
+        return edge.target in FORBIDDEN_IN_CORE
+    if edge.package in ("server", "server.mirror", "testing") and edge.target in PROCESS_WIDE:
         return True
-    if not arrow.is_internal or not arrow.package:
+    if not edge.is_internal or not edge.package:
         return False
-    if arrow.package in TOOLS:
-        return arrow.target not in ALLOWED_IN_TOOLS
-    if arrow.package == "client":
-        return arrow.target not in ALLOWED_IN_CLIENT
-    if arrow.target not in LAYERS:  # The target is a standalone tool or a name in pyetcd/__init__.py.
-        return arrow.target in TOOLS and arrow.package != "cli"
-    return LAYERS[arrow.target] >= LAYERS[arrow.package]
+    if edge.package in TOOLS:
+        return edge.target not in ALLOWED_IN_TOOLS
+    if edge.package == "client":
+        return edge.target not in ALLOWED_IN_CLIENT
+    if edge.target not in LAYERS:  # The target is a standalone tool or a name in pyetcd/__init__.py.
+        return edge.target in TOOLS and edge.package != "cli"
+    return LAYERS[edge.target] >= LAYERS[edge.package]
 
 
-def graph_of(sources: dict[str, tuple[str, bool]]) -> dict[str, set[str]]:
+def build_import_graph(sources: dict[str, tuple[str, bool]]) -> dict[str, set[str]]:
     """Return the modules that each module imports. ``sources`` maps a module to its source and an is-package flag."""
     graph = {}
     for module, (source, is_package) in sources.items():
-        targets = {nearest(dotted, sources) for dotted, _ in imports_of(source, module, is_package)}
+        targets = {defining_module(dotted, sources) for dotted, _ in find_imports(source, module, is_package)}
         graph[module] = targets - {"", module}
     return graph
 
 
-def nearest(dotted: str, sources: Container[str]) -> str:
+def defining_module(dotted: str, sources: Container[str]) -> str:
     """Return the module that defines an imported name, or "" if the name is external."""
     while dotted and dotted not in sources:
         dotted = dotted.rpartition(".")[0]
     return dotted
 
 
-def circles_of(graph: dict[str, set[str]]) -> set[frozenset[str]]:
+def find_cycles(graph: dict[str, set[str]]) -> set[frozenset[str]]:
     """Return the import cycles, as the strongly connected components of the graph."""
-    below = {module: reachable(graph, module) for module in graph}
+    reachable_from = {module: reachable(graph, module) for module in graph}
     return {
-        frozenset(other.removeprefix("pyetcd.") for other in below[module] if module in below[other])
+        frozenset(other.removeprefix("pyetcd.") for other in reachable_from[module] if module in reachable_from[other])
         for module in graph
-        if module in below[module]
+        if module in reachable_from[module]
     }
 
 
 def reachable(graph: dict[str, set[str]], module: str) -> set[str]:
     found: set[str] = set()
-    ahead = [module]
-    while ahead:
-        new = graph[ahead.pop()] - found
+    pending = [module]
+    while pending:
+        new = graph[pending.pop()] - found
         found |= new
-        ahead += new
+        pending += new
     return found
 
 
 def test_every_package_is_assigned_to_a_layer() -> None:
-    rooms = {room(module) for _, module in modules() if module.startswith("pyetcd.")}
-    missing = sorted(rooms - LAYERS.keys() - TOOLS - GROUPS)
+    packages = {layered_package(module) for _, module in modules() if module.startswith("pyetcd.")}
+    missing = sorted(packages - LAYERS.keys() - TOOLS - GROUPS)
     assert not missing, f"these packages have no layer: {missing}. Add them to LAYERS."
 
 
-def test_imports_follow_layers_and_core_does_no_io(arrows: list[Arrow]) -> None:
-    wrong = [f"{a.where}: {a.package} must not import {a.target}" for a in arrows if wrong_way(a)]
+def test_imports_follow_layers_and_core_does_no_io(edges: list[ImportEdge]) -> None:
+    wrong = [f"{a.where}: {a.package} must not import {a.target}" for a in edges if violates_layering(a)]
     assert not wrong, "\n".join(wrong)
 
 
 def test_asyncio_is_used_only_in_allowed_modules() -> None:
     named = {str(path.relative_to(ROOT)) for path, _ in modules() if "asyncio" in path.read_text()}
-    assert not [name for name in sorted(named) if name.startswith("pyetcd/") and not name.startswith(ON_ASYNCIO)]
+    assert not [name for name in sorted(named) if name.startswith("pyetcd/") and not name.startswith(ASYNCIO_ALLOWED)]
 
 
 def test_there_are_no_circular_imports() -> None:
-    graph = graph_of({module: (path.read_text(), path.stem == "__init__") for path, module in modules()})
-    assert not [sorted(circle) for circle in circles_of(graph)]
+    graph = build_import_graph({module: (path.read_text(), path.stem == "__init__") for path, module in modules()})
+    assert not [sorted(cycle) for cycle in find_cycles(graph)]
 
 
 @pytest.mark.parametrize(
@@ -201,7 +201,7 @@ def test_there_are_no_circular_imports() -> None:
     ],
 )
 def test_forbidden_import_is_detected(module: str, source: str) -> None:
-    assert any(wrong_way(arrow) for arrow in arrows_of(source, module))
+    assert any(violates_layering(edge) for edge in find_import_edges(source, module))
 
 
 @pytest.mark.parametrize(
@@ -215,10 +215,10 @@ def test_forbidden_import_is_detected(module: str, source: str) -> None:
     ],
 )
 def test_allowed_import_is_accepted(module: str, source: str) -> None:
-    assert not any(wrong_way(arrow) for arrow in arrows_of(source, module))
+    assert not any(violates_layering(edge) for edge in find_import_edges(source, module))
 
 
-PLANTED = {
+ACYCLIC_SOURCES = {
     "pyetcd.state.mvcc": ("from pyetcd.state.mvcc.store import Store", True),
     "pyetcd.state.mvcc.store": ("from pyetcd.state.mvcc import tree\nfrom pyetcd.state.mvcc.tree import Leaf", False),
     "pyetcd.state.mvcc.tree": ("def late():\n    from . import leaf", False),
@@ -227,12 +227,12 @@ PLANTED = {
 
 
 def test_package_importing_its_own_modules_is_not_a_cycle() -> None:
-    assert not circles_of(graph_of(PLANTED))
+    assert not find_cycles(build_import_graph(ACYCLIC_SOURCES))
 
 
 @pytest.mark.parametrize(
     "back", ["from .store import Store", "if TYPE_CHECKING:\n    from pyetcd.state.mvcc import Store"]
 )
 def test_import_cycle_is_detected(back: str) -> None:
-    circles = circles_of(graph_of(PLANTED | {"pyetcd.state.mvcc.leaf": (back, False)}))
-    assert [circle >= {"state.mvcc.store", "state.mvcc.tree", "state.mvcc.leaf"} for circle in circles] == [True]
+    cycles = find_cycles(build_import_graph(ACYCLIC_SOURCES | {"pyetcd.state.mvcc.leaf": (back, False)}))
+    assert [cycle >= {"state.mvcc.store", "state.mvcc.tree", "state.mvcc.leaf"} for cycle in cycles] == [True]

@@ -36,15 +36,15 @@ def citations(path: Path, text: str) -> Iterator[tuple[str, str]]:
 
 
 def test_every_citation_names_a_heading(anchors: dict[str, set[str]]) -> None:
-    lost, found = [], 0
+    broken, found = [], 0
     for path in tracked():
         if path.is_file() and path.suffix in (".py", ".md", ".txt", ".toml", ".mk") and path != Path(__file__):
             for page, heading in citations(path, path.read_text()):
                 found += 1
                 if page not in anchors or (heading and heading not in anchors[page]):
-                    lost.append(f"{path.relative_to(ROOT)}: {page}#{heading}")
+                    broken.append(f"{path.relative_to(ROOT)}: {page}#{heading}")
     assert found > 300
-    assert not lost, "\n".join(lost)
+    assert not broken, "\n".join(broken)
 
 
 def test_headings_are_unique_within_a_page() -> None:

@@ -15,33 +15,33 @@ import pytest
 
 ROOT = Path(__file__).resolve().parents[2]
 # The programs in these directories run separately and are never imported together.
-BY_ITSELF = ("clients", "applications", "kubernetes")
+STANDALONE_DIRECTORIES = ("clients", "applications", "kubernetes")
 
 
 def sources(package: str) -> Iterator[tuple[str, str]]:
     """Yield the path and the text of every module in the package's namespace, except generated modules."""
     for path in sorted((ROOT / package).rglob("*.py")):
-        of_client = package == "pyetcd" and path.is_relative_to(ROOT / "pyetcd" / "client")
-        if not path.stem.endswith("_pb2") and not set(path.parts) & set(BY_ITSELF) and not of_client:
+        is_client = package == "pyetcd" and path.is_relative_to(ROOT / "pyetcd" / "client")
+        if not path.stem.endswith("_pb2") and not set(path.parts) & set(STANDALONE_DIRECTORIES) and not is_client:
             yield str(path.relative_to(ROOT)), path.read_text()
 
 
-def shared(modules: Iterable[tuple[str, str]]) -> dict[str, list[str]]:
+def duplicate_classes(modules: Iterable[tuple[str, str]]) -> dict[str, list[str]]:
     """Return the public class names that several modules define, with the paths of those modules."""
-    places = defaultdict(list)
+    paths_by_name = defaultdict(list)
     for path, text in modules:
         for node in ast.parse(text).body:
             if isinstance(node, ast.ClassDef) and not node.name.startswith("_"):
-                places[node.name].append(path)
-    return {name: paths for name, paths in places.items() if len(paths) > 1}
+                paths_by_name[node.name].append(path)
+    return {name: paths for name, paths in paths_by_name.items() if len(paths) > 1}
 
 
 @pytest.mark.parametrize("package", ["pyetcd", "pyetcd/client", "migrate", "backup", "conformance", "compat"])
 def test_no_two_public_classes_share_a_name(package: str) -> None:
-    assert not shared(sources(package))
+    assert not duplicate_classes(sources(package))
 
 
 def test_duplicate_class_name_is_detected() -> None:
-    assert shared([("a.py", "class Log: ..."), ("b.py", "class Log: ...\nclass _Log: ...")]) == {
+    assert duplicate_classes([("a.py", "class Log: ..."), ("b.py", "class Log: ...\nclass _Log: ...")]) == {
         "Log": ["a.py", "b.py"]
     }

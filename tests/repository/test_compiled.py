@@ -15,7 +15,7 @@ import pytest
 import setuptools
 
 ROOT = Path(__file__).resolve().parents[2]
-TAKE_ALL = {"all", "any", "bytes", "frozenset", "join", "max", "min", "next", "sorted", "sum", "tuple", "update"}
+EAGER_CONSUMERS = {"all", "any", "bytes", "frozenset", "join", "max", "min", "next", "sorted", "sum", "tuple", "update"}
 """Functions that consume a generator expression immediately, so that a list has the same effect."""
 
 
@@ -90,9 +90,11 @@ def test_compiled_generator_expressions_are_consumed_immediately(compiled: set[s
     """
     wrong = []
     for module in sorted(compiled):
-        for node in ast.walk(_parsed(module)):
-            takes_all = isinstance(node, ast.Starred) or (isinstance(node, ast.Call) and _called(node) in TAKE_ALL)
-            if not takes_all and any(isinstance(child, ast.GeneratorExp) for child in ast.iter_child_nodes(node)):
+        for node in ast.walk(_parse(module)):
+            is_eager = isinstance(node, ast.Starred) or (
+                isinstance(node, ast.Call) and _function_name(node) in EAGER_CONSUMERS
+            )
+            if not is_eager and any(isinstance(child, ast.GeneratorExp) for child in ast.iter_child_nodes(node)):
                 wrong.append(f"{module}: {ast.unparse(node)}")
     assert wrong == []
 
@@ -104,7 +106,7 @@ def test_compiled_module_constants_are_final(compiled: set[str]) -> None:
     """
     wrong = []
     for module in sorted(compiled):
-        for node in _parsed(module).body:
+        for node in _parse(module).body:
             if isinstance(node, ast.AnnAssign):
                 is_final = node.value is None or ast.unparse(node.annotation).startswith("Final")
                 wrong += [] if is_final else [f"{module}.{ast.unparse(node.target)}"]
@@ -114,14 +116,14 @@ def test_compiled_module_constants_are_final(compiled: set[str]) -> None:
     assert wrong == []
 
 
-def _called(call: ast.Call) -> str:
+def _function_name(call: ast.Call) -> str:
     return call.func.attr if isinstance(call.func, ast.Attribute) else ast.unparse(call.func)
 
 
-def _parsed(module: str) -> ast.Module:
+def _parse(module: str) -> ast.Module:
     return ast.parse(Path(ROOT, *module.split(".")).with_suffix(".py").read_text())
 
 
 def _functions(modules: set[str]) -> Iterator[tuple[str, ast.FunctionDef]]:
     for module in sorted(modules):
-        yield from ((module, node) for node in ast.walk(_parsed(module)) if isinstance(node, ast.FunctionDef))
+        yield from ((module, node) for node in ast.walk(_parse(module)) if isinstance(node, ast.FunctionDef))

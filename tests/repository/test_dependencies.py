@@ -11,18 +11,18 @@ from pathlib import Path
 
 from tests.repository.source_files import ROOT, modules
 
-PACKAGE_OF = {
+DISTRIBUTIONS = {
     "google_crc32c": "google-crc32c", "google": "protobuf", "grpc": "grpcio", "prometheus_client": "prometheus-client",
     "twisted": "Twisted", "yaml": "PyYAML", "zope": "Twisted",
 }  # fmt: skip
 """The distribution of each import name that differs from its distribution's name."""
-ELSEWHERE = {"opentelemetry", "obstore", "pytest"}
+OPTIONAL = {"opentelemetry", "obstore", "pytest"}
 """pyetcd reports a missing `tracing` or `buckets` extra. The pytest plugin is imported only by pytest."""
 OTHER_ENVIRONMENTS = ("compat/clients", "compat/applications")
 """These programs test third-party clients, and run in separate environments with their own requirements."""
 
 
-def foreign_imports(path: Path) -> Iterator[str]:
+def third_party_imports(path: Path) -> Iterator[str]:
     for node in ast.walk(ast.parse(path.read_text())):
         names = [alias.name for alias in node.names] if isinstance(node, ast.Import) else []
         if isinstance(node, ast.ImportFrom) and not node.level and node.module:
@@ -30,8 +30,8 @@ def foreign_imports(path: Path) -> Iterator[str]:
         yield from (name for name in names if name.split(".")[0] not in sys.stdlib_module_names | {"pyetcd"})
 
 
-def package_of(name: str) -> str:
-    return next((PACKAGE_OF[known] for known in PACKAGE_OF if name.startswith(known)), name.split(".")[0])
+def distribution_name(name: str) -> str:
+    return next((DISTRIBUTIONS[known] for known in DISTRIBUTIONS if name.startswith(known)), name.split(".")[0])
 
 
 def test_every_imported_package_is_a_declared_dependency() -> None:
@@ -39,11 +39,11 @@ def test_every_imported_package_is_a_declared_dependency() -> None:
     names = {line.split(">")[0].split(";")[0].strip() for line in declared}
     missing = set()
     for path, _ in modules():
-        place = path.relative_to(ROOT).as_posix()
-        if not place.startswith(OTHER_ENVIRONMENTS):
-            for name in foreign_imports(path):
-                if package_of(name) not in names | ELSEWHERE:
-                    missing.add(f"{place}: {name}")
+        relative_path = path.relative_to(ROOT).as_posix()
+        if not relative_path.startswith(OTHER_ENVIRONMENTS):
+            for name in third_party_imports(path):
+                if distribution_name(name) not in names | OPTIONAL:
+                    missing.add(f"{relative_path}: {name}")
     assert not missing
 
 
@@ -54,7 +54,7 @@ def test_server_does_not_import_dependencies_of_other_commands() -> None:
     assert done.stdout.strip() == "[]"
 
 
-HOLDS = {
+MINIMUM_VERSIONS = {
     "bcrypt": (4, 3),  # Earlier versions crash the process on a truncated password hash.
     "opentelemetry-sdk": (1, 43),  # Earlier versions conflict with the required protobuf version.
     "opentelemetry-exporter-otlp-proto-grpc": (1, 43),
@@ -69,6 +69,8 @@ def test_dependency_lower_bounds_exclude_unsupported_versions() -> None:
         *(line for extra in project["optional-dependencies"].values() for line in extra),
     ]
     lowest = [line.split(";")[0].split(">=") for line in declared if ">=" in line]
-    found = {(name, tuple(map(int, version.strip().split(".")))) for name, version in lowest if name in HOLDS}
-    assert {name for name, _ in found} == set(HOLDS)
-    assert [(name, version) for name, version in found if version < HOLDS[name]] == []
+    found = {
+        (name, tuple(map(int, version.strip().split(".")))) for name, version in lowest if name in MINIMUM_VERSIONS
+    }
+    assert {name for name, _ in found} == set(MINIMUM_VERSIONS)
+    assert [(name, version) for name, version in found if version < MINIMUM_VERSIONS[name]] == []

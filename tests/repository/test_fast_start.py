@@ -16,10 +16,10 @@ quick = pytest.mark.skipif(
 )
 
 
-def outcome(words: list[str], folder: Path, *, ordinary: bool) -> tuple[int, str, str]:
+def outcome(words: list[str], directory: Path, *, ordinary: bool) -> tuple[int, str, str]:
     """Run pyetcd, and return its exit status and output. Starting it through ``env`` bypasses the fork server."""
     command = ["env", PROGRAM, *words] if ordinary else [PROGRAM, *words]
-    done = subprocess.run(command, cwd=folder, env={**os.environ, "ETCD_NAME": "x"}, capture_output=True, text=True)
+    done = subprocess.run(command, cwd=directory, env={**os.environ, "ETCD_NAME": "x"}, capture_output=True, text=True)
     return done.returncode, done.stdout, done.stderr
 
 

@@ -18,18 +18,20 @@ OLD_PYTHON = "exit 1"
 THIS_PYTHON = f'exec "{sys.executable}" "$@"'
 
 
-def path_with(folder: Path, programs: dict[str, str]) -> str:
+def write_programs(directory: Path, programs: dict[str, str]) -> str:
     """Write a shell script for each program name, and return the directory of the scripts."""
-    (folder := folder / "programs").mkdir(exist_ok=True)
+    (directory := directory / "programs").mkdir(exist_ok=True)
     for name, script in programs.items():
-        (folder / name).write_text(f"#!/bin/sh\n{script}\n")
-        (folder / name).chmod(0o755)
-    return str(folder)
+        (directory / name).write_text(f"#!/bin/sh\n{script}\n")
+        (directory / name).chmod(0o755)
+    return str(directory)
 
 
-def make_environment(folder: Path, programs: dict[str, str], *python: str) -> subprocess.CompletedProcess[str]:
-    words = ["/bin/sh", f"{ROOT}/tools/environment.sh", ".venv", *python]
-    return subprocess.run(words, cwd=folder, env={"PATH": path_with(folder, programs)}, capture_output=True, text=True)
+def make_environment(directory: Path, programs: dict[str, str], *python: str) -> subprocess.CompletedProcess[str]:
+    command = ["/bin/sh", f"{ROOT}/tools/environment.sh", ".venv", *python]
+    return subprocess.run(
+        command, cwd=directory, env={"PATH": write_programs(directory, programs)}, capture_output=True, text=True
+    )
 
 
 def test_old_python_fails_with_one_line_and_creates_no_venv(tmp_path: Path) -> None:
@@ -55,7 +57,7 @@ def test_explicitly_named_python_has_no_fallback(tmp_path: Path) -> None:
 def test_unusable_venv_is_kept_and_reported_with_advice(python: str, advice: str, tmp_path: Path) -> None:
     (environment := tmp_path / ".venv").mkdir()
     (environment / "pyvenv.cfg").touch()
-    Path(path_with(environment, {"python": python})).rename(environment / "bin")
+    Path(write_programs(environment, {"python": python})).rename(environment / "bin")
     done = make_environment(tmp_path, {"python3": THIS_PYTHON})
     assert done.returncode == 1 and advice in done.stderr
     assert python in (environment / "bin" / "python").read_text()
@@ -71,11 +73,13 @@ def test_unusable_venv_is_kept_and_reported_with_advice(python: str, advice: str
     ],
 )
 def test_make_uses_only_supported_go_and_rust_versions(go: str, cargo: str, builds: bool, tmp_path: Path) -> None:
-    path = path_with(tmp_path, {"go": f"[ $1 = version ] && {go}", "cargo": cargo}) + os.pathsep + os.environ["PATH"]
-    words = ["make", "--dry-run", "--always-make", "test"]
-    said = subprocess.run(words, cwd=ROOT, env={"PATH": path}, capture_output=True, text=True, check=True).stdout
-    assert ("peers/build.sh" in said, "tools/build_extension.sh" in said) == (builds, builds)
-    assert ("Without Go" in said, "Without Rust" in said) == (not builds, not builds)
+    path = (
+        write_programs(tmp_path, {"go": f"[ $1 = version ] && {go}", "cargo": cargo}) + os.pathsep + os.environ["PATH"]
+    )
+    command = ["make", "--dry-run", "--always-make", "test"]
+    output = subprocess.run(command, cwd=ROOT, env={"PATH": path}, capture_output=True, text=True, check=True).stdout
+    assert ("peers/build.sh" in output, "tools/build_extension.sh" in output) == (builds, builds)
+    assert ("Without Go" in output, "Without Rust" in output) == (not builds, not builds)
 
 
 def test_ctrl_c_ends_the_first_compilation_without_a_traceback(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -99,13 +99,13 @@ def wheel(context, tmp_path_factory):
 @pytest.fixture(scope="module")
 def installed(wheel, tmp_path_factory):
     """Return the wheel's `pyetcd` command. Its environment shares the tests' dependencies, not the sources."""
-    place = tmp_path_factory.mktemp("environment")
-    venv.create(place, symlinks=True)
-    packages = Path(sysconfig.get_path("purelib", scheme="venv", vars={"base": str(place)}))
-    pip = [sys.executable, "-m", "pip", "--disable-pip-version-check", "--python", str(place)]
+    directory = tmp_path_factory.mktemp("environment")
+    venv.create(directory, symlinks=True)
+    packages = Path(sysconfig.get_path("purelib", scheme="venv", vars={"base": str(directory)}))
+    pip = [sys.executable, "-m", "pip", "--disable-pip-version-check", "--python", str(directory)]
     subprocess.run([*pip, "install", "--quiet", "--no-deps", "--no-compile", str(wheel)], check=True)
     (packages / "dependencies.pth").write_text(f"{sysconfig.get_path('purelib')}\n")
-    return str(place / "bin" / "pyetcd")
+    return str(directory / "bin" / "pyetcd")
 
 
 def test_context_has_every_file_that_the_build_needs(context, wheel):
@@ -121,10 +121,10 @@ def test_every_subcommand_of_the_wheel_runs_inside_a_clone(installed, tmp_path):
     """The commands run in the clone, whose own `pyetcd` directory must not be imported by any child process."""
     tested = set()
 
-    def run(*words):
-        done = subprocess.run([installed, *map(str, words)], cwd=ROOT, capture_output=True, text=True)
+    def run(*arguments):
+        done = subprocess.run([installed, *map(str, arguments)], cwd=ROOT, capture_output=True, text=True)
         assert done.returncode == 0, done.stdout + done.stderr
-        tested.add(words[0])
+        tested.add(arguments[0])
         return done.stdout
 
     archive, snapshot, restored = tmp_path / "archive", tmp_path / "snapshot.db", tmp_path / "restored"

@@ -24,17 +24,17 @@ def sources(tmp_path_factory: pytest.TempPathFactory) -> dict[str, str]:
 @pytest.fixture(scope="module")
 def python(sources: dict[str, str], tmp_path_factory: pytest.TempPathFactory) -> Path:
     """Return the Python of a new environment that has the wheel, its dependencies and pytest."""
-    place = tmp_path_factory.mktemp("environment")
-    subprocess.run([sys.executable, "-m", "venv", "--without-pip", str(place)], check=True)
-    install(place / "bin" / "python", sources["wheel"], "pytest")
-    return place / "bin" / "python"
+    directory = tmp_path_factory.mktemp("environment")
+    subprocess.run([sys.executable, "-m", "venv", "--without-pip", str(directory)], check=True)
+    install(directory / "bin" / "python", sources["wheel"], "pytest")
+    return directory / "bin" / "python"
 
 
 def install(python: Path, *arguments: str) -> None:
     pip = [sys.executable, "-m", "pip", "--disable-pip-version-check", "--python", str(python)]
     # The Raft extension takes minutes to build, and has its own test.
-    around = {**os.environ, "PYETCD_ENGINE": "without"}
-    subprocess.run([*pip, "install", "--quiet", "--no-compile", *arguments], env=around, check=True)
+    environment = {**os.environ, "PYETCD_ENGINE": "without"}
+    subprocess.run([*pip, "install", "--quiet", "--no-compile", *arguments], env=environment, check=True)
 
 
 @pytest.mark.all
@@ -45,10 +45,12 @@ def test_installed_package_runs_client_conformance_migration_and_fixture(
     if kind == "git" and not (ROOT / ".git").exists():
         pytest.skip("not a git checkout")
     install(python, "--no-deps", "--force-reinstall", sources[kind])
-    tried = [str(python), "-P", str(ROOT / "tools" / "installed.py")]
+    command = [str(python), "-P", str(ROOT / "tools" / "installed.py")]
     # Write bytecode, because otherwise each of a dozen processes would recompile every module.
-    around = {**os.environ, "PYTHONDONTWRITEBYTECODE": ""}
-    done = subprocess.run(tried, cwd=tmp_path, env=around, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True)
+    environment = {**os.environ, "PYTHONDONTWRITEBYTECODE": ""}
+    done = subprocess.run(
+        command, cwd=tmp_path, env=environment, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True
+    )
     assert done.returncode == 0, done.stdout
     assert [line for line in done.stdout.splitlines() if line.endswith(": works")] == [
         "client: works", "judge: works", "migration: works", "fixture: works",

@@ -17,7 +17,7 @@ def anchors(page: Path) -> set[str]:
     return {anchor(heading) for heading in HEADING.findall(FENCED.sub("", page.read_text()))}
 
 
-def lost(page: Path) -> list[str]:
+def broken_links(page: Path) -> list[str]:
     """Return the broken links of a page."""
     found = []
     for path, heading in LINK.findall(FENCED.sub("", page.read_text())):
@@ -30,4 +30,4 @@ def lost(page: Path) -> list[str]:
 def test_documentation_has_no_broken_links() -> None:
     pages = [path for path in tracked() if path.suffix == ".md" and path.exists()]
     assert len(pages) > 20
-    assert not [link for page in pages for link in lost(page)]
+    assert not [link for page in pages for link in broken_links(page)]

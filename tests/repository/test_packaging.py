@@ -18,7 +18,9 @@ from tests.unpacking import unpack
 from tools.wheel import build
 
 ROOT = Path(__file__).resolve().parents[2]
-LEAVES = [leaf for leaf in ("migrate", "backup", "conformance", "compat") if (ROOT / leaf / "__init__.py").exists()]
+TOOL_PACKAGES = [
+    tool for tool in ("migrate", "backup", "conformance", "compat") if (ROOT / tool / "__init__.py").exists()
+]
 
 
 PLUGIN = "twisted/plugins/pyetcd_plugin.py"
@@ -28,8 +30,8 @@ PLUGIN = "twisted/plugins/pyetcd_plugin.py"
 def on_disk(pattern: str) -> set[str]:
     """Return the paths that the matching files have in a wheel, where the standalone tools are under pyetcd/."""
     found = {path.relative_to(ROOT).as_posix() for path in (ROOT / "pyetcd").rglob(pattern)}
-    for leaf in LEAVES:
-        found |= {"pyetcd/" + path.relative_to(ROOT).as_posix() for path in (ROOT / leaf).rglob(pattern)}
+    for tool in TOOL_PACKAGES:
+        found |= {"pyetcd/" + path.relative_to(ROOT).as_posix() for path in (ROOT / tool).rglob(pattern)}
     return found
 
 
@@ -51,8 +53,8 @@ def test_every_module_is_in_the_wheel_and_nothing_else(wheel_files: set[str]) ->
 
 def test_packages_have_an_init_file() -> None:
     """A directory without ``__init__.py`` is a namespace package, which find_packages omits."""
-    folders = {path.rsplit("/", 1)[0] for path in on_disk("*.py")}
-    assert folders == {path.rsplit("/", 1)[0] for path in on_disk("__init__.py")}
+    directories = {path.rsplit("/", 1)[0] for path in on_disk("*.py")}
+    assert directories == {path.rsplit("/", 1)[0] for path in on_disk("__init__.py")}
 
 
 def test_type_information_is_in_the_wheel(wheel_files: set[str]) -> None:
@@ -67,9 +69,9 @@ def test_recorded_cases_are_in_the_wheel(wheel_files: set[str]) -> None:
 
 
 def test_web_assets_are_in_the_wheel(wheel_files: set[str]) -> None:
-    looks = on_disk("*.css") | on_disk("*.html") | on_disk("*.js")
-    assert "pyetcd/webui/page.html" in looks
-    assert looks <= wheel_files
+    assets = on_disk("*.css") | on_disk("*.html") | on_disk("*.js")
+    assert "pyetcd/webui/page.html" in assets
+    assert assets <= wheel_files
 
 
 def test_only_pyetcd_and_its_plugin_land_in_site_packages(wheel_files: set[str]) -> None:
@@ -87,10 +89,10 @@ def test_commands_and_licence_are_in_the_wheel(wheel_files: set[str], built: tup
 
 @pytest.fixture(scope="session")
 def unpacked(built: tuple[Path, Path], tmp_path_factory: pytest.TempPathFactory) -> Path:
-    folder = tmp_path_factory.mktemp("unpacked")
+    directory = tmp_path_factory.mktemp("unpacked")
     with tarfile.open(built[0]) as archive:
-        unpack(archive, folder)
-    return folder / built[0].name.removesuffix(".tar.gz")
+        unpack(archive, directory)
+    return directory / built[0].name.removesuffix(".tar.gz")
 
 
 def test_the_source_archive_has_every_file_of_the_clone(unpacked: Path) -> None:
@@ -121,18 +123,24 @@ def test_compiled_wheel_targets_one_python_and_is_preferred_by_pip(monkeypatch: 
     """Without the limited API, a wheel is tagged for the Python that built it, and pip prefers that tag."""
     pytest.importorskip("mypyc")
     pytest.importorskip("setuptools_rust")
-    said: dict[str, dict[str, object]] = {}
+    setup_arguments: dict[str, dict[str, object]] = {}
     monkeypatch.chdir(ROOT)
     monkeypatch.setenv("PYETCD_ENGINE", "required")
     monkeypatch.setattr("setuptools_rust.RustExtension", lambda *_, **__: None)
     monkeypatch.setattr("mypyc.build.mypycify", lambda *_, **__: [])
     for compiled in ("", "1"):
         monkeypatch.setenv("PYETCD_COMPILED", compiled)
-        monkeypatch.setattr(setuptools, "setup", lambda compiled=compiled, **words: said.update({compiled: words}))
+        monkeypatch.setattr(
+            setuptools, "setup", lambda compiled=compiled, **arguments: setup_arguments.update({compiled: arguments})
+        )
         runpy.run_path("setup.py")
-    assert said[""]["options"] == {"bdist_wheel": {"py_limited_api": "cp311"}}
-    assert "bdist_wheel" not in said["1"]["options"]  # type: ignore[operator]
-    assert "rust_extensions" in said["1"]
-    fits = [f"{tag.interpreter}-{tag.abi}" for tag in sys_tags()]
-    own = f"cp{sys.version_info[0]}{sys.version_info[1]}"
-    assert fits.index(f"{own}-{own}") < fits.index("cp311-abi3") < fits.index("py3-none")
+    assert setup_arguments[""]["options"] == {"bdist_wheel": {"py_limited_api": "cp311"}}
+    assert "bdist_wheel" not in setup_arguments["1"]["options"]  # type: ignore[operator]
+    assert "rust_extensions" in setup_arguments["1"]
+    supported_tags = [f"{tag.interpreter}-{tag.abi}" for tag in sys_tags()]
+    current_tag = f"cp{sys.version_info[0]}{sys.version_info[1]}"
+    assert (
+        supported_tags.index(f"{current_tag}-{current_tag}")
+        < supported_tags.index("cp311-abi3")
+        < supported_tags.index("py3-none")
+    )

@@ -51,8 +51,8 @@ def test_relative_links_in_release_notes_point_to_the_tag(clone: Path, monkeypat
     (clone / "CHANGELOG.md").write_text(CHANGELOG.replace("A thing.", text))
     monkeypatch.setenv("GITHUB_REPOSITORY", "owner/name")
     monkeypatch.delenv("GITHUB_SERVER_URL", raising=False)
-    whole = "[a](https://github.com/owner/name/blob/v1.2.3/docs/a.md#b), [c](https://etcd.io) (or not)"
-    assert notes("v1.2.3", clone) == f"- {whole}\n  It works."
+    absolute = "[a](https://github.com/owner/name/blob/v1.2.3/docs/a.md#b), [c](https://etcd.io) (or not)"
+    assert notes("v1.2.3", clone) == f"- {absolute}\n  It works."
 
 
 @pytest.mark.parametrize("tag", ["v1.2.4", "1.2.3", "v1.2", "v1.2.3-rc1", ""])
@@ -97,7 +97,7 @@ def workflow(name: str) -> dict[str, Any]:
     return found
 
 
-def own_steps() -> list[str]:
+def release_tool_commands() -> list[str]:
     """Return the commands of the release workflow that run tools.release."""
     steps = [step for job in workflow("release.yml")["jobs"].values() for step in job.get("steps", ())]
     return [step["run"] for step in steps if "tools.release" in step.get("run", "")]
@@ -114,10 +114,12 @@ def test_release_workflow_commands_produce_notes_and_checksums(tmp_path: Path) -
     shutil.copytree(ROOT / "twisted", tmp_path / "twisted", ignore=shutil.ignore_patterns("__pycache__"))
     version = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]["version"]
     (tmp_path / "CHANGELOG.md").write_text(CHANGELOG.replace("1.2.3", version))
-    around = {**os.environ, "GITHUB_REF_NAME": f"v{version}", "PYTHONPATH": ""}
-    around["PATH"] = f"{Path(sys.executable).parent}{os.pathsep}{os.environ['PATH']}"
-    for command in own_steps():
-        done = subprocess.run(["bash", "-e", "-c", command], cwd=tmp_path, env=around, capture_output=True, text=True)
+    environment = {**os.environ, "GITHUB_REF_NAME": f"v{version}", "PYTHONPATH": ""}
+    environment["PATH"] = f"{Path(sys.executable).parent}{os.pathsep}{os.environ['PATH']}"
+    for command in release_tool_commands():
+        done = subprocess.run(
+            ["bash", "-e", "-c", command], cwd=tmp_path, env=environment, capture_output=True, text=True
+        )
         assert done.returncode == 0, f"{command}\n{done.stderr}"
     assert (tmp_path / "notes.md").read_text() == "- A thing.\n  It works.\n"
     assert re.fullmatch(rf"\w{{64}}  pyetcd_server-{version}\.tar\.gz\n", (tmp_path / "dist/SHA256SUMS").read_text())

@@ -28,14 +28,14 @@ def test_selected_cases_are_converted_to_go_run_pattern() -> None:
 
 def test_report_gives_a_reason_for_every_failing_case() -> None:
     chosen = [Line("e2e", "TestA/one", "pass"), Line("e2e", "TestB", "pass")]
-    ours = {("e2e", "TestA/one"): "fail", ("e2e", "TestB"): "fail"}
-    text = report.failing(chosen, [Line("e2e", "TestA/*", "because")], ours)
+    results = {("e2e", "TestA/one"): "fail", ("e2e", "TestB"): "fail"}
+    text = report.failing(chosen, [Line("e2e", "TestA/*", "because")], results)
     assert "| because | `TestA` |" in text and f"| {report.UNEXPLAINED} | `TestB` |" in text
 
 
 def test_selection_lists_are_disjoint_and_every_reason_matches_a_case() -> None:
-    chosen, left = lists.read(lists.SELECTED), lists.read(lists.LEFT_OUT)
-    names = [(line.suite, line.case) for line in [*chosen, *left]]
+    chosen, excluded = lists.read(lists.SELECTED), lists.read(lists.LEFT_OUT)
+    names = [(line.suite, line.case) for line in [*chosen, *excluded]]
     assert len(names) == len(set(names)) and len(chosen) > 500
     for line in lists.read(lists.REASONS):
         assert any(lists.reason([line], one.suite, one.case) for one in chosen), line

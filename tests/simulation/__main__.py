@@ -29,7 +29,7 @@ def main() -> str | int:
     parser.add_argument("--seeds", type=int, default=500, help="Run this many seeds per world (default: 500).")
     parser.add_argument("--first", type=int, default=1, help="Start with this seed (default: 1).")
     parser.add_argument(
-        "--worlds", nargs="+", choices=WORLDS, default=possible(), help="Run only these kinds of simulation."
+        "--worlds", nargs="+", choices=WORLDS, default=available_worlds(), help="Run only these kinds of simulation."
     )
     parser.add_argument("--script", help="Run this script instead. See tests/simulation/script.py for the steps.")
     options = parser.parse_args()
@@ -45,7 +45,7 @@ def main() -> str | int:
     return 0
 
 
-def possible() -> list[str]:
+def available_worlds() -> list[str]:
     """Return the kinds of simulation that can run. Only ``alone``, the single node, runs without the Raft extension."""
     return list(WORLDS) if find_spec("pyetcd.consensus.raft.raftcore") else ["alone"]
 

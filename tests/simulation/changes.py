@@ -26,7 +26,7 @@ def _promote(node: Node, step: Command) -> None:
     _propose(node, changes.promotion(int(step.words[0])))
 
 
-def _lead(node: Node, step: Command) -> None:
+def _transfer_leadership(node: Node, step: Command) -> None:
     node.member.transfer_leader(int(step.words[0]))
 
 
@@ -35,4 +35,4 @@ def _propose(node: Node, change: changes.ConfChange) -> None:
     node.member.propose_conf_change(change, lambda result: None)
 
 
-CHANGES = {"add": _add, "remove": _remove, "promote": _promote, "lead": _lead}
+CHANGES = {"add": _add, "remove": _remove, "promote": _promote, "lead": _transfer_leadership}

@@ -47,11 +47,22 @@ RPCS = {
     "auth_role_revoke_permission": (b"Auth/RoleRevokePermission", rpc.AuthRoleRevokePermissionResponse),
 }
 REQUEST_TIMEOUT = 7.0
-LOST = "connection lost"
-ENDINGS = (Stopped(), DiskFailure(), ProposalDropped(), DeadlineExceeded(), LeaderChanged(), LeaderFailed())
+CONNECTION_LOST = "connection lost"
+INDETERMINATE_ERRORS = (
+    Stopped(),
+    DiskFailure(),
+    ProposalDropped(),
+    DeadlineExceeded(),
+    LeaderChanged(),
+    LeaderFailed(),
+)
 TIMED_OUT = tuple(status(error)[1] for error in (Timeout(), ConnectionLost()))
 NO_LEADER = status(NoLeader())[1]
-UNKNOWN = (LOST, *TIMED_OUT, *(status(error)[1] for error in ENDINGS))  # The request may still take effect.
+INDETERMINATE_MESSAGES = (
+    CONNECTION_LOST,
+    *TIMED_OUT,
+    *(status(error)[1] for error in INDETERMINATE_ERRORS),
+)  # The request may still take effect.
 
 
 class Call(RecordedCall):
@@ -69,10 +80,10 @@ class Call(RecordedCall):
         self.since = client.history.seen
         client.calls.append(self)
         if client.node.methods:
-            client.node.when_gone.append(self.lose)
+            client.node.when_gone.append(self.drop_connection)
             client.node.loop.soon(self._arrive, client.node.methods[b"/etcdserverpb." + path])
         else:
-            self.lose()
+            self.drop_connection()
 
     def _arrive(self, method: Any) -> None:
         if method.kind is Kind.BIDI:
@@ -80,31 +91,31 @@ class Call(RecordedCall):
         else:
             method.start(self, self.body)
 
-    def lose(self) -> None:
-        self.fail(Code.UNAVAILABLE, LOST)
+    def drop_connection(self) -> None:
+        self.fail(Code.UNAVAILABLE, CONNECTION_LOST)
 
     def send_many(self, bodies: list[bytes]) -> None:
         count = len(self.sent)
         super().send_many(bodies)
         for response in self.sent[count:]:
-            self.heard(response)
+            self.on_response(response)
 
     def fail(self, code: int, text: str) -> None:
         if self.open:
             super().fail(code, text)
             self.client.calls.remove(self)
-            self.ended(text)
+            self.on_status(text)
 
-    def hang_up(self) -> None:
+    def cancel(self) -> None:
         """Cancel the call from the client's side."""
         if self.open:
             self.client.calls.remove(self)
             self.reset()
 
-    def heard(self, response: Any) -> None:
+    def on_response(self, response: Any) -> None:
         """Handle one response from the node."""
 
-    def ended(self, text: str) -> None:
+    def on_status(self, text: str) -> None:
         """Handle the final status of the call. ``text`` is empty if the status is OK."""
 
 
@@ -116,12 +127,12 @@ class Request(Call):
         client.history.ask((field, message.SerializeToString()), op)
         super().__init__(client, field, message)
 
-    def heard(self, response: Any) -> None:
+    def on_response(self, response: Any) -> None:
         history = self.client.history
         history.seen = max(history.seen, response.header.revision)
-        self._judge(response.header.revision if self.op is None else answer(self.op, response))
+        self._check_outcome(response.header.revision if self.op is None else answer(self.op, response))
 
-    def ended(self, text: str) -> None:
+    def on_status(self, text: str) -> None:
         client = self.client
         if text == NO_LEADER or "not stored" in text:
             client.history.denied[self.field, self.body] += 1
@@ -130,10 +141,10 @@ class Request(Call):
             client.history.complain(
                 f"a {self.field} request timed out after {elapsed:.3f} s, expected {REQUEST_TIMEOUT} s"
             )
-        elif text and text not in UNKNOWN:
-            self._judge(text)
+        elif text and text not in INDETERMINATE_MESSAGES:
+            self._check_outcome(text)
 
-    def _judge(self, outcome: Any) -> None:
+    def _check_outcome(self, outcome: Any) -> None:
         if isinstance(self.op, Range):
             self.client.history.read(self.op, outcome, self.since, self.user)
         else:
@@ -147,8 +158,8 @@ class Grant(Request):
         self.then = then
         super().__init__(client, "lease_grant", rpc.LeaseGrantRequest(ID=lease, TTL=ttl))
 
-    def heard(self, response: Any) -> None:
-        super().heard(response)
+    def on_response(self, response: Any) -> None:
+        super().on_response(response)
         self.client.history.leases.granted(response.ID, response.TTL, self.began, self.client.node.clock.time)
         self.then()
 
@@ -160,19 +171,19 @@ class Renewal(Call):
         self.then = then
         super().__init__(client, "keep_alive", rpc.LeaseKeepAliveRequest(ID=lease))
 
-    def heard(self, response: Any) -> None:
+    def on_response(self, response: Any) -> None:
         if response.TTL:
             self.client.history.leases.renewed(response.ID, response.TTL, self.began)
         else:
             self.client.history.leases.reported_missing(response.ID, self.began)
-        self.client.node.loop.soon(self.hang_up)
+        self.client.node.loop.soon(self.cancel)
         self.then(response.TTL)
 
 
 class TimeToLive(Call):
     """A request for the remaining time of a lease."""
 
-    def heard(self, response: Any) -> None:
+    def on_response(self, response: Any) -> None:
         if not response.grantedTTL:
             self.client.history.leases.reported_missing(response.ID, self.began)
 
@@ -182,10 +193,10 @@ class WatchCall(Call):
 
     watcher: Watcher
 
-    def heard(self, response: Any) -> None:
-        self.watcher.heard(response)
+    def on_response(self, response: Any) -> None:
+        self.watcher.on_response(response)
 
-    def ended(self, text: str) -> None:
+    def on_status(self, text: str) -> None:
         self.watcher.call = None
 
 
@@ -208,18 +219,18 @@ class Watcher:
         self.call.user = ROOT
         self.call.watcher = self
 
-    def heard(self, response: Any) -> None:
+    def on_response(self, response: Any) -> None:
         if response.created and not self.start:
             self.start = response.header.revision + 1
         self.got += [Event(event.type == 1, kv(event.kv), None) for event in response.events]
         if response.compact_revision:  # Earlier events were compacted, so this watcher cannot receive them.
             self.check(to_the_end=False)
             self.start, self.got = response.compact_revision, []
-            self.client.node.loop.soon(self._begin_again)
+            self.client.node.loop.soon(self._reconnect)
 
-    def _begin_again(self) -> None:
+    def _reconnect(self) -> None:
         if self.call is not None:
-            self.call.hang_up()
+            self.call.cancel()
             self.call = None
             self.connect()
 

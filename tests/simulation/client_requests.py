@@ -12,48 +12,48 @@ from tests.simulation.client import Client
 TXN_OPERATIONS = 128
 
 
-def number(step: Command, name: str) -> int:
+def int_option(step: Command, name: str) -> int:
     """Return a numeric option of the step, or 0 if the step does not have the option."""
     return int(step.options.get(name, 0))
 
 
-def _words(step: Command) -> list[bytes]:
+def _arguments(step: Command) -> list[bytes]:
     return [word.encode() for word in step.words if word not in ("together", "prev")]
 
 
 def _put(client: Client, step: Command) -> None:
-    key, value = _words(step)
-    value = value.ljust(number(step, "size"), b".")
-    client.ask(Put(key, value, number(step, "lease"), prev_kv="prev" in step.words))
+    key, value = _arguments(step)
+    value = value.ljust(int_option(step, "size"), b".")
+    client.ask(Put(key, value, int_option(step, "lease"), prev_kv="prev" in step.words))
 
 
 def _get(client: Client, step: Command) -> None:
-    client.ask(Range(*_words(step), revision=number(step, "revision"), limit=number(step, "limit")))
+    client.ask(Range(*_arguments(step), revision=int_option(step, "revision"), limit=int_option(step, "limit")))
 
 
 def _delete(client: Client, step: Command) -> None:
-    client.ask(DeleteRange(*_words(step), prev_kv="prev" in step.words))
+    client.ask(DeleteRange(*_arguments(step), prev_kv="prev" in step.words))
 
 
 def _swap(client: Client, step: Command) -> None:
-    key, old, new = _words(step)
+    key, old, new = _arguments(step)
     client.ask(Txn((Compare(key, target=3, operand=old),), (Put(key, new),), (Range(key),)))
 
 
 def _both(client: Client, step: Command) -> None:
-    one, other, value = _words(step)
-    client.ask(Txn((), (Put(one, value), Put(other, value))))
+    first_key, second_key, value = _arguments(step)
+    client.ask(Txn((), (Put(first_key, value), Put(second_key, value))))
 
 
 def _bulk_put(client: Client, step: Command) -> None:
     """Create so many keys that deleting them takes several event loop iterations."""
-    (prefix,) = _words(step)
+    (prefix,) = _arguments(step)
     for first in range(0, AT_ONCE + 1, TXN_OPERATIONS):
         client.ask(Txn((), tuple(Put(prefix + b"%d" % n, b"") for n in range(first, first + TXN_OPERATIONS))))
 
 
 def _watch(client: Client, step: Command) -> None:
-    client.watch(DeleteRange(*_words(step)), number(step, "from"))
+    client.watch(DeleteRange(*_arguments(step)), int_option(step, "from"))
 
 
 def _alarm(client: Client, step: Command) -> None:

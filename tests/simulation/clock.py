@@ -26,9 +26,9 @@ class Clock:
         self._due: list[tuple[float, int, Action]] = []
         self._number = count()
 
-    def at(self, moment: float, action: Action) -> None:
+    def at(self, when: float, action: Action) -> None:
         """Schedule ``action`` for the time ``when``."""
-        heapq.heappush(self._due, (max(moment, self.time), next(self._number), action))
+        heapq.heappush(self._due, (max(when, self.time), next(self._number), action))
 
     def run(self, seconds: float = 0.0) -> None:
         """Advance the clock, and run the actions that become due. With 0.0, run only the actions that are due now."""
@@ -44,35 +44,35 @@ class Thread:
 
     def __init__(self, clock: Clock) -> None:
         self.clock = clock
-        self._free = 0.0
+        self._busy_until = 0.0
 
     def now(self) -> float:
-        return max(self.clock.time, self._free)
+        return max(self.clock.time, self._busy_until)
 
     def spend(self, seconds: float) -> None:
         """Block this thread for ``seconds``, to simulate computation or a wait for the disk."""
-        self._free = self.now() + seconds
+        self._busy_until = self.now() + seconds
 
 
 class Loop(Thread):
     """Implements pyetcd.member.loop.Loop for one process. ``running`` is the thread that is currently executing."""
 
-    def __init__(self, clock: Clock, died: Callable[[float], object]) -> None:
+    def __init__(self, clock: Clock, on_exit: Callable[[float], object]) -> None:
         super().__init__(clock)
         self.running: Thread = self
         self.alive = True
         self.errors: list[BaseException] = []
-        self._died = died
-        self._turns: deque[Action] = deque()
-        self._awake = False
+        self._on_exit = on_exit
+        self._queue: deque[Action] = deque()
+        self._is_scheduled = False
         self._paused = False
 
     def soon(self, action: Callable[..., object], *arguments: object) -> None:
         """Run an action in the next event loop iteration, after the actions that are already queued."""
-        self._turns.append(partial(action, *arguments))
-        if not self._awake:
-            self._awake = True
-            self.clock.at(self.now(), self._turn)
+        self._queue.append(partial(action, *arguments))
+        if not self._is_scheduled:
+            self._is_scheduled = True
+            self.clock.at(self.now(), self._run_iteration)
 
     def pause(self) -> None:
         """Stop running actions, as after SIGSTOP.  Messages, requests and timers queue up."""
@@ -83,9 +83,9 @@ class Loop(Thread):
         self.soon(lambda: None)
 
     def later(self, seconds: float, action: Action) -> Action:
-        cell = [action]
-        self.clock.at(self.now() + seconds, lambda: [self.soon(each) for each in cell])
-        return cell.clear
+        pending = [action]
+        self.clock.at(self.now() + seconds, lambda: [self.soon(each) for each in pending])
+        return pending.clear
 
     def failed(self, error: BaseException, _call: object) -> None:
         """Record an unexpected exception, which the simulation then reports as a violation."""
@@ -100,28 +100,28 @@ class Loop(Thread):
             work()
         except Killed:
             self.alive = False
-            self._died(thread.now())
+            self._on_exit(thread.now())
         except Exception as error:
             self.errors.append(error)
         finally:
             self.running = self
 
-    def _turn(self) -> None:
+    def _run_iteration(self) -> None:
         """Run the actions that were queued before this iteration began, as asyncio does.
 
         The iteration is postponed while the thread is busy.
         """
         if self.now() > self.clock.time:
-            self.clock.at(self.now(), self._turn)
+            self.clock.at(self.now(), self._run_iteration)
             return
-        self._awake = False
+        self._is_scheduled = False
         if self._paused:
             return
-        for _ in range(len(self._turns)):
-            self.run_on(self, self._turns.popleft())
-        if self._turns and not self._awake:
-            self._awake = True
-            self.clock.at(self.now(), self._turn)
+        for _ in range(len(self._queue)):
+            self.run_on(self, self._queue.popleft())
+        if self._queue and not self._is_scheduled:
+            self._is_scheduled = True
+            self.clock.at(self.now(), self._run_iteration)
 
 
 class Worker(Thread):
@@ -135,12 +135,12 @@ class Worker(Thread):
     def submit(self, job: Action, done: Callable[[BaseException | None], object]) -> None:
         self._jobs.append((job, done))
         if len(self._jobs) == 1:
-            self.clock.at(self._loop.running.now(), self._begin)
+            self.clock.at(self._loop.running.now(), self._start_job)
 
     def close(self) -> None:
         """Do nothing, because there is no real thread to stop."""
 
-    def _begin(self) -> None:
+    def _start_job(self) -> None:
         self._loop.run_on(self, self._work)
 
     def _work(self) -> None:
@@ -150,10 +150,10 @@ class Worker(Thread):
             job()
         except Exception as raised:
             error = raised
-        self.clock.at(self.now(), lambda: self._end(done, error))
+        self.clock.at(self.now(), lambda: self._finish_job(done, error))
 
-    def _end(self, done: Callable[[BaseException | None], object], error: BaseException | None) -> None:
+    def _finish_job(self, done: Callable[[BaseException | None], object], error: BaseException | None) -> None:
         self._loop.soon(done, error)
         self._jobs.popleft()
         if self._jobs:
-            self._begin()
+            self._start_job()

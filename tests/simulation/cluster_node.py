@@ -55,8 +55,8 @@ class ClusterNode(Node):
         self.received: dict[int, MemoryBackend] = {}  # the databases of received snapshots, by index
         self.raw_contexts: RawReadContexts | None = None
 
-    def chance(self, below: int) -> int:
-        return self.network.random.randrange(below)
+    def chance(self, limit: int) -> int:
+        return self.network.random.randrange(limit)
 
     def lose_unsynced(self, random: Random | None) -> None:
         self.activate_snapshot()
@@ -64,31 +64,31 @@ class ClusterNode(Node):
 
     def start_member(self) -> None:
         if self.member.engine.is_alone:
-            self.member.start(LoneMember(self._grow))
+            self.member.start(LoneMember(self._become_multi_node))
         else:
-            neighbours = self._meet_others()
-            self.member.start(neighbours)
-            neighbours.start()
+            peers = self._connect_peers()
+            self.member.start(peers)
+            peers.start()
 
-    def _grow(self, then: Callable[[], object]) -> None:
+    def _become_multi_node(self, then: Callable[[], object]) -> None:
         """Switch from the single-node engine to the Raft extension before a second member is added."""
         member = self.member
 
-        def grown() -> None:
+        def switched() -> None:
             member.membership.alone = False
-            member.peers = neighbours = self._meet_others()
-            neighbours.start()
+            member.peers = peers = self._connect_peers()
+            peers.start()
             then()
 
-        member.go_on_with(engine_for_others(self.config, member.membership, self.chance), grown)
+        member.go_on_with(engine_for_others(self.config, member.membership, self.chance), switched)
 
-    def _meet_others(self) -> Neighbours:
+    def _connect_peers(self) -> Neighbours:
         member = self.member
-        self._early = EarlyAppends(lambda: member.engine.last_index, member.receive, member.later)
+        self._append_reorder = EarlyAppends(lambda: member.engine.last_index, member.receive, member.later)
         self.raw_contexts = RawReadContexts() if self.has_old_reads else None
-        neighbours = Neighbours(self, self.others, self.network)
-        self.when_gone.append(neighbours.tell_end)
-        return neighbours
+        peers = Neighbours(self, self.others, self.network)
+        self.when_gone.append(peers.tell_end)
+        return peers
 
     def follow_leader(self) -> None:
         if self.member.is_leader:
@@ -99,8 +99,8 @@ class ClusterNode(Node):
         """Handle a serialized raftpb.Message. ``state`` is the database if the message is a snapshot."""
         if state is not None:
             self.received[raftpb.Message.FromString(message).snapshot.metadata.index] = state
-        if taken := self.raw_contexts.incoming(message) if self.raw_contexts else message:
-            self._early.take(taken)
+        if delivered := self.raw_contexts.incoming(message) if self.raw_contexts else message:
+            self._append_reorder.take(delivered)
 
     def install(self, snapshot: bytes, done: Done) -> None:
         def installed(error: BaseException | None) -> None:

@@ -23,7 +23,7 @@ from pyetcd.storage.file_ops import Files
 from tests.simulation.clock import Killed, Loop
 
 SECTOR = 512
-USUAL_LATENCY = 0.001
+DEFAULT_LATENCY = 0.001
 
 
 @dataclass
@@ -38,7 +38,7 @@ class Change:
     made: float
     synced: float = inf
 
-    def carry_out(self, content: bytearray) -> None:
+    def apply_to(self, content: bytearray) -> None:
         if self.data is None:
             del content[self.offset :]
             content.extend(bytes(self.offset - len(content)))
@@ -50,13 +50,13 @@ class Change:
         """Apply a random subset of the change's sectors, to simulate a torn write during a power loss."""
         if self.data is None:
             if random.random() < 0.5:
-                self.carry_out(content)
+                self.apply_to(content)
             return
         start, end = self.offset, self.offset + len(self.data)
-        edges = [start, *range(start - start % SECTOR + SECTOR, end, SECTOR), end]
-        for low, high in pairwise(edges):
+        boundaries = [start, *range(start - start % SECTOR + SECTOR, end, SECTOR), end]
+        for low, high in pairwise(boundaries):
             if random.random() < 0.5:
-                Change(low, self.data[low - start : high - start], self.made).carry_out(content)
+                Change(low, self.data[low - start : high - start], self.made).apply_to(content)
 
 
 @dataclass
@@ -69,22 +69,22 @@ class File:
 
     def add(self, change: Change, now: float) -> Change:
         while self.changes and self.changes[0].synced <= now:
-            self.changes.pop(0).carry_out(self.synced)
+            self.changes.pop(0).apply_to(self.synced)
         self.changes.append(change)
         return change
 
-    def after_power_cut(self, moment: float, random: Random | None) -> bytes:
+    def after_power_cut(self, when: float, random: Random | None) -> bytes:
         content = bytearray(self.synced)
         for change in self.changes:
-            if change.synced <= moment:
-                change.carry_out(content)
-            elif random is not None and change.made <= moment:
+            if change.synced <= when:
+                change.apply_to(content)
+            elif random is not None and change.made <= when:
                 change.tear(content, random)
         return bytes(content)
 
 
 @dataclass
-class Names:
+class DirectoryVersion:
     """One version of the directory tree, with the times at which that version was created and synced."""
 
     files: dict[str, File]
@@ -92,36 +92,36 @@ class Names:
     synced: float = inf
 
 
-def close_below(folder: Path, kept: Collection[int] = ()) -> None:
+def close_below(directory: Path, kept: Collection[int] = ()) -> None:
     """Close every descriptor, except those in ``kept``, that this process has open in ``directory``."""
     for name in os.listdir("/proc/self/fd"):
         with suppress(FileNotFoundError):  # The descriptor of the listing itself is closed by now.
-            if os.readlink(f"/proc/self/fd/{name}").startswith(str(folder)) and int(name) not in kept:
+            if os.readlink(f"/proc/self/fd/{name}").startswith(str(directory)) and int(name) not in kept:
                 os.close(int(name))
 
 
 class Disk(Files):
     """Implements the file operations of one node in ``directory``. The disk outlives the node's processes."""
 
-    def __init__(self, folder: Path) -> None:
+    def __init__(self, directory: Path) -> None:
         super().__init__()
-        self.folder = folder
-        self.latency: Callable[[], float] = lambda: USUAL_LATENCY
+        self.folder = directory
+        self.latency: Callable[[], float] = lambda: DEFAULT_LATENCY
         self.stalled_until = 0.0
         self.is_full = False
         self.operations = 0
-        self._planned: dict[int, BaseException] = {}
-        folder.mkdir(parents=True)
-        self._begin()
+        self._scheduled_errors: dict[int, BaseException] = {}
+        directory.mkdir(parents=True)
+        self._reset()
 
     def mount(self, loop: Loop) -> None:
         """Attach the disk to the event loop of a new process."""
         self.loop = loop
 
-    def _begin(self) -> None:
+    def _reset(self) -> None:
         """Treat all existing files as synced."""
         self._files: dict[int, File] = {}
-        self._names = [Names(self._look(), 0.0, 0.0)]
+        self._names = [DirectoryVersion(self._scan_files(), 0.0, 0.0)]
 
     # -- faults -----------------------------------------------------------------------------------------------------
 
@@ -131,31 +131,31 @@ class Disk(Files):
         Only one failure can be scheduled at a time. If the truncation after a failed write also failed, the file could
         have any content.
         """
-        self._planned = {self.operations + operation: error or OSError(EIO, os.strerror(EIO))}
+        self._scheduled_errors = {self.operations + operation: error or OSError(EIO, os.strerror(EIO))}
 
     def heal(self) -> None:
-        self._planned.clear()
+        self._scheduled_errors.clear()
         self.stalled_until = 0.0
         self.is_full = False
-        self.latency = lambda: USUAL_LATENCY
+        self.latency = lambda: DEFAULT_LATENCY
 
     def close_all(self) -> None:
         """Close the process's files, which releases their locks. Unsynced writes stay in the page cache."""
-        self._planned.clear()
+        self._scheduled_errors.clear()
         close_below(self.folder, {file.descriptor for file in self._files.values()})
 
-    def cut_power(self, moment: float, random: Random | None) -> None:
+    def cut_power(self, when: float, random: Random | None) -> None:
         """Keep only the data that was synced by ``when``. With ``random``, also keep a random part of the rest."""
-        left = self._after_power_cut(moment, random)
+        surviving = self._after_power_cut(when, random)
         for file in self._files.values():
             os.close(file.descriptor)
         shutil.rmtree(self.folder)
         self.folder.mkdir()
-        for name, content in left.items():
+        for name, content in surviving.items():
             path = self.folder / name
             path.parent.mkdir(parents=True, exist_ok=True)
             path.write_bytes(content)
-        self._begin()
+        self._reset()
 
     def damage(self, pattern: str, random: Random) -> None:
         """Flip one bit in the last file that matches ``pattern``. Call this method after a power loss."""
@@ -166,27 +166,27 @@ class Disk(Files):
         path.write_bytes(content)
         for file in self._files.values():
             os.close(file.descriptor)
-        self._begin()
+        self._reset()
 
-    def _after_power_cut(self, moment: float, random: Random | None) -> dict[str, bytes]:
-        possible = [names for names in self._names[self._certain(moment) :] if names.made <= moment]
+    def _after_power_cut(self, when: float, random: Random | None) -> dict[str, bytes]:
+        possible = [names for names in self._names[self._last_synced_version(when) :] if names.made <= when]
         names = possible[0] if random is None else random.choice(possible)
-        return {name: file.after_power_cut(moment, random) for name, file in names.files.items()}
+        return {name: file.after_power_cut(when, random) for name, file in names.files.items()}
 
-    def _certain(self, moment: float) -> int:
+    def _last_synced_version(self, when: float) -> int:
         """Return the index of the latest directory tree that was synced by ``when``."""
-        return max(at for at, names in enumerate(self._names) if names.synced <= moment)
+        return max(at for at, names in enumerate(self._names) if names.synced <= when)
 
     # -- Files ------------------------------------------------------------------------------------------------------
 
     def write(self, fd: int, data: bytes, offset: int) -> None:
         """Write ``data``. An injected error occurs before the sync, when half or all of the data is written."""
-        begun = len(data) // (1 + self.operations % 2)
-        change = self._change(fd, offset, data[:begun])
-        os.pwrite(fd, data[:begun], offset)
+        written = len(data) // (1 + self.operations % 2)
+        change = self._change(fd, offset, data[:written])
+        os.pwrite(fd, data[:written], offset)
         self._operation()
         change.data = data
-        os.pwrite(fd, data[begun:], offset + begun)
+        os.pwrite(fd, data[written:], offset + written)
         if self.durable:
             change.synced = self.loop.running.now()
 
@@ -198,9 +198,9 @@ class Disk(Files):
 
     def sync_directory(self, path: str) -> None:
         self._operation()
-        self._names = self._names[self._certain(self.loop.clock.time) :]
+        self._names = self._names[self._last_synced_version(self.loop.clock.time) :]
         now = self.loop.running.now()
-        self._names.append(Names(self._look(), now, now))
+        self._names.append(DirectoryVersion(self._scan_files(), now, now))
 
     def allocate(self, fd: int, size: int) -> None:
         if self.is_full:
@@ -215,12 +215,12 @@ class Disk(Files):
     def rename(self, source: str, target: str) -> None:
         self._operation(0.0)
         super().rename(source, target)
-        self._names.append(Names(self._look(), self.loop.running.now()))
+        self._names.append(DirectoryVersion(self._scan_files(), self.loop.running.now()))
 
     def remove(self, path: str) -> None:
         self._operation(0.0)
         super().remove(path)
-        self._names.append(Names(self._look(), self.loop.running.now()))
+        self._names.append(DirectoryVersion(self._scan_files(), self.loop.running.now()))
 
     def write_file(self, path: str, data: bytes, mode: int = 0o600) -> None:
         fd = os.open(path, os.O_WRONLY | os.O_CREAT, mode)
@@ -243,7 +243,7 @@ class Disk(Files):
         self.operations += 1
         thread = self.loop.running
         thread.spend(max(self.latency(), self.stalled_until - thread.now()) if seconds is None else seconds)
-        if (error := self._planned.pop(self.operations, None)) is not None:
+        if (error := self._scheduled_errors.pop(self.operations, None)) is not None:
             self.loop.alive = not isinstance(error, Killed)
             raise error
 
@@ -261,7 +261,7 @@ class Disk(Files):
         descriptor = os.open(path, os.O_RDONLY)
         return File(descriptor, bytearray(os.pread(descriptor, os.fstat(descriptor).st_size, 0)))
 
-    def _look(self) -> dict[str, File]:
+    def _scan_files(self) -> dict[str, File]:
         """Return the files that currently exist, by relative path."""
         found = {}
         for directory, _, names in os.walk(self.folder):

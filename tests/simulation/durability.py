@@ -11,9 +11,9 @@ from pyetcd.pb import raft_pb2 as raftpb
 class Votes:
     """Checks that one member votes at most once per term, and that a restart finds its last vote."""
 
-    def __init__(self, name: str, complain: Callable[[str], object]) -> None:
+    def __init__(self, name: str, report: Callable[[str], object]) -> None:
         self._name = name
-        self._complain = complain
+        self._report = report
         self._term = self._candidate = 0
 
     def sent(self, message: bytes) -> None:
@@ -25,24 +25,24 @@ class Votes:
             return
         candidate = getattr(vote, "from") if vote.type == raftpb.MsgVote else vote.to
         if vote.term == self._term and candidate != self._candidate:
-            self._complain(f"member {self._name} voted for both {self._candidate} and {candidate} in term {vote.term}")
+            self._report(f"member {self._name} voted for both {self._candidate} and {candidate} in term {vote.term}")
         self._term, self._candidate = vote.term, candidate
 
     def recovered(self, state: HardState) -> None:
         if state.term < self._term or (state.term == self._term > 0 and state.vote != self._candidate):
-            self._complain(f"member {self._name} lost its vote for {self._candidate} in term {self._term}")
+            self._report(f"member {self._name} lost its vote for {self._candidate} in term {self._term}")
 
 
 class Durability:
     """A reference model of the Raft log of one member. ``report`` is called for each violation."""
 
-    def __init__(self, name: str, complain: Callable[[str], object]) -> None:
+    def __init__(self, name: str, report: Callable[[str], object]) -> None:
         self._name = name
-        self._complain = complain
+        self._report = report
         self._base = 0  # the index of the last installed snapshot
         self._synced: list[Entry] = []  # the entries after that snapshot
         self._writing: list[Entry] = []  # a crash can keep any prefix of these
-        self._votes = Votes(name, complain)
+        self._votes = Votes(name, report)
         self._discarded_to = 0  # the highest index of an entry that was discarded recently
 
     @property
@@ -70,7 +70,7 @@ class Durability:
         if message[1] == raftpb.MsgAppResp:
             response = raftpb.Message.FromString(message)
             if not response.reject and response.index > self._last_index:
-                self._complain(f"member {self._name} acknowledged entry {response.index} before the entry was on disk")
+                self._report(f"member {self._name} acknowledged entry {response.index} before the entry was on disk")
 
     def recovered(self, applied: int, entries: list[Entry], state: HardState) -> None:
         """Check the hard state and the entries after index ``applied`` that the member recovered at startup."""
@@ -82,8 +82,8 @@ class Durability:
         found, log, unsynced = [entry.row() for entry in entries], list(self._synced), list(self._writing)
         while found != [entry.row() for entry in log[max(0, applied - self._base) :]]:
             if not unsynced:
-                self._complain(
-                    f"member {self._name} recovered a log after entry {applied} that it never had: {_span(entries)}"
+                self._report(
+                    f"member {self._name} recovered an unexpected log after index {applied}: {_format_entries(entries)}"
                 )
                 break
             self._append(log, unsynced.pop(0))
@@ -104,5 +104,6 @@ class Durability:
         log[entry.index - self._base - 1 :] = [entry]
 
 
-def _span(entries: list[Entry]) -> str:
+def _format_entries(entries: list[Entry]) -> str:
+    """Format each entry as term/index."""
     return " ".join(f"{entry.term}/{entry.index}" for entry in entries) or "no entries"

@@ -36,38 +36,38 @@ Request = tuple[str, bytes]  # the name of the request's field in a log entry, a
 class History:
     """The entries, states, events and request outcomes of a simulation. ``report`` is called for each violation."""
 
-    def __init__(self, complain: Callable[[str], object]) -> None:
-        self.complain = complain
+    def __init__(self, report: Callable[[str], object]) -> None:
+        self.complain = report
         self.requests: dict[Request, Op] = {}  # the model operation of each client request
         self.asked: Counter[Request] = Counter()
         self.denied: Counter[Request] = Counter()  # requests whose error said that they had no effect
         self.outcomes: dict[Request, list[Outcome]] = {}
         self._elected: dict[int, float] = {}  # when the leader of each term was elected
-        self.leases = LeaseRules(complain)
+        self.leases = LeaseRules(report)
         self._disks: dict[str, Durability] = {}  # by node
         self.model = Model()
         self.states: dict[int, dict[bytes, KV]] = {1: {}}
         self.events: dict[int, list[Event]] = {}
         self.seen = 1  # the highest revision in any response
         self._logs: dict[str, dict[int, Entry]] = {}  # by node and index
-        self._reached: dict[str, int] = {}  # the last applied index of each node
+        self._applied_index: dict[str, int] = {}  # the last applied index of each node
         self._applied: list[Entry] = []  # the entries that any node has applied, starting at index 1
         self.refusals = Refusals(self.model)
         # the revision, compact revision and users after each entry, by index
-        self._moments = [(1, -1, self.refusals.users)]
-        self.rules = RaftRules(complain)
+        self._state_by_index = [(1, -1, self.refusals.users)]
+        self.rules = RaftRules(report)
 
     # -- events of nodes --------------------------------------------------------------------------------------------
 
     def recovered(self, node: Node, applied: int, contents: WalContents) -> None:
         """Check the WAL contents after index ``applied`` that the node recovered at startup."""
-        self._reached[node.name] = applied
+        self._applied_index[node.name] = applied
         self._logs[node.name] = {entry.index: entry for entry in contents.entries}
         self.rules.wrote(contents.entries)
-        disk = self._disks.setdefault(node.name, Durability(node.name, partial(self._lost_data, node)))
+        disk = self._disks.setdefault(node.name, Durability(node.name, partial(self._report_data_loss, node)))
         disk.recovered(applied, contents.entries, contents.hard_state)
 
-    def _lost_data(self, node: Node, text: str) -> None:
+    def _report_data_loss(self, node: Node, text: str) -> None:
         if not node.is_damaged:  # A corrupt last record is indistinguishable from a torn write.
             self.complain(text)
 
@@ -90,9 +90,9 @@ class History:
 
     def applied(self, node: Node, index: int) -> None:
         log = self._logs[node.name]
-        for at in range(self._reached[node.name] + 1, index + 1):
+        for at in range(self._applied_index[node.name] + 1, index + 1):
             if at > len(self._applied):
-                self._carry_out(log[at], node)
+                self._apply_entry(log[at], node)
             elif log[at].row() != self._applied[at - 1].row():
                 self.complain(
                     f"member {node.name} applied an entry at index {at} that differs from the committed entry"
@@ -101,9 +101,9 @@ class History:
 
     def restored(self, node: Node, index: int) -> None:
         """Check the node's revision at ``index``, which the node reached by applying entries or through a snapshot."""
-        self._reached[node.name] = index
+        self._applied_index[node.name] = index
         self._try_recovery(node, index)
-        revision = self._moments[index][0]
+        revision = self._state_by_index[index][0]
         if node.store.revision != revision:
             self.complain(
                 f"member {node.name} has revision {node.store.revision} at index {index}, expected {revision}"
@@ -126,7 +126,7 @@ class History:
             return
         if member.applier.term == term and not member.lessor.primary:
             self.complain(f"leader {node.name} applied an entry of its own term but did not take over the leases")
-        replaced = min((moment for later, moment in self._elected.items() if later > term), default=inf)
+        replaced = min((when for later, when in self._elected.items() if later > term), default=inf)
         overlap = member.leadership.confirmed_until - replaced
         if overlap > member.limits.election_timeout:
             self.complain(f"leader {node.name} would renew leases for {overlap:.3f} s after its successor's election")
@@ -136,22 +136,22 @@ class History:
 
     # -- the model --------------------------------------------------------------------------------------------------
 
-    def _carry_out(self, entry: Entry, node: Node) -> None:
+    def _apply_entry(self, entry: Entry, node: Node) -> None:
         self._applied.append(entry)
         if entry.data and not entry.type:
             field, message, caller = payload.decode(entry.data)
             request = field, message.SerializeToString()
             try:
                 self.refusals.check(field, message, self.requests.get(request), caller)
-                outcome = self._do(request, message, node)
+                outcome = self._execute(request, message, node)
             except Refused as refused:
                 outcome = refused.text
             self.outcomes.setdefault(request, []).append(outcome)
             self.states.update(self.model.states)
             self.events.update(self.model.events)
-        self._moments.append((self.model.revision, self.model.compacted, self.refusals.users))
+        self._state_by_index.append((self.model.revision, self.model.compacted, self.refusals.users))
 
-    def _do(self, request: Request, message: Any, node: Node) -> Outcome:
+    def _execute(self, request: Request, message: Any, node: Node) -> Outcome:
         model, field = self.model, request[0]
         if field == "compaction":
             model.compact(message.revision)
@@ -180,30 +180,32 @@ class History:
         self.asked[request] += 1
         self.requests[request] = op
 
-    def read(self, op: Range, got: Outcome, since: int, user: str) -> None:
+    def read(self, op: Range, actual: Outcome, since: int, user: str) -> None:
         """Check that a read is linearizable.
 
         The response must match a state at or after revision ``since``, the highest revision that any client had seen
         when the read began.
         """
-        moments = {*self._moments[bisect_left(self._moments, since, key=itemgetter(0)) :]}
-        if got == OLD_REVISION and len({users for *_, users in moments}) > 1:
+        candidates = {*self._state_by_index[bisect_left(self._state_by_index, since, key=itemgetter(0)) :]}
+        if actual == OLD_REVISION and len({users for *_, users in candidates}) > 1:
             return
-        if got not in (self._answer(op, user, *moment) for moment in moments):
-            self.complain(f"non-linearizable read: {op} returned {got}, which matches no state since revision {since}")
+        if actual not in (self._expected_read(op, user, *state) for state in candidates):
+            self.complain(
+                f"non-linearizable read: {op} returned {actual}, which matches no state since revision {since}"
+            )
 
-    def _answer(self, op: Range, user: str, revision: int, compacted: int, users: Users) -> Outcome:
+    def _expected_read(self, op: Range, user: str, revision: int, compacted: int, users: Users) -> Outcome:
         try:
             users.check_reader(user, translate.request(op))
             return Model(revision, compacted, self.states).range(op)
         except Refused as refused:
             return refused.text
 
-    def wrote(self, request: Request, got: Outcome) -> None:
+    def wrote(self, request: Request, actual: Outcome) -> None:
         """Check that the response to a write matches the model's result for the same entry."""
-        if got not in self.outcomes.get(request, ()):
+        if actual not in self.outcomes.get(request, ()):
             write = self.requests.get(request, request)
-            self.complain(f"{write} returned {got}, expected one of {self.outcomes.get(request)}")
+            self.complain(f"{write} returned {actual}, expected one of {self.outcomes.get(request)}")
 
     def events_of(self, interval: DeleteRange, start: int) -> list[Event]:
         """Return the events for the keys in ``interval`` from revision ``start`` on, without their previous values."""

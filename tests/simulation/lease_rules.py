@@ -17,8 +17,8 @@ class LeaseRules:
     3. A lease that a client revoked is no longer renewed.
     """
 
-    def __init__(self, complain: Callable[[str], object]) -> None:
-        self.complain = complain
+    def __init__(self, report: Callable[[str], object]) -> None:
+        self.complain = report
         self.leader_may_lag = False
         """Suspends the third guarantee.  As in etcd, a leader renews a lease until it has applied the revocation."""
         self._promised: dict[int, float] = {}  # the earliest time at which each lease may expire

@@ -9,7 +9,7 @@ from tests.simulation.seeds import calls, lease
 from tests.simulation.voter_seeds import troubles
 
 STEPS = 60
-GUARDS = (
+ALARM_AND_AUTH_STEPS = (
     *("alarm NOSPACE", "alarm CORRUPT", "disarm NOSPACE", "disarm NOSPACE", *["disarm CORRUPT"] * 4),
     *("allow u a c", "forbid u a c", "allow u b z", "forbid u b z", "auth-on", "auth-off"),
 )
@@ -19,18 +19,18 @@ def members_script(seed: int) -> list[str]:
     """Return a script for a cluster of up to five members. The script may add one member and remove others."""
     random = Random(seed)
     size = random.choice((1, 3, 3, 5))
-    members, coming = list(range(1, size + 1)), _changes(random, size)
+    members, membership_changes = list(range(1, size + 1)), _changes(random, size)
     steps = [f"seed {seed}", f"members {size}"]
     while len(steps) < STEPS:
         kind = random.random()
         if kind < 0.65:
-            steps += _somewhere(random, members, calls(random, len(steps)))
+            steps += _on_random_members(random, members, calls(random, len(steps)))
         elif kind < 0.7:
-            steps += _somewhere(random, members, lease(random, len(steps)))
+            steps += _on_random_members(random, members, lease(random, len(steps)))
         elif kind < 0.8:
-            steps += _somewhere(random, members, [next(coming, f"lead {random.choice(members)}")])
+            steps += _on_random_members(random, members, [next(membership_changes, f"lead {random.choice(members)}")])
         elif kind < 0.83:
-            steps += _disk(random, random.choice(members))
+            steps += _disk_fault(random, random.choice(members))
         else:
             steps += troubles(random, [*members, size + 1])
     return steps
@@ -41,11 +41,11 @@ def guarded_script(seed: int) -> list[str]:
     steps, random = members_script(seed), Random(f"guarded {seed}")
     size = int(steps[1].split()[1])
     steps[1] += random.choice(("", " checkpoints"))
-    guards = [*_users(random), *(random.choice(GUARDS) for _ in range(random.randint(5, 20)))]
-    places = sorted(random.randint(2, len(steps)) for _ in guards)
-    for place, guard in zip(reversed(places), reversed(guards), strict=True):
-        steps[place:place] = [f"{guard} on={random.randint(1, size)}", f"wait {random.choice((0, 0.05))}"]
-    return [f"{step} as=u" if _may_be_of_u(step) and random.random() < 0.3 else step for step in steps]
+    extra_steps = [*_users(random), *(random.choice(ALARM_AND_AUTH_STEPS) for _ in range(random.randint(5, 20)))]
+    positions = sorted(random.randint(2, len(steps)) for _ in extra_steps)
+    for position, extra_step in zip(reversed(positions), reversed(extra_steps), strict=True):
+        steps[position:position] = [f"{extra_step} on={random.randint(1, size)}", f"wait {random.choice((0, 0.05))}"]
+    return [f"{step} as=u" if _can_run_as_user(step) and random.random() < 0.3 else step for step in steps]
 
 
 def _users(random: Random) -> list[str]:
@@ -53,7 +53,7 @@ def _users(random: Random) -> list[str]:
     return ["user root", "user u", "allow u a c", "auth-on"] if random.random() < 0.7 else []
 
 
-def _may_be_of_u(step: str) -> bool:
+def _can_run_as_user(step: str) -> bool:
     return step.startswith(("put", "get", "delete", "both", "swap", "grant", "revoke", "keep"))
 
 
@@ -62,17 +62,17 @@ def damaged_script(seed: int) -> list[str]:
     random = Random(seed)
     steps = [f"seed {seed}", "members 3", "put a 1 on=1"]
     while len(steps) < STEPS // 2:
-        steps += [*_somewhere(random, [1, 2], calls(random, len(steps))), "wait 0.01"]
+        steps += [*_on_random_members(random, [1, 2], calls(random, len(steps))), "wait 0.01"]
     steps += [f"damage-log on={random.choice((1, 2, 3))} seed={seed}"]
     while len(steps) < STEPS:
         end = random.choice(("crash", "cut-power"))
-        one = random.choice((1, 2, 3))
-        steps += _somewhere(random, [1, 2], calls(random, len(steps)))
-        steps += random.choice(([], ["wait 0.5"], [f"{end} on={one}", "wait 0.1", f"start on={one}", "wait 3"]))
+        member = random.choice((1, 2, 3))
+        steps += _on_random_members(random, [1, 2], calls(random, len(steps)))
+        steps += random.choice(([], ["wait 0.5"], [f"{end} on={member}", "wait 0.1", f"start on={member}", "wait 3"]))
     return steps
 
 
-def _disk(random: Random, member: int) -> list[str]:
+def _disk_fault(random: Random, member: int) -> list[str]:
     """Return steps in which a disk fails or is temporarily full. The member then keeps running or restarts."""
     end = random.choice(([], ["wait 3"], [f"crash on={member}", f"start on={member}"]))
     if random.random() < 0.5:
@@ -80,7 +80,7 @@ def _disk(random: Random, member: int) -> list[str]:
     return [f"fill-disk on={member}", f"put a 1 size=3000 on={member}", "wait 1", *end, f"free-disk on={member}"]
 
 
-def _somewhere(random: Random, members: list[int], steps: list[str]) -> list[str]:
+def _on_random_members(random: Random, members: list[int], steps: list[str]) -> list[str]:
     """Send each step to a random member, which can be the member that the script adds."""
     return [f"{step} on={random.choice([*members, len(members) + 1])}" for step in steps]
 

@@ -22,9 +22,9 @@ from tests.simulation.node import Node
 from tests.simulation.world import World
 
 CHECKPOINT_SECONDS = 1.1  # A lease gets no checkpoint within the first second after a renewal.
-ELECTED_SECONDS = 4.0
+ELECTION_SECONDS = 4.0
 SETTLE_SECONDS = 40.0
-REPLICATED = (Bucket.ALARM, Bucket.AUTH, Bucket.AUTH_USERS, Bucket.AUTH_ROLES, Bucket.LEASE)
+REPLICATED_BUCKETS = (Bucket.ALARM, Bucket.AUTH, Bucket.AUTH_USERS, Bucket.AUTH_ROLES, Bucket.LEASE)
 QUIET_SECONDS = 12.0  # enough for all requests to finish and for lagging members to catch up
 REMOVED_SECONDS = 1.0  # the time between a member's removal and its exit
 
@@ -35,8 +35,8 @@ class Members(World):
     ``options`` are the options of the ``members`` step, which script.py documents.
     """
 
-    def __init__(self, folder: Path, seed: int = 0, size: int = 0, options: Collection[str] = ()) -> None:
-        super().__init__(folder, seed)
+    def __init__(self, directory: Path, seed: int = 0, size: int = 0, options: Collection[str] = ()) -> None:
+        super().__init__(directory, seed)
         self._options = options
         self._traffic = traffic.Traffic(self.clock, self.random)
         self._targets: list[str] = []
@@ -51,7 +51,7 @@ class Members(World):
         if size:
             for id in self._founders:
                 self._add_to_cluster(id, list(self._founders))
-            self.run(ELECTED_SECONDS)
+            self.run(ELECTION_SECONDS)
 
     @property
     def nodes(self) -> dict[str, Node]:
@@ -70,8 +70,8 @@ class Members(World):
         if id in self._cluster:
             return
         name, nodes = str(id), self._cluster
-        own = name, id, self.clock, self.folder / name, self.history
-        nodes[id] = node = ClusterNode(nodes, self.network, founders, self._follow, *own)
+        node_arguments = name, id, self.clock, self.folder / name, self.history
+        nodes[id] = node = ClusterNode(nodes, self.network, founders, self._follow_membership, *node_arguments)
         node.has_old_reads = "old-reads" in self._options
         if "long-log" in self._options:
             node.kept_entries = 10_000
@@ -87,7 +87,7 @@ class Members(World):
         self.set_latency(node)
         node.start()
 
-    def _follow(self, membership: Membership) -> None:
+    def _follow_membership(self, membership: Membership) -> None:
         """Start the members that were added, and stop the members that were removed after a short delay."""
         for id in membership.members.keys() - self._cluster.keys() - set(self._founders):
             self.clock.at(self.clock.time, partial(self._add_to_cluster, id, []))
@@ -162,7 +162,7 @@ class Members(World):
 
     def _await_leader(self) -> None:
         before = self.leader()
-        self._run_until(lambda: self.leader() not in (None, before), ELECTED_SECONDS, 0.02)
+        self._run_until(lambda: self.leader() not in (None, before), ELECTION_SECONDS, 0.02)
 
     def _run_until(self, condition: Callable[[], object], seconds: float, interval: float) -> bool:
         end = self.clock.time + seconds
@@ -252,5 +252,5 @@ class Members(World):
 
 def _state(node: Node) -> tuple[object, ...]:
     """Return the part of the node's state that must be identical on all members."""
-    rows = tuple(tuple(node.backend.scan(bucket, b"", None)) for bucket in REPLICATED)
+    rows = tuple(tuple(node.backend.scan(bucket, b"", None)) for bucket in REPLICATED_BUCKETS)
     return node.store.hash_kv(0), node.member.membership.conf_state(), rows

@@ -45,15 +45,15 @@ def main() -> int | str:
     names, found, started = options.only or list(MUTATIONS), 0, time.process_time()
     print(f"{'mutation':34} {'seeds':>6} {'CPU s':>6}  violation")
     for name in names:
-        began = time.process_time()
+        mutation_started = time.process_time()
         detection = first_detection(name, range(options.first, options.first + options.seeds))
         seeds, text = f">{options.seeds}", "MISSED"
         if detection is not None:
             seed, text = detection[0], str(detection[1])
-            if real := unmutated_violation(seed):
-                return f"seed {seed} of the failover simulation fails without any mutation: {real}"
+            if baseline_violation := unmutated_violation(seed):
+                return f"seed {seed} of the failover simulation fails without any mutation: {baseline_violation}"
             seeds, found = str(seed - options.first + 1), found + 1
-        print(f"{name:34} {seeds:>6} {time.process_time() - began:6.1f}  {text[:70]}", flush=True)
+        print(f"{name:34} {seeds:>6} {time.process_time() - mutation_started:6.1f}  {text[:70]}", flush=True)
     print(f"Found {found} of {len(names)} mutations in {time.process_time() - started:.0f} CPU seconds.")
     return int(found < len(names))
 

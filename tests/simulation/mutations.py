@@ -79,7 +79,7 @@ def stalled_leader_revokes() -> list[Change]:
         (
             Leadership,
             "_ask_quorum",
-            lambda own, original, waiter: own._consensus.engine.leader and original(own, waiter),
+            lambda leadership, original, waiter: leadership._consensus.engine.leader and original(leadership, waiter),
         ),
         (Member, "_follow_raft", lambda member, original: member._saving or original(member)),
         _returns(Leadership, "_lease_time_limit", inf),
@@ -161,8 +161,8 @@ def leader_reuses_read_context() -> list[Change]:
     contexts: dict[ClusterEngine, RawReadContexts] = {}
 
     def step(engine: ClusterEngine, original: Any, message: bytes) -> None:
-        if taken := contexts.setdefault(engine, RawReadContexts()).incoming(message):
-            original(engine, taken)
+        if delivered := contexts.setdefault(engine, RawReadContexts()).incoming(message):
+            original(engine, delivered)
 
     def ready(engine: ClusterEngine, original: Any) -> Ready | None:
         if (batch := original(engine)) is not None:

@@ -8,7 +8,7 @@ from random import Random
 from tests.datadriven import Command
 from tests.simulation.clock import Clock
 
-USUAL_DELAY = 0.002
+DEFAULT_DELAY = 0.002
 RELEASE_SECONDS = 0.2
 
 
@@ -35,7 +35,7 @@ class Network:
         """End all network faults."""
         self.cut: set[tuple[int, int]] = set()
         self.refusing: set[int] = set()
-        self.delay = USUAL_DELAY
+        self.delay = DEFAULT_DELAY
         self.loss = self.repeats = 0.0
         self.lose_appends = self._isolates_next_leader = False
         self.release()
@@ -60,7 +60,7 @@ class Network:
             self._isolates_next_leader = False
             self.isolate({id})
 
-    def send(self, sender: int, to: int, moment: float, arrive: Callable[[], object], *, once: bool = False) -> bool:
+    def send(self, sender: int, to: int, when: float, arrive: Callable[[], object], *, once: bool = False) -> bool:
         """Call ``arrive`` after the send time ``when`` plus a random delay. Return False if the message is lost.
 
         With ``once``, the message is never duplicated.
@@ -71,7 +71,7 @@ class Network:
             if self.hold and self.random.random() < self.hold.get(sender, self.hold.get(to, 0.0)):
                 self._held.append(arrive)
             else:
-                self.clock.at(moment + self.random.uniform(0.0, self.delay), arrive)
+                self.clock.at(when + self.random.uniform(0.0, self.delay), arrive)
         return True
 
 

@@ -50,7 +50,7 @@ from tests.simulation.slow_applies import SlowApplies
 SEGMENT_SIZE = 5000  # A segment holds only a few entries, so that the WAL rotates often.
 CHECKPOINT_ENTRIES = 10
 RETRY_SECONDS = 0.05
-NO_SPACE: Any = None  # Only snapshot and size requests use the disk usage, and the simulation sends neither.
+NO_DISK_USAGE: Any = None  # Only snapshot and size requests use the disk usage, and the simulation sends neither.
 
 
 class WitnessedLog:
@@ -82,11 +82,11 @@ class Node(Process):
     checkpoint_interval: float | None = None  # the interval of lease checkpoints, in seconds
     config = build_config(Settings())
 
-    def __init__(self, name: str, id: int, clock: Clock, folder: Path, witness: History) -> None:
-        super().__init__(name, clock, folder)
+    def __init__(self, name: str, id: int, clock: Clock, directory: Path, history: History) -> None:
+        super().__init__(name, clock, directory)
         self.id = id
         self.founders = [id]  # the members of a new cluster; empty if this member joins a running cluster
-        self.witness = witness
+        self.witness = history
         self.backend = MemoryBackend(crashable=True)
         self.accepted: MemoryBackend | None = None  # the state that a restart opens instead of the current state
         self.methods: dict[bytes, Method] = {}  # empty until the member is ready to serve
@@ -130,15 +130,15 @@ class Node(Process):
             loop,
             request_ids(self.id, int(self.clock.time * 1000)),
             Limits(),
-            Events(crash=self._ends, committed=self._applied, disk_failed=lambda error: None),
+            Events(crash=self._on_fatal_error, committed=self._applied, disk_failed=lambda error: None),
         )
         self.slow_applies = SlowApplies(self.member, loop.spend)
         if store.compaction is not None:
             compactor.add(store.compaction)
         self._open_checkpoints(applied)
-        self._begin()
+        self._start_services()
 
-    def _ends(self, error: BaseException) -> None:
+    def _on_fatal_error(self, error: BaseException) -> None:
         """Exit after a disk failure. Record any other error as a violation."""
         if isinstance(error, DiskFailure | OSError):
             raise Killed from error
@@ -164,7 +164,7 @@ class Node(Process):
     def _next_engine(self, state: HardState, entries: list[Entry], applied: int) -> Engine:
         return next_engine(self.config, self.id, state, entries, applied, self.backend, chance=self.chance)
 
-    def chance(self, below: int) -> int:
+    def chance(self, limit: int) -> int:
         raise NotImplementedError("a single node needs no random numbers")
 
     def _open_checkpoints(self, applied: int) -> None:
@@ -188,7 +188,7 @@ class Node(Process):
         self.witness.applied(self, index)
         self.checkpoints.applied(index, term, self.member.membership.conf_state)
 
-    def _begin(self) -> None:
+    def _start_services(self) -> None:
         member = self.member
         # A simulated request names its user, so clients need no auth token.
         guard = Guard(member, lambda call: call.user)  # type: ignore[attr-defined]
@@ -197,7 +197,7 @@ class Node(Process):
             LeaseService(member, guard),
             WatchService(member, jitter=lambda: 0.0, permit=guard.watch_refusal),
             AuthService(guard, PasswordWorker(self.background, 4, bytes)),
-            MaintenanceService(member, NO_SPACE, quota_bytes=0, guard=guard),
+            MaintenanceService(member, NO_DISK_USAGE, quota_bytes=0, guard=guard),
         )
         member.leadership.start_expiry()
         self.start_member()

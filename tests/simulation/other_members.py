@@ -23,7 +23,7 @@ if TYPE_CHECKING:
     from tests.simulation.node import Node
 
 HEARTBEAT = 0.1
-ANSWER_SECONDS = 0.5
+RESPONSE_SECONDS = 0.5
 
 
 class Neighbours:
@@ -67,12 +67,12 @@ class Neighbours:
         for to, message in messages:
             self.node.witness.sent(self.node, message)
             if message[1] == raftpb.MsgSnap:
-                arrived = self._send(to, message, self._state_of(message))
-                self.node.loop.later(ANSWER_SECONDS, partial(self.member.engine.report_snapshot, to, arrived))
+                arrived = self._send(to, message, self._copy_database(message))
+                self.node.loop.later(RESPONSE_SECONDS, partial(self.member.engine.report_snapshot, to, arrived))
             else:
                 self._send(to, message, None)
 
-    def _state_of(self, message: bytes) -> MemoryBackend:
+    def _copy_database(self, message: bytes) -> MemoryBackend:
         """Return a copy of the node's database, which must be at the index that the snapshot message names."""
         state = self.node.backend.copy()
         index = int.from_bytes(state.get(Bucket.META, CONSISTENT_INDEX) or b"", "big")
@@ -106,10 +106,10 @@ class Neighbours:
 
         Each member first receives the messages in flight, and then finds that its connection is refused.
         """
-        moment = self.node.loop.now() + self.network.delay
+        when = self.node.loop.now() + self.network.delay
         for id, other in self.nodes.items():
             if id != self.node.id:
-                self.network.send(self.node.id, id, moment, partial(self._refused, other))
+                self.network.send(self.node.id, id, when, partial(self._refused, other))
 
     def _refused(self, other: Node) -> None:
         if other.is_up:
@@ -125,26 +125,28 @@ class Neighbours:
 class LeaseRequest:
     """A lease request to the leader's peer port. The server's own handlers serve the request."""
 
-    def __init__(self, neighbours: Neighbours, request: Request, answered: Answered) -> None:
-        self._own = neighbours.node
-        self._nodes = neighbours.nodes
-        self._network = neighbours.network
+    def __init__(self, peers: Neighbours, request: Request, answered: Answered) -> None:
+        self._node = peers.node
+        self._nodes = peers.nodes
+        self._network = peers.network
         self._request = request
-        self._heard: Answered | None = answered
-        self._loop = self._own.loop  # A restart replaces the loop, which abandons the request.
-        self._until = self._loop.now() + self._own.member.limits.request_timeout
+        self._callback: Answered | None = answered
+        self._loop = self._node.loop  # A restart replaces the loop, which abandons the request.
+        self._deadline = self._loop.now() + self._node.member.limits.request_timeout
 
     def ask(self) -> None:
         """Send the request repeatedly until a response arrives or the request times out."""
-        if self._heard is None:
+        if self._callback is None:
             return
-        if self._loop.now() >= self._until:
-            self._answer(Timeout())
+        if self._loop.now() >= self._deadline:
+            self._finish(Timeout())
             return
-        leader = self._nodes.get(self._own.member.leader)
+        leader = self._nodes.get(self._node.member.leader)
         if leader is not None and leader.id not in self._network.refusing:
-            self._network.send(self._own.id, leader.id, self._loop.now(), lambda: leader.loop.soon(self._serve, leader))
-        self._loop.later(ANSWER_SECONDS, self.ask)
+            self._network.send(
+                self._node.id, leader.id, self._loop.now(), lambda: leader.loop.soon(self._serve, leader)
+            )
+        self._loop.later(RESPONSE_SECONDS, self.ask)
 
     def _serve(self, leader: Node) -> None:
         handlers = PeerHandlers(leader.member, "", strict=False)
@@ -153,10 +155,10 @@ class LeaseRequest:
 
     def _respond(self, leader: Node, response: Response) -> None:
         if response.code in FINAL:
-            arrive = partial(self._loop.soon, self._answer, Reply(response.code, response.body))
-            self._network.send(leader.id, self._own.id, leader.loop.now(), arrive)
+            arrive = partial(self._loop.soon, self._finish, Reply(response.code, response.body))
+            self._network.send(leader.id, self._node.id, leader.loop.now(), arrive)
 
-    def _answer(self, answer: Reply | EtcdError) -> None:
-        answered, self._heard = self._heard, None
+    def _finish(self, answer: Reply | EtcdError) -> None:
+        answered, self._callback = self._callback, None
         if answered is not None:
             answered(answer)

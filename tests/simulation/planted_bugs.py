@@ -10,9 +10,9 @@ from tests.simulation.node import WitnessedLog
 from tests.simulation.seeds import violation
 
 
-def first_violation(script_of: Callable[[int], list[str]], seeds: Iterable[int]) -> str:
+def first_violation(generate_script: Callable[[int], list[str]], seeds: Iterable[int]) -> str:
     """Return the message of the first violation that the seeds produce, or "" if all seeds pass."""
-    return next((str(found) for seed in seeds if (found := violation(script_of(seed)))), "")
+    return next((str(found) for seed in seeds if (found := violation(generate_script(seed)))), "")
 
 
 def answer_before_the_write(log: WitnessedLog, ready: Ready, done: Any) -> None:

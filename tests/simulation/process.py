@@ -15,14 +15,14 @@ from tests.simulation.disk import Disk
 class Process:
     """The base class of all nodes. Subclasses define how a node starts and which state survives a crash."""
 
-    def __init__(self, name: str, clock: Clock, folder: Path) -> None:
+    def __init__(self, name: str, clock: Clock, directory: Path) -> None:
         self.name = name
         self.clock = clock
-        self.disk = Disk(folder)
-        self.loop = Loop(clock, self._gone)
+        self.disk = Disk(directory)
+        self.loop = Loop(clock, self._on_exit)
         self.loop.alive = False
         self.when_gone: list[Callable[[], object]] = []  # callbacks that close connections when the process exits
-        self._end = (False, 0)
+        self._crash_options = (False, 0)
         self.is_damaged = False  # The WAL was corrupted, and the node must detect that at startup.
         self.is_lost = False  # The node detected the corruption and stays down.
 
@@ -32,21 +32,21 @@ class Process:
 
     def start(self) -> None:
         """Start a new process with the files that are on the disk."""
-        self.loop = Loop(self.clock, self._gone)
+        self.loop = Loop(self.clock, self._on_exit)
         self.disk.mount(self.loop)
-        self.loop.run_on(self.loop, self._open_or_end)
+        self.loop.run_on(self.loop, self._open_or_exit)
 
     def crash(self, *, power_cut: bool = False, seed: int = 0, operation: int = 0) -> None:
         """Kill the process now, or during the future disk operation with the number ``operation``.
 
         ``seed`` determines which unsynced writes survive. With 0, none survive.
         """
-        self._end = (power_cut, seed)
+        self._crash_options = (power_cut, seed)
         if operation:
             self.disk.fail(operation, Killed())
         else:
             self.loop.alive = False
-            self._gone(self.clock.time)
+            self._on_exit(self.clock.time)
 
     def open(self) -> None:
         """Load the files and start working."""
@@ -56,7 +56,7 @@ class Process:
         """Roll the state back to its last flush. With ``random``, roll back to a random commit since that flush."""
         raise NotImplementedError
 
-    def _open_or_end(self) -> None:
+    def _open_or_exit(self) -> None:
         """Open the node. The process exits if the disk fails or is full, or if the script has corrupted the WAL."""
         try:
             self.open()
@@ -70,12 +70,12 @@ class Process:
                 raise Killed from error
             raise
 
-    def _gone(self, moment: float) -> None:
-        power_cut, seed = self._end
+    def _on_exit(self, when: float) -> None:
+        power_cut, seed = self._crash_options
         random = Random(seed) if seed else None
         self.disk.close_all()
         if power_cut:
-            self.disk.cut_power(moment, random)
+            self.disk.cut_power(when, random)
         self.lose_unsynced(random)
         when_gone, self.when_gone = self.when_gone, []
         for action in when_gone:

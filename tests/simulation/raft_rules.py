@@ -13,8 +13,8 @@ class RaftRules:
     ``report`` is called for each violation.
     """
 
-    def __init__(self, complain: Callable[[str], object]) -> None:
-        self.complain = complain
+    def __init__(self, report: Callable[[str], object]) -> None:
+        self.complain = report
         self._leaders: dict[int, object] = {}  # by term
         self._entries: dict[tuple[int, int], Entry] = {}  # by term and index
 

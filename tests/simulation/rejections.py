@@ -43,7 +43,7 @@ class Users:
     def check(self, field: str, message: Any, caller: Caller) -> None:
         """Raise Refused unless the request is allowed."""
         if self.auth.enabled:
-            _refuse(lambda: self._checks.check(field, message, caller))
+            _convert_error(lambda: self._checks.check(field, message, caller))
 
     def check_reader(self, name: str, message: Any) -> None:
         """Raise Refused unless the user may perform this read."""
@@ -52,7 +52,7 @@ class Users:
     def after(self, field: str, message: Any) -> Users:
         """Return the users and roles after an Auth request. Raises Refused if the request fails."""
         changed = Users(self.backend.copy(), self._model)
-        _refuse(lambda: AuthApplier(changed.auth, self._model).handlers()[field](message, 0.0))
+        _convert_error(lambda: AuthApplier(changed.auth, self._model).handlers()[field](message, 0.0))
         return Users(changed.backend, self._model)
 
 
@@ -70,7 +70,7 @@ class Refusals:
         kinds = {kind for _, kind in self.alarms} if field in WRITES else ()
         if CORRUPT in kinds:
             raise Refused(status(Corrupt())[1])
-        if NOSPACE in kinds and (field == "lease_grant" or _puts(op)):
+        if NOSPACE in kinds and (field == "lease_grant" or _contains_put(op)):
             raise Refused(status(NoSpace())[1])
         self.users.check(field, message, caller)
 
@@ -83,11 +83,11 @@ class Refusals:
             self.users = self.users.after(field, message)
 
 
-def _puts(op: Op) -> bool:
-    return isinstance(op, Put) or (isinstance(op, Txn) and any(map(_puts, (*op.success, *op.failure))))
+def _contains_put(op: Op) -> bool:
+    return isinstance(op, Put) or (isinstance(op, Txn) and any(map(_contains_put, (*op.success, *op.failure))))
 
 
-def _refuse(check: Callable[[], object]) -> None:
+def _convert_error(check: Callable[[], object]) -> None:
     try:
         check()
     except EtcdError as error:

@@ -76,26 +76,26 @@ from tests.simulation.process import Process
 from tests.simulation.world import World
 
 
-def play(script: str, folder: Path) -> World:
+def play(script: str, directory: Path) -> World:
     """Run a script to its end.  Raises Violation."""
     steps = [parse(line, at) for at, line in enumerate(script.replace(";", "\n").splitlines(), 1) if line.strip()]
     seed = int(steps.pop(0).words[0]) if steps and steps[0].name == "seed" else 0
-    world = _world(steps, folder, seed)
+    world = _world(steps, directory, seed)
     for step in steps:
         take(world, step)
     world.finish()
     return world
 
 
-def _world(steps: list[Command], folder: Path, seed: int) -> World:
+def _world(steps: list[Command], directory: Path, seed: int) -> World:
     if steps and steps[0].name == "voters":
         from tests.simulation.voters import Voters  # This import needs the Raft extension.
 
-        return Voters(folder, int(steps.pop(0).words[0]), seed)
+        return Voters(directory, int(steps.pop(0).words[0]), seed)
     if steps and steps[0].name == "members":
         size, *options = steps.pop(0).words
-        return Members(folder, seed, int(size), options)
-    world = Members(folder, seed)
+        return Members(directory, seed, int(size), options)
+    world = Members(directory, seed)
     if not any(step.name == "member" for step in steps):
         world.add("m")
     return world

@@ -20,21 +20,21 @@ def script(seed: int) -> list[str]:
     random = Random(seed)
     steps = [f"seed {seed}"]
     while len(steps) < STEPS:
-        steps += _some(random, len(steps))
+        steps += _random_steps(random, len(steps))
     return steps
 
 
-def _some(random: Random, number: int) -> list[str]:
+def _random_steps(random: Random, number: int) -> list[str]:
     """Return a few related steps. ``number`` makes their values unique within the script."""
     kinds = [
         (_writes, 12),
         (_reads, 4),
-        (_pause, 8),
+        (_wait, 8),
         (lease, 1),
         (_watch, 1),
         (_compaction, 1),
-        (_trouble, 2),
-        (_end, 2),
+        (_fault, 2),
+        (_crash_and_restart, 2),
     ]
     (kind,) = random.choices([kind for kind, _ in kinds], [weight for _, weight in kinds])
     return kind(random, number)
@@ -61,7 +61,7 @@ def _reads(random: Random, number: int) -> list[str]:
     ]
 
 
-def _pause(random: Random, number: int) -> list[str]:
+def _wait(random: Random, number: int) -> list[str]:
     return [f"wait {random.choice((0, 0.0003, 0.001, 0.002, 0.005, 0.1, 1, 8))}"]
 
 
@@ -80,7 +80,7 @@ def _compaction(random: Random, number: int) -> list[str]:
     return [f"compact {random.randint(1, 1 + number // 2)}"]
 
 
-def _trouble(random: Random, number: int) -> list[str]:
+def _fault(random: Random, number: int) -> list[str]:
     choices = (
         [f"slow-disk {random.choice((0.05, 1, 6.9))}", f"put a {number}", "wait 8", "slow-disk 0"],
         [f"break-disk {random.randint(1, 5)}"],
@@ -90,7 +90,7 @@ def _trouble(random: Random, number: int) -> list[str]:
     return random.choice(choices)
 
 
-def _end(random: Random, number: int) -> list[str]:
+def _crash_and_restart(random: Random, number: int) -> list[str]:
     options = f" seed={random.randint(1, 99)}" if random.random() < 0.8 else ""
     if random.random() < 0.6:
         options += f" at={random.randint(1, 12)}"
@@ -99,13 +99,13 @@ def _end(random: Random, number: int) -> list[str]:
 
 def violation(steps: list[str]) -> Violation | None:
     """Run a script, and return its violation, or None if the script passes."""
-    with tempfile.TemporaryDirectory() as folder:
+    with tempfile.TemporaryDirectory() as directory:
         try:
-            play("\n".join(steps), Path(folder) / "world")
+            play("\n".join(steps), Path(directory) / "world")
         except Violation as found:
             return found
         finally:
-            close_below(Path(folder))
+            close_below(Path(directory))
     return None
 
 
@@ -138,10 +138,10 @@ def explain(steps: list[str], found: Violation) -> str:
     return f"{found}\n\nTo reproduce the violation, run:\npython -m tests.simulation --script '{text}'"
 
 
-def first_failure(script_of: Callable[[int], list[str]], seeds: Iterable[int]) -> str:
+def first_failure(generate_script: Callable[[int], list[str]], seeds: Iterable[int]) -> str:
     """Return a report with a minimized script for the first seed that fails, or "" if all seeds pass."""
     for seed in seeds:
-        if found := violation(script_of(seed)):
-            steps = shrink(script_of(seed))
+        if found := violation(generate_script(seed)):
+            steps = shrink(generate_script(seed))
             return f"seed {seed}: {explain(steps, violation(steps) or found)}"
     return ""

@@ -25,8 +25,8 @@ def test_follower_restarts_after_power_loss_during_committing_write(seed: int, t
 
 def test_batched_proposal_gets_its_full_timeout(tmp_path: Path) -> None:
     """``d`` arrives 0.6 s before the other proposals of its batch time out."""
-    gathered = "put a 1; put a 2 together; put b 2; wait 0; put c 3; wait 6.8; put d 4"
-    play(f"slow-disk 6.9; put z 0; wait 10; {gathered}; wait 9", tmp_path / "world")
+    batch = "put a 1; put a 2 together; put b 2; wait 0; put c 3; wait 6.8; put d 4"
+    play(f"slow-disk 6.9; put z 0; wait 10; {batch}; wait 9", tmp_path / "world")
 
 
 def test_stored_write_is_not_reported_as_lost_after_later_disk_error(tmp_path: Path) -> None:

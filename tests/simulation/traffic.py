@@ -57,7 +57,7 @@ class Holder:
         self._next_id = next_id
         self._lease = 0
         self._renewals_left = 0
-        self._patience = 0  # the number of intervals until an unanswered grant is abandoned
+        self._grant_intervals_left = 0  # the number of intervals until an unanswered grant is abandoned
 
     def act(self) -> None:
         client, random = self._client, self._random
@@ -65,17 +65,17 @@ class Holder:
             self._renew()
             if random.random() < 0.1:
                 client.time_to_live(self._lease)
-        elif self._patience:
-            self._patience -= 1
+        elif self._grant_intervals_left:
+            self._grant_intervals_left -= 1
         else:
             if self._lease and random.random() < 0.3:
                 client.revoke(self._lease)
-            self._lease, self._patience = self._next_id(), 4
+            self._lease, self._grant_intervals_left = self._next_id(), 4
             client.grant(self._lease, self._ttl, then=partial(self._granted, self._lease))
 
     def _granted(self, lease: int) -> None:
         if lease == self._lease:
-            self._renewals_left, self._patience = self._random.randint(1, self._max_renewals), 0
+            self._renewals_left, self._grant_intervals_left = self._random.randint(1, self._max_renewals), 0
             self._renew()
 
     def _renew(self) -> None:

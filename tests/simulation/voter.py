@@ -55,12 +55,12 @@ class Voter(Process):
         id: int,
         count: int,
         clock: Clock,
-        folder: Path,
+        directory: Path,
         random: Random,
         observer: Observer,
         send: Callable[[Voter, int, bytes], object],
     ) -> None:
-        super().__init__(str(id), clock, folder)
+        super().__init__(str(id), clock, directory)
         self.id = id
         self.voters = list(range(1, count + 1))
         self.random = random
@@ -83,9 +83,9 @@ class Voter(Process):
         rows = [entry.row() for entry in contents.entries]
         start = self.state.index, self.state.term
         self.core = Core(self.id, (self.voters, []), (term, vote, max(commit, start[0])), start, rows, ELECTION_TICKS)
-        self._counted = 0  # All batches up to this number are on disk.
+        self._persisted_batches = 0  # All batches up to this number are on disk.
         self._saves: dict[int, Callable[[], object]] = {}
-        self._draw_timeout()
+        self._randomize_timeout()
         self.loop.later(HEARTBEAT, self._tick)
 
     def lose_unsynced(self, random: Random | None) -> None:
@@ -113,24 +113,24 @@ class Voter(Process):
     def receive(self, message: bytes) -> None:
         """Handle a message from another member."""
         self.core.step(message)
-        self._turn()
+        self._process_ready()
 
     def propose(self, data: bytes) -> None:
         self.core.propose([data])
-        self._turn()
+        self._process_ready()
 
     def _tick(self) -> None:
         if self.core.tick(self.timeout):
-            self._draw_timeout()
-        self._turn()
+            self._randomize_timeout()
+        self._process_ready()
         self.loop.later(HEARTBEAT, self._tick)
 
-    def _draw_timeout(self) -> None:
+    def _randomize_timeout(self) -> None:
         self.timeout = self.random.randrange(ELECTION_TICKS, 2 * ELECTION_TICKS)
 
     # -- outputs of the Raft core -----------------------------------------------------------------------------------
 
-    def _turn(self) -> None:
+    def _process_ready(self) -> None:
         while (batch := self.core.ready()) is not None:
             number, must_sync, hard_state, rows, committed, messages, messages_after, _, snapshot = batch
             self._send(messages)
@@ -161,11 +161,11 @@ class Voter(Process):
         if error is not None:
             raise Killed from error
         self._saves[number] = then
-        while self._counted + 1 in self._saves:
-            self._counted += 1
-            self.core.persisted(self._counted)
-            self._saves.pop(self._counted)()
-        self._turn()
+        while self._persisted_batches + 1 in self._saves:
+            self._persisted_batches += 1
+            self.core.persisted(self._persisted_batches)
+            self._saves.pop(self._persisted_batches)()
+        self._process_ready()
 
     def _apply(self, first: int, last: int) -> None:
         for index in range(first, last + 1):

@@ -25,8 +25,8 @@ class Voters(World):
     Each term must have at most one leader, the logs must match, and committed entries must never change.
     """
 
-    def __init__(self, folder: Path, size: int, seed: int = 0) -> None:
-        super().__init__(folder, seed)
+    def __init__(self, directory: Path, size: int, seed: int = 0) -> None:
+        super().__init__(directory, seed)
         self.network = Network(self.clock, self.random, range(1, size + 1))
         self.rules = RaftRules(self.complain)
         self.committed: dict[int, tuple[Entry, int]] = {}  # each entry and the checksum after that entry, by index
@@ -34,7 +34,7 @@ class Voters(World):
         self.numbers = count(1)
         self.voters: dict[str, Voter] = {}
         for id in range(1, size + 1):
-            voter = Voter(id, size, self.clock, folder / str(id), self.random, self, self._send)
+            voter = Voter(id, size, self.clock, directory / str(id), self.random, self, self._send)
             self.voters[voter.name] = voter
             self.set_latency(voter)
             self.start(voter)

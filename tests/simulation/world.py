@@ -18,8 +18,8 @@ class Violation(AssertionError):
 class World:
     """Named nodes that share one clock. ``seed`` determines all delays, so the same steps give the same result."""
 
-    def __init__(self, folder: Path, seed: int = 0) -> None:
-        self.folder = folder
+    def __init__(self, directory: Path, seed: int = 0) -> None:
+        self.folder = directory
         self.random = Random(seed)
         self.clock = Clock()
         self.wrong: list[str] = []
