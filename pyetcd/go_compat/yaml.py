@@ -134,4 +134,4 @@ def _parse_json(data: bytes, number: Callable[[str], Any] | None = None) -> Any:
 
 
 def _refuse(constant: str) -> Any:
-    raise ValueError(f"{constant} is no JSON")
+    raise ValueError(f"{constant} is not valid JSON")

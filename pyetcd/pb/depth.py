@@ -31,7 +31,7 @@ _NESTED: Final = 4  # RequestOp.request_txn
 def parse_deep(parse: Callable[[bytes], T], body: bytes, transaction: bytes) -> T:
     """Run ``parse(body)`` again with a greater limit; ``transaction`` is the TxnRequest in it.  Raises DecodeError."""
     if _allow_deep is None or depth(transaction) > DEEPEST:
-        raise DecodeError("nested too deep")
+        raise DecodeError("the transaction is nested too deeply")
     _allow_deep(True)
     try:
         return parse(body)
@@ -51,7 +51,7 @@ def depth(transaction: bytes) -> int:
         level = [inner for op in ops for inner in submessages(op, _NESTED)]
         seen += len(ops)
         if seen > MOST_OPS:
-            raise DecodeError("too many operations")
+            raise DecodeError(f"the transaction has more than {MOST_OPS} operations")
     return deepest
 
 
@@ -79,7 +79,7 @@ def _skip(message: memoryview, at: int, kind: int) -> int:
         return checked_varint(message, at)[1]
     if kind in (WIRE_FIXED64, WIRE_FIXED32):
         return at + (8 if kind == WIRE_FIXED64 else 4)
-    raise DecodeError(f"wire type {kind}")
+    raise DecodeError(f"unsupported protobuf wire type {kind}")
 
 
 def parse_txn(kind: type[M], body: bytes) -> M:

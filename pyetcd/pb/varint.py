@@ -93,8 +93,8 @@ def fields(data: bytes) -> Iterator[tuple[int, int | bytes]]:
             yield number, value
         elif wire_type == WIRE_BYTES:
             if offset + value > end:
-                raise ValueError(f"field {number} wants {value} bytes, {end - offset} are left")
+                raise ValueError(f"field {number} has a length of {value} bytes, but only {end - offset} bytes remain")
             yield number, data[offset : offset + value]
             offset += value
         else:
-            raise ValueError(f"field {number} has wire type {wire_type}")
+            raise ValueError(f"field {number} has unsupported wire type {wire_type}")

@@ -102,7 +102,10 @@ def _member(
         storage.checkpoints.applied(index, term, membership.conf_state)
 
     def disk_failed(error: EtcdError) -> None:
-        log.error("the disk failed; reads go on, writes are refused until the next start", error=str(error))
+        log.error(
+            "a disk write failed; the server still serves reads, but rejects writes until it is restarted",
+            error=str(error),
+        )
 
     def no_space() -> None:
         size = config.quota_backend_bytes

@@ -199,7 +199,11 @@ def _reopen(
     """Open the WAL of a restarting member. Entries after the applied index are applied later."""
 
     def repaired(torn: TornTail) -> None:
-        log.warn("repaired the end of the log, which a crash had cut off", path=readable(torn.path), offset=torn.offset)
+        log.warn(
+            "repaired the WAL by removing an incomplete record that a crash left at its end",
+            path=readable(torn.path),
+            offset=torn.offset,
+        )
 
     contents = recover(directory.wal, applied, files, repaired)
     if contents.is_blank:  # the first run exited before it wrote an entry

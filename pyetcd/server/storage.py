@@ -160,7 +160,7 @@ class DiskStorage:
 
     def _checkpoint_failed(self, error: BaseException) -> None:
         """Log the failure. The WAL keeps all entries, and the next checkpoint retries."""
-        self._log.error("failed to save a checkpoint of the state", error=str(error))
+        self._log.error("failed to save a checkpoint of the database", error=str(error))
 
 
 def _entries(snapshot_count: int) -> int:

@@ -86,18 +86,21 @@ class DataDirectory:
     def fate(self) -> str:
         """A description of any external change to the directory, or "" if the directory is still in place."""
         if not self.is_ours:
-            return f"{self._name} was removed or replaced while the server ran: nothing more is written there"
+            return (
+                f"{self._name} was removed or replaced while the server was running, so the server has stopped "
+                "writing to it"
+            )
         if not leads_to(self._name, self._held[0].descriptor):
             return (
-                f"{self._name} was moved or covered while the server ran: "
-                f"what is left to write goes to its own directory, {readable(self.member)}"
+                f"{self._name} was moved or hidden by a mount while the server was running. "
+                f"The server writes its remaining data to the original directory, which is now {readable(self.member)}"
             )
         return ""
 
     def must_be_ours(self) -> None:
         """Raise OSError if the directory has been removed or replaced."""
         if not self.is_ours:
-            raise OSError(ESTALE, "removed or replaced while the server ran", self._name)
+            raise OSError(ESTALE, "the directory was removed or replaced while the server was running", self._name)
 
     def close(self) -> None:
         """Release the lock, so that the next server can start."""
@@ -114,7 +117,10 @@ def lock(path: str, member: str, flags: int = os.O_RDWR | os.O_CREAT) -> int:
         fcntl.flock(fd, fcntl.LOCK_EX | fcntl.LOCK_NB)
     except BlockingIOError:
         os.close(fd)
-        raise DirectoryInUse(f"data directory {path} is in use by another server (lock on {readable(name)})") from None
+        raise DirectoryInUse(
+            f"data directory {path} is in use by another server (lock on {readable(name)}). Stop that server, or use a "
+            "different --data-dir"
+        ) from None
     return fd
 
 

@@ -40,7 +40,8 @@ def recover(
         contents = _read_again(directory, applied)
     if contents.last_index < applied:
         raise CorruptWal(
-            f"{contents.segments[-1].path}: the log ends at entry {contents.last_index}, the state is at {applied}"
+            f"{contents.segments[-1].path}: the WAL ends at entry {contents.last_index}, but the database is at "
+            f"entry {applied}"
         )
     _check_no_snapshot_is_missing(contents, applied)
     return contents
@@ -53,8 +54,8 @@ def _check_no_snapshot_is_missing(contents: WalContents, applied: int) -> None:
             snapshot.index > contents.last_index or contents.entries[snapshot.index - applied - 1].term != snapshot.term
         ):
             raise CorruptWal(
-                f"{contents.segments[-1].path}: the log continues from a snapshot at entry {snapshot.index}, but the "
-                f"state is at entry {applied}. Remove this member from the cluster and add it again"
+                f"{contents.segments[-1].path}: the WAL continues from a snapshot at entry {snapshot.index}, but the "
+                f"database is at entry {applied}. Remove this member from the cluster and add it again"
             )
 
 
@@ -69,8 +70,8 @@ def check_nothing_committed_after(path: str, offset: int, last_index: int) -> No
     commit = max((_commit(state.data) for state in states), default=0)
     if commit > max(last_index, 1):
         raise CorruptWal(
-            f"{path}: corrupt record at offset {offset}: the log can be read up to entry {last_index}, "
-            f"but {commit} was committed"
+            f"{path}: corrupt record at offset {offset}: the WAL is readable up to entry {last_index}, "
+            f"but entry {commit} was committed"
         )
 
 

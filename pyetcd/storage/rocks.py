@@ -81,7 +81,7 @@ class RocksBackend:
             self._db = _open(opened, read_only)
         except Exception as error:
             self._drop_links()
-            raise DiskFailure(readable(f"cannot open the state in {path}: {error}".replace(opened, path))) from error
+            raise DiskFailure(readable(f"cannot open the database in {path}: {error}".replace(opened, path))) from error
         self._tables = RocksReader(self._db, path, damaged, opened)
         try:
             self._account = PageAccount.decode(self._tables.get(_ACCOUNT) or b"")
@@ -170,7 +170,7 @@ class RocksBackend:
         try:
             self._db.write(batch, self._unsynced)
         except Exception as error:
-            raise DiskFailure(readable(f"cannot write the state: {error}")) from error
+            raise DiskFailure(readable(f"cannot write to the database: {error}")) from error
         self._pending = {}
         self.commit_timings.add(perf_counter() - started)
 
@@ -190,7 +190,7 @@ class RocksBackend:
         try:
             link_tables(path, folder)
         except OSError as error:
-            raise DiskFailure(readable(f"cannot copy the state: {error}")) from error
+            raise DiskFailure(readable(f"cannot copy the database: {error}")) from error
 
     def table_names(self) -> set[str]:
         """Return the file names of the tables that belong to the state."""
@@ -251,7 +251,7 @@ class RocksBackend:
             self._may_change()
             self._db.flush(True)
         except Exception as error:
-            raise DiskFailure(readable(f"cannot flush the state: {error}")) from error
+            raise DiskFailure(readable(f"cannot flush the database: {error}")) from error
 
     def compact_files(self) -> None:
         """Rewrite all tables without the deleted rows. This blocks, and may run on any thread. Raises DamagedState."""

@@ -86,11 +86,11 @@ class RocksReader:
         RocksDB does not report such a failure, but rejects all later writes.
         """
         if self._db.property_int_value("rocksdb.background-errors"):
-            raise self.failure("rewriting its files failed; see LOG there")
+            raise self.failure("a RocksDB background flush or compaction failed. See the LOG file in that directory")
 
     def failure(self, reason: object) -> DamagedState:
         """Build the error for a failed read, pass it to ``damaged``, and return it."""
-        text = f"cannot read the state in {self._path}: {reason}".replace(self._opened, self._path)
+        text = f"cannot read the database in {self._path}: {reason}".replace(self._opened, self._path)
         error = DamagedState(readable(text))
         self._damaged(error)
         return error
@@ -115,7 +115,7 @@ class RocksReader:
         except Exception as error:
             raise self.failure(error) from error
         if follows:
-            raise self.failure(f"a read ended before key {at.key().hex()}")
+            raise self.failure(f"a scan stopped unexpectedly before key {at.key().hex()}")
 
 
 def _below(high: bytes) -> ReadOptions:

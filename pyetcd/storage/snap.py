@@ -46,11 +46,11 @@ def decode_snap(file: bytes, name: str) -> tuple[SnapshotRecord, bytes]:
         metadata = dict(fields(_bytes(snapshot.get(2))))
         index, term = metadata.get(2, 0), metadata.get(3, 0)
         if not isinstance(index, int) or not isinstance(term, int):
-            raise ValueError("no index and term")
+            raise ValueError("the index or the term is invalid")
         members = decode_conf_state(_bytes(metadata.get(1, b"")))
         return SnapshotRecord(index, term, members), _bytes(snapshot.get(1, b""))
     except ValueError as error:
-        raise CorruptWal(f"{name}: broken snapshot file: {error}") from None
+        raise CorruptWal(f"{name}: corrupt snapshot file: {error}") from None
 
 
 def write_snap(directory: str, snapshot: SnapshotRecord, files: Files, data: bytes = b"") -> None:
@@ -77,5 +77,5 @@ def _field(tag: bytes, value: bytes) -> bytes:
 
 def _bytes(value: int | bytes | None) -> bytes:
     if not isinstance(value, bytes):
-        raise ValueError("a part is missing")
+        raise ValueError("a required field is missing")
     return value

@@ -98,7 +98,7 @@ class TableFolder:
             block = self._read_list(self._head + block)
         while block:
             if self._descriptor < 0:
-                raise _malformed("more than was listed")
+                raise _malformed("received more data than the file list specifies")
             written = os.write(self._descriptor, block[: self._missing] if self._missing < len(block) else block)
             self._missing -= written
             block = block[written:]
@@ -106,7 +106,7 @@ class TableFolder:
 
     def keep(self) -> None:
         if self._head is not None or self._descriptor >= 0:
-            raise _malformed("less than was listed")
+            raise _malformed("received less data than the file list specifies")
         self._files.sync_directory(self._passing)
         shutil.rmtree(self.path, ignore_errors=True)  # from an earlier transfer of the same snapshot
         self._files.rename(self._passing, self.path)
@@ -120,7 +120,7 @@ class TableFolder:
         """Parse the file list once it is complete, and return the bytes that follow it."""
         size = int.from_bytes(head[:8])
         if len(head) >= 8 and size > _LONGEST_LIST:
-            raise _malformed("a list of that size")
+            raise _malformed(f"the file list has {size} bytes, but the limit is {_LONGEST_LIST}")
         if len(head) < 8 + size:
             self._head = head
             return b""
@@ -175,9 +175,9 @@ def _listed(data: bytes) -> list[tuple[str, int]]:
     except (ValueError, TypeError) as error:
         raise _malformed(str(error)) from None
     if not all(_NAME.fullmatch(name) and size >= 0 for name, size in listed):
-        raise _malformed("a name or size that no table has")
+        raise _malformed("the file list contains an invalid name or size")
     return listed
 
 
 def _malformed(why: str) -> OSError:
-    return OSError(EPROTO, f"the tables of the state do not arrive as they were listed: {why}")
+    return OSError(EPROTO, f"invalid snapshot transfer from the leader: {why}")

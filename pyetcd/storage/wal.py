@@ -240,7 +240,7 @@ class WriteAheadLog:
                 self._fail(error)
 
     def _fail(self, error: OSError) -> DiskFailure:
-        self.failure = failure = DiskFailure(readable(f"cannot write the log: {error}"))
+        self.failure = failure = DiskFailure(readable(f"cannot write the WAL: {error}"))
         return failure
 
     def _write_inline(self, data: bytes, offset: int, done: Done) -> bool:
@@ -312,9 +312,11 @@ def _make_room(directory: str) -> None:
     known = {os.path.basename(segment.path) for segment in list_segments(directory)}
     others = [name for name in names if name not in known and not name.endswith((".tmp", ".broken"))]
     if others or _has_entries(directory):
-        what = f"{others[0]}, which is of no log" if others else "a log with entries"
+        what = f"the unrelated file {others[0]}" if others else "a WAL with entries"
         place = readable(directory)
-        raise DiskFailure(f"a log was to begin in {place}, but that holds {what}: choose another --wal-dir")
+        raise DiskFailure(
+            f"cannot create a WAL in {place}, because the directory contains {what}. Use a different --wal-dir"
+        )
     for name in names:
         os.unlink(os.path.join(directory, name))
 

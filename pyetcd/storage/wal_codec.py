@@ -138,9 +138,9 @@ class RecordDecoder:
         pad = field >> 56 & 7 if field >> 63 else 0
         start, end = offset + 8, offset + 8 + size + pad
         if data[offset:start] != length_field(size):
-            raise self._bad(offset, end, "malformed length")
+            raise self._bad(offset, end, "malformed record length")
         if end > len(data):
-            raise self._bad(offset, end, f"record of {size} bytes reaches past the end of the file")
+            raise self._bad(offset, end, f"record of {size} bytes extends past the end of the file")
         record = self._checked(offset, start, start + size, end)
         self.offset = end
         return record
@@ -250,5 +250,5 @@ def _message(data: bytes) -> tuple[int, int, bytes]:
     found: dict[int, int | bytes] = dict(fields(data))
     kind, crc_field, body = found.get(1), found.get(2, 0), found.get(3, b"")
     if not isinstance(kind, int) or not isinstance(crc_field, int) or not isinstance(body, bytes):
-        raise ValueError("not a log record")
+        raise ValueError("not a valid WAL record")
     return kind, crc_field, body

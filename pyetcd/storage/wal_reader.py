@@ -119,14 +119,16 @@ def select_segments(directory: str, after: int) -> list[Segment]:
     """Return the segments that have every entry from ``after + 1`` on; raises CorruptWal when some are missing."""
     segments = list_segments(directory)
     if not segments:
-        raise CorruptWal(f"{directory}: no log segment found")
+        raise CorruptWal(f"{directory}: no WAL segment found")
     usable = [n for n, segment in enumerate(segments) if segment.index <= after + 1]
     if not usable:
-        raise CorruptWal(f"{segments[0].path}: the log begins at entry {segments[0].index}, {after + 1} is needed")
+        raise CorruptWal(
+            f"{segments[0].path}: the WAL begins at entry {segments[0].index}, but entry {after + 1} is required"
+        )
     chosen = segments[usable[-1] :]
     for before, segment in pairwise(chosen):
         if segment.sequence != before.sequence + 1:
-            raise CorruptWal(f"{segment.path}: segment {before.sequence + 1} before it is missing")
+            raise CorruptWal(f"{segment.path}: the earlier WAL segment {before.sequence + 1} is missing")
     return chosen
 
 
@@ -182,11 +184,11 @@ class LogReplay:
         elif kind == RecordType.STATE:
             state = decode_hard_state(data)
             if state.term < contents.hard_state.term:
-                raise ValueError(f"term {state.term} follows term {contents.hard_state.term}")
+                raise ValueError(f"the term decreases from {contents.hard_state.term} to {state.term}")
             contents.hard_state = state
         elif kind == RecordType.METADATA:
             if contents.metadata and contents.metadata != data:
-                raise ValueError("metadata differs from the segment before")
+                raise ValueError("the metadata differs from the previous segment")
             contents.metadata = data
         elif kind == RecordType.SNAPSHOT:
             self._add_snapshot(decode_snapshot_record(data))
@@ -233,7 +235,7 @@ class LogReplay:
         self._truncate(entry.index)
         previous = self._term_at(entry.index - 1)
         if entry.term < previous:
-            raise ValueError(f"entry {entry.index} of term {entry.term} follows one of term {previous}")
+            raise ValueError(f"the term decreases from {previous} to {entry.term} at entry {entry.index}")
         if entry.term != previous:
             self._terms.append((entry.index, entry.term))
         contents.last_index, contents.last_term = entry.index, entry.term
@@ -255,7 +257,7 @@ class LogReplay:
         if entry.index == last + 1:
             contents.entries.append(entry)
         elif entry.index > self._discarded_to + 1:
-            raise ValueError(f"entry {entry.index} follows entry {last}")
+            raise ValueError(f"the WAL has a gap: entry {entry.index} follows entry {last}")
         else:
             # The member crashed before it installed the snapshot and extended its earlier log.  The state has reached
             # the snapshot since then, so a later record discards this entry.

@@ -129,7 +129,7 @@ def test_only_physical_compaction_fails_on_corrupt_table(channel: grpc.Channel) 
 def test_server_with_corrupt_table_stops_and_fails_to_restart(server: Server) -> None:
     server.stop()
     text = server.log.read_text()
-    assert "the state on disk is damaged; restore this member from a snapshot" in text and ".sst offset" in text
-    with pytest.raises(NotReady, match=r"cannot read the state in .*sst offset") as refusal:
+    assert "the database on disk is corrupt; restore this member from a snapshot" in text and ".sst offset" in text
+    with pytest.raises(NotReady, match=r"cannot read the database in .*sst offset") as refusal:
         server.start()
     assert "exited with 1" in str(refusal.value)

@@ -248,5 +248,5 @@ def test_database_without_wal_fails_startup(tmp_path: Path) -> None:
     server.start()
     server.stop()
     (server.data_dir / "member" / "wal").rename(tmp_path / "wal")
-    with pytest.raises(NotReady, match="has no log, but the state"):
+    with pytest.raises(NotReady, match=r"no WAL found in .*, but the database"):
         server.start()

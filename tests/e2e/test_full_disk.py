@@ -57,7 +57,11 @@ def test_full_disk_fails_new_writes_and_keeps_acknowledged_writes(tmp_path: Path
         "readyz": 503,
         "livez": 200,
     }
-    [line] = [line for line in server.log.read_text().splitlines() if "the disk failed; reads go on" in line]
+    [line] = [
+        line
+        for line in server.log.read_text().splitlines()
+        if "a disk write failed; the server still serves reads" in line
+    ]
     assert "cannot write the log: [Errno 27] File too large" in line
     server.kill()
     server.start()

@@ -68,7 +68,7 @@ def test_sole_voter_restarts_without_the_raft_extension(state: list, log: list, 
     ],
 )
 def test_startup_requires_the_raft_extension_if_another_member_may_vote(state: list, log: list, commit: int) -> None:
-    with pytest.raises(ConfigError, match="needs pyetcd's raft engine"):
+    with pytest.raises(ConfigError, match="requires pyetcd's Raft extension"):
         started(state, log, commit)
 
 

@@ -92,7 +92,7 @@ def test_bbolt_snapshot_with_a_malformed_key_row_is_rejected(tmp_path: Path) -> 
     sent.backend.commit()
     file = tmp_path / "database"
     file.write_bytes(b"".join(pieces(sent)))
-    with pytest.raises(BrokenFile, match="is no revision of a key"):
+    with pytest.raises(BrokenFile, match="is not a valid key revision"):
         read_state(str(file), Index(RocksBackend(str(tmp_path / "received"))))
 
 
@@ -158,7 +158,7 @@ def test_table_snapshot_with_a_malformed_key_row_is_rejected(tmp_path: Path) -> 
     sent = written(tmp_path / "sent")
     sent.backend.put(Bucket.KEY, (1 << 20).to_bytes(8, "big") + b"_" + bytes(8), b"garbage")
     applied(sent, 9)
-    with pytest.raises(BrokenFile, match="is no revision of a key"):
+    with pytest.raises(BrokenFile, match="is not a valid key revision"):
         read_tables(Index(copied(sent, tmp_path)[1]))
 
 
@@ -246,7 +246,7 @@ def receiver(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[Receive
 
 @pytest.mark.parametrize("index", [8, 10])
 def test_snapshot_is_rejected_if_its_index_differs_from_its_message(receiver: Receiver, index: int) -> None:
-    assert f"is at entry 9, but its snapshot message says {index}" in str(receiver.receive(index))
+    assert f"is at entry 9, but the snapshot message is for entry {index}" in str(receiver.receive(index))
     assert receiver.names_after_cleanup() == []
 
 

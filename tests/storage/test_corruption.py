@@ -125,7 +125,7 @@ def test_flipped_byte_is_detected_or_does_not_affect_the_result(
 def test_loading_a_corrupt_table_raises_damaged_state(good: Path, tmp_path: Path) -> None:
     shutil.copytree(good, path := tmp_path / "state")
     flip(table_of(path), 200_000)
-    with pytest.raises(DamagedState, match=r"cannot read the state in .* offset"):
+    with pytest.raises(DamagedState, match=r"cannot read the database in .* offset"):
         loaded(path)
 
 
@@ -153,10 +153,10 @@ def test_rewriting_corrupt_tables_fails_and_later_writes_are_rejected(good: Path
     for n in (2, REVISIONS):  # so that both tables have to be merged
         backend.delete(Bucket.KEY, main_key(n))
     backend.commit()
-    with pytest.raises(DamagedState, match="rewriting its files failed"):
+    with pytest.raises(DamagedState, match="background flush or compaction failed"):
         backend.compact_files()
     backend.put(Bucket.META, b"n", b"1")
-    with pytest.raises(DiskFailure, match="cannot write the state"):
+    with pytest.raises(DiskFailure, match="cannot write to the database"):
         backend.commit()
     with pytest.raises(DiskFailure):
         backend.close()

@@ -122,7 +122,7 @@ def test_create_wal_does_not_delete_unrelated_files_or_a_wal_with_entries(tmp_pa
     log.close()
     (tmp_path / "notes").mkdir()
     (tmp_path / "notes" / "notes.txt").write_text("mine")
-    for name, words in (("notes", "holds notes.txt"), ("other", "a log with entries")):
+    for name, words in (("notes", "contains the unrelated file notes.txt"), ("other", "a WAL with entries")):
         for place in ("log", "log.tmp"):
             shutil.copytree(tmp_path / name, tmp_path / place)
             with pytest.raises(DiskFailure, match=words):

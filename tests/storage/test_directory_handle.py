@@ -29,7 +29,7 @@ def test_data_directory_is_tracked_after_rename(tmp_path: Path) -> None:
     directory.must_be_ours()
     shutil.rmtree(tmp_path / "moved")
     assert "was removed or replaced" in directory.fate and directory.is_new
-    with pytest.raises(OSError, match="removed or replaced while the server ran"):
+    with pytest.raises(OSError, match="removed or replaced while the server was running"):
         directory.must_be_ours()
     assert not os.listdir(tmp_path / "data")
 
@@ -47,7 +47,7 @@ def test_moved_directory_is_not_modified_when_proc_is_unavailable(
     (tmp_path / "data").rename(tmp_path / "moved")
     DataDirectory(str(tmp_path / "data"))
     before = sorted((tmp_path / "data").rglob("*"))
-    with pytest.raises(DiskFailure, match=r"cannot flush the state: .*removed or replaced"):
+    with pytest.raises(DiskFailure, match=r"cannot flush the database: .*removed or replaced"):
         backend.flush()
     for change in (
         lambda: files.write_file(f"{directory.snap}/a", b""),
@@ -64,6 +64,6 @@ def test_error_messages_show_paths_instead_of_file_descriptors(tmp_path: Path) -
     assert directory_handle.readable(f"{directory.wal}: {directory.state}") == (
         f"{tmp_path}/data/member/wal: {tmp_path}/data/member/snap/rocks"
     )
-    with pytest.raises(CorruptWal, match=f"^{tmp_path}/data/member/wal: no log segment found"):
+    with pytest.raises(CorruptWal, match=f"^{tmp_path}/data/member/wal: no WAL segment found"):
         read_wal(directory.wal)
     directory.close()

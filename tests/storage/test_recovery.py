@@ -151,7 +151,7 @@ def test_a_term_that_decreases_within_the_log_is_corruption(tmp_path: Path, firs
     log = open_log(tmp_path / "wal")
     log.save(*entries(3, 1, 3), *entries(2, first, first))
     log.close()
-    with pytest.raises(CorruptWal, match=f"entry {first} of term 2 follows one of term 3"):
+    with pytest.raises(CorruptWal, match=f"the term decreases from 3 to 2 at entry {first}"):
         log.read()
 
 
@@ -188,7 +188,7 @@ def test_database_older_than_an_installed_snapshot_is_rejected(tmp_path: Path) -
     record_snapshot(log, 5, 3)
     log.save(*entries(3, 6, 7), state=HardState(3, 0, 5))
     log.close()
-    with pytest.raises(CorruptWal, match="continues from a snapshot at entry 5, but the state is at entry 2"):
+    with pytest.raises(CorruptWal, match="continues from a snapshot at entry 5, but the database is at entry 2"):
         log.read(2)
 
 

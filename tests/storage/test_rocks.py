@@ -244,7 +244,7 @@ def test_opening_a_database_twice_fails(tmp_path: Path) -> None:
     from pyetcd.errors import DiskFailure
 
     backend = RocksBackend(str(tmp_path))
-    with pytest.raises(DiskFailure, match="cannot open the state"):
+    with pytest.raises(DiskFailure, match="cannot open the database"):
         RocksBackend(str(tmp_path))
     backend.close()
 

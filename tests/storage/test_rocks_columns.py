@@ -65,7 +65,7 @@ def test_corrupt_block_raises_instead_of_ending_the_iteration(table: Path, place
     table.write_bytes(good[:at] + bytes(16) + good[at + 16 :])
     try:
         backend = RocksBackend(str(table.parent))
-        with pytest.raises(DiskFailure, match="cannot read the state in"):
+        with pytest.raises(DiskFailure, match="cannot read the database in"):
             rows(backend, Bucket.KEY, 100)
         backend.abandon()
     finally:

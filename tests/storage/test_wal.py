@@ -261,7 +261,7 @@ def test_released_segments_are_deleted_down_to_max_wals(stepped: OpenLog) -> Non
     assert len(list_segments(log.directory)) == 2
     log.close()
     assert log.read(before[-1].index).last_index == 400
-    with pytest.raises(CorruptWal, match=r"the log begins at entry \d+, 1 is needed"):
+    with pytest.raises(CorruptWal, match=r"the WAL begins at entry \d+, but entry 1 is required"):
         log.read(0)
 
 
@@ -289,7 +289,7 @@ def test_purge_keeps_only_the_newest_snap_files(tmp_path: Path) -> None:
 
 
 def test_corrupt_snap_file_error_names_the_file() -> None:
-    with pytest.raises(CorruptWal, match=r"x\.snap: broken snapshot file: checksum mismatch"):
+    with pytest.raises(CorruptWal, match=r"x\.snap: corrupt snapshot file: checksum mismatch"):
         decode_snap(b"\x08\x01\x12\x02ab", "x.snap")
 
 
@@ -323,7 +323,7 @@ def test_missing_segment_is_reported_as_corruption(stepped: OpenLog) -> None:
     log.close()
     first, second, *_ = list_segments(log.directory)
     os.unlink(second.path)
-    with pytest.raises(CorruptWal, match="segment 1 before it is missing"):
+    with pytest.raises(CorruptWal, match="the earlier WAL segment 1 is missing"):
         read_wal(log.directory)
     os.unlink(first.path)
     with pytest.raises(CorruptWal):
@@ -331,7 +331,7 @@ def test_missing_segment_is_reported_as_corruption(stepped: OpenLog) -> None:
 
 
 def test_wal_without_segments_is_reported_as_corruption(tmp_path: Path) -> None:
-    with pytest.raises(CorruptWal, match="no log segment found"):
+    with pytest.raises(CorruptWal, match="no WAL segment found"):
         read_wal(str(tmp_path / "nothing"))
 
 
@@ -339,7 +339,7 @@ def test_database_ahead_of_the_wal_is_rejected(stepped: OpenLog) -> None:
     log = stepped()
     log.save(value(1))
     log.close()
-    with pytest.raises(CorruptWal, match="the log ends at entry 1, the state is at 5"):
+    with pytest.raises(CorruptWal, match="the WAL ends at entry 1, but the database is at entry 5"):
         log.read(5)
 
 

@@ -131,7 +131,7 @@ class StreamResponseWriter:
         self._plain.reset()
 
     def upgrade(self, head: bytes, receiver: UpgradeReceiver) -> UpgradeChannel:
-        raise NotImplementedError("HTTP/2 has no upgrades: no request that asks for one gets here")
+        raise NotImplementedError("HTTP/2 does not support protocol upgrades")
 
     def _head(self, answer: Response, length: int | None, *, last: bool) -> None:
         """Send the headers in Go's order: the handler's headers sorted, then type, length and date."""

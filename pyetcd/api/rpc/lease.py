@@ -161,7 +161,7 @@ class LeaseService:
         """Decode and cache a renewal. Return the lease ID and its encoded response field. Raises DecodeError."""
         id = _parse_keep_alive(body).ID
         if overflows(body, rpc.LeaseKeepAliveRequest):
-            raise DecodeError("a number of more than 64 bits")
+            raise DecodeError("a varint in the request exceeds 64 bits")
         known = (id, b"\x10" + varint(id) if id else b"")
         if len(body) <= USUAL_SIZE:
             if len(self.known) >= KNOWN_REQUESTS:

@@ -75,9 +75,11 @@ class SoloEngine:
         """Raise ValueError unless the log runs without a gap from the applied index to the commit index."""
         for expected, entry in enumerate(entries, start=self.applied_index + 1):
             if entry.index != expected:
-                raise ValueError(f"log has entry {entry.index} where {expected} belongs")
+                raise ValueError(f"the Raft log has a gap: expected entry {expected}, found entry {entry.index}")
         if self.last_index < hard_state.commit:
-            raise ValueError(f"log ends at {self.last_index}, but {hard_state.commit} was committed")
+            raise ValueError(
+                f"the Raft log ends at entry {self.last_index}, but entry {hard_state.commit} was committed"
+            )
 
     @classmethod
     def bootstrap(cls, node_id: int, entries: Sequence[Entry]) -> SoloEngine:
@@ -161,7 +163,9 @@ class SoloEngine:
     def applied(self, index: int) -> None:
         """Record the applied index. Raises ValueError if the index is not committed or has decreased."""
         if not self.applied_index <= index <= self.commit_index:
-            raise ValueError(f"applied {index} outside {self.applied_index}..{self.commit_index}")
+            raise ValueError(
+                f"applied index {index} is outside the valid range {self.applied_index}..{self.commit_index}"
+            )
         self.applied_index = index
         if self._election_wanted:
             self._stand_if_due()

@@ -48,11 +48,11 @@ class Unchunker:
     def _begin(self, line: bytes) -> None:
         size = int(line.partition(b";")[0], 16)
         if size < 0:
-            raise ValueError("a chunk of negative size")
+            raise ValueError(f"invalid HTTP chunk size {size}")
         self.ended = size == 0
         self._left = size + 2
 
     def _keep(self, line: bytes) -> None:
         if len(line) > _LONGEST_LINE:
-            raise ValueError("a chunk without size")
+            raise ValueError(f"the size line of an HTTP chunk is longer than {_LONGEST_LINE} bytes")
         self._rest = line

@@ -54,7 +54,7 @@ class Dialer:
     async def _open_secure(self, address: Address, protocol: Protocol) -> None:
         """Connect with TLS, and verify the server before ``protocol`` receives the connection."""
         if self._contexts is None:
-            raise ConnectionError(f"no certificates for {address.scheme}")
+            raise ConnectionError(f"cannot connect to a peer over {address.scheme}: peer TLS is not configured")
         handshake = ClientHandshake(self._contexts.current(), address.host)
         await self._open(address, handshake)
         transport = await handshake.done

@@ -43,7 +43,7 @@ def read_header(message: bytes) -> Header:
     """Read the fields before the entries; raises ValueError when the bytes cannot begin a raftpb.Message."""
     found = _match(message)
     if found.end() < len(message) and checked_varint(message, found.end())[0] >> 3 < _ENTRIES:
-        raise ValueError("fields of a message in disorder")
+        raise ValueError("the fields of a Raft message are out of order")
     return Header(*map(_number, found.groups()))
 
 

@@ -68,7 +68,7 @@ def decode_appends(deliver: Deliver, local: int, remote: int) -> Decoder:
             whole = yield _size((yield 8))
             deliver(whole)
         elif kind:
-            raise ValueError(f"a frame of type {kind} on the stream of appends")
+            raise ValueError(f"unknown frame type {kind} on the MsgApp stream")
 
 
 def _head(ends: bytes, term: int) -> bytes:
@@ -79,5 +79,5 @@ def _head(ends: bytes, term: int) -> bytes:
 def _size(length: bytes) -> int:
     size = int.from_bytes(length)
     if size > LARGEST:
-        raise ValueError(f"a message of {size} bytes")
+        raise ValueError(f"a Raft message of {size} bytes exceeds the limit of {LARGEST} bytes")
     return size

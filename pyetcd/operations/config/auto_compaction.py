@@ -54,7 +54,7 @@ class PeriodicCompactor:
 
     def __init__(self, period: Retention, now: float, revision: int) -> None:
         if period <= 0:
-            raise ValueError("a periodic compactor needs a period")
+            raise ValueError(f"the retention period for periodic compaction must be positive, got {period}")
         interval = min(period, _HOUR)
         sampling = max(interval // _SAMPLES_PER_PERIOD, 1)
         self._sampling = sampling / 1e9

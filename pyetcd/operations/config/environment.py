@@ -63,6 +63,6 @@ def _check_others(environ: Mapping[str, str], used: set[str], on_command_line: s
             continue
         if key in on_command_line:
             log.fatal(SHADOWED, {"environment-variable": key})
-            raise FatalExit("", reason=f"{key} and its flag are both set; take one away")
+            raise FatalExit("", reason=f"both the environment variable {key} and its flag are set. Remove one of them")
         if key.startswith("ETCD_"):
             log.warn("unrecognized environment variable", {"environment-variable": f"{key}={shown_value(key, value)}"})

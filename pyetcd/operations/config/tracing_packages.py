@@ -18,6 +18,6 @@ def check_packages() -> None:
             found = False
         if not found:
             raise ConfigError(
-                "--enable-distributed-tracing needs the packages of the extra `tracing`: "
-                'install "pyetcd-server[tracing]"'
+                "--enable-distributed-tracing requires the optional `tracing` dependencies. "
+                'Install "pyetcd-server[tracing]" with pip'
             )

@@ -41,15 +41,15 @@ class HeapProfiler:
         snapshot = tracemalloc.take_snapshot()
         tracemalloc.stop()
         lines = [f"{each.size:>12} B {each.count:>9} x {each.traceback}" for each in snapshot.statistics("lineno")]
-        done(_text(200, "allocated and kept, by line:\n" + "\n".join(lines[:_SHOWN]) + "\n"))
+        done(_text(200, "memory allocated and not freed, by source line:\n" + "\n".join(lines[:_SHOWN]) + "\n"))
 
 
 def objects() -> str:
     """Describe the memory usage of the process and the number of objects of each type."""
     status = process_status()
     head = [f"{name}: {status.get(name, 0)} KiB" for name in ("VmRSS", "RssAnon", "VmData")]
-    head.append(f"blocks of memory handed out: {sys.getallocatedblocks()}")
-    head.append(f"frozen objects: {gc.get_freeze_count()}; collected so far: {gc.get_stats()}")
+    head.append(f"allocated memory blocks: {sys.getallocatedblocks()}")
+    head.append(f"frozen objects: {gc.get_freeze_count()}; garbage collector statistics: {gc.get_stats()}")
     counts = Counter(type(each).__qualname__ for each in gc.get_objects())
     rows = [f"{count:>12} {name}" for name, count in counts.most_common(_SHOWN)]
     return "\n".join([*head, "", "objects by type:", *rows, ""])

@@ -25,10 +25,10 @@ LONGEST = 3600.0
 _SHOWN = 200
 _BUSY = b"Could not enable CPU profiling: cpu profiling already in use\n"
 _DESCRIPTIONS = {
-    "cmdline": "the command line, parts separated by NUL",
-    "goroutine": "what every thread does at this moment",
-    "heap": "objects by type; with ?seconds=30 what is allocated meanwhile and stays, by line",
-    "profile": "functions of the event loop by their own time; ?seconds=30",
+    "cmdline": "The command line of the server, with arguments separated by NUL bytes.",
+    "goroutine": "The current stack trace of every thread.",
+    "heap": "Object counts by type. Add ?seconds=30 to list the memory that is allocated and not freed in 30 seconds.",
+    "profile": "A CPU profile of the event loop. Add ?seconds=N to set the duration, which is 30 seconds by default.",
 }
 Later = Callable[[float, Callable[[], object]], object]
 """Calls a function on the event loop's thread after a number of seconds."""

@@ -15,6 +15,6 @@ def log_exceptions(log: Logger, write: Callable[..., object]) -> Callable[..., N
         try:
             write(*arguments)
         except Exception as error:
-            log.error("failed to write about a request", error=error)
+            log.error("failed to log a request", error=error)
 
     return written

@@ -35,15 +35,15 @@ _LEFT_BY_MIGRATIONS = re.compile(r"control|fenced|ui-key|.*\.new")
 class DirKind(Enum):
     """The kinds of data directory. Each value is the phrase that error messages use for the kind."""
 
-    EMPTY = "holds no member"  # empty, or only the leftovers of a failed start
-    STRANGE = "holds files of something else"  # in the directory of a member or a migration
-    MEMBER = "holds a member that is no mirror"
-    OFFICIAL = "holds a member of official etcd"
-    MIRROR = "mirrors another cluster"  # the initial copy may still be in progress
-    SUCCESSOR = "holds a member that took over from another cluster"
-    EXPORT = "holds what pyetcd migrate export remembers"
-    REPLACEMENT = "holds what pyetcd migrate replace remembers"
-    UNCLEAR = "cannot be used as it is"
+    EMPTY = "contains no member data"  # empty, or only the leftovers of a failed start
+    STRANGE = "contains unrecognized files"  # in the directory of a member or a migration
+    MEMBER = "contains the data of a member that is not a mirror"
+    OFFICIAL = "contains the data of an upstream etcd member"
+    MIRROR = "contains a mirror of another cluster"  # the initial copy may still be in progress
+    SUCCESSOR = "contains the data of a member that has taken over from another cluster"
+    EXPORT = "contains the state of 'pyetcd migrate export'"
+    REPLACEMENT = "contains the state of 'pyetcd migrate replace'"
+    UNCLEAR = "contains incomplete or conflicting data"
 
 
 SERVED = frozenset((DirKind.EMPTY, DirKind.STRANGE, DirKind.MEMBER, DirKind.OFFICIAL, DirKind.SUCCESSOR))
@@ -78,7 +78,7 @@ class Contents(NamedTuple):
             return ""
         if self.kind is DirKind.UNCLEAR:
             return self.why
-        advice = "start it with pyetcd migrate start" if self.kind is DirKind.MIRROR else "choose an empty directory"
+        advice = "start it with 'pyetcd migrate start'" if self.kind is DirKind.MIRROR else "choose an empty directory"
         return f"{self.path} {self.kind.value}: {advice}"
 
 
@@ -90,7 +90,10 @@ def examine(path: str, wal_dir: str = "") -> Contents:
     if not os.path.isdir(imported) or ours.kind in (DirKind.EMPTY, DirKind.STRANGE):
         return _with_migration(there)
     if there.kind is DirKind.MEMBER:
-        text = f"{path} holds two members, in {original} and in {imported}: move away the one that is not wanted"
+        text = (
+            f"{path} contains the data of two members, in {original} and in {imported}. Move the directory that you do "
+            "not need out of the data directory"
+        )
         return Contents(path, DirKind.UNCLEAR, imported, why=text)
     return there if there.kind is DirKind.UNCLEAR else ours
 
@@ -102,7 +105,7 @@ def _member(path: str, folder: str, wal: str) -> Contents:
     if os.path.exists(os.path.join(folder, "snap", "db")):
         if not has_state:
             return Contents(path, DirKind.OFFICIAL, folder)
-        text = f"{folder}/snap holds a state of official etcd (db) and one of pyetcd (rocks)"
+        text = f"{folder}/snap contains both an etcd database (db) and a pyetcd database (rocks)"
         return Contents(path, DirKind.UNCLEAR, folder, why=text)
     if list_segments(wal):
         return Contents(path, DirKind.MEMBER, folder, has_member=True)
@@ -127,9 +130,9 @@ def _headless(wal: str, state: str) -> str:
 def without_wal(wal: str, state: str, applied: int) -> str:
     """Return the error message for a database that has applied entries but has no WAL."""
     return (
-        f"{wal} has no log, but the state in {state} is at entry {applied}: "
-        "bring the log back (was --wal-dir left out?), begin a restore that was interrupted anew, "
-        "or start with an empty --data-dir"
+        f"no WAL found in {wal}, but the database in {state} is at entry {applied}. "
+        "Check --wal-dir, or put the WAL back. If a restore was interrupted, repeat the restore. "
+        "To start without the data, use an empty --data-dir"
     )
 
 
@@ -160,7 +163,7 @@ def _with_migration(found: Contents) -> Contents:
         is_strange = found.kind is DirKind.EMPTY and _has_unknown_files(folder, _LEFT_BY_MIGRATIONS)
         return found._replace(kind=DirKind.STRANGE) if is_strange else found
     except (OSError, ValueError, KeyError, TypeError) as error:
-        return found._replace(kind=DirKind.UNCLEAR, why=f"{path} does not say how far the migration is ({error!r})")
+        return found._replace(kind=DirKind.UNCLEAR, why=f"cannot read the migration state from {path}: {error!r}")
     if found.kind not in (DirKind.EMPTY, DirKind.MEMBER):
         return found
     if state == "planned":
@@ -171,5 +174,8 @@ def _with_migration(found: Contents) -> Contents:
         return found._replace(kind=DirKind.SUCCESSOR)
     if state == "done":
         return found
-    text = f"{path} tells of a member that took over from another cluster: it is gone, bring {found.member} back"
+    text = (
+        f"{path} records that a member took over from another cluster, but the member's data is missing. Restore "
+        f"{found.member}"
+    )
     return found._replace(kind=DirKind.UNCLEAR, why=text)

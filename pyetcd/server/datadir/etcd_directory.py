@@ -69,20 +69,22 @@ class OfficialDirectory:
         """Read everything except the rows. Raises BrokenFile, CorruptWal, Unusable or OSError."""
         if not list_segments(self.wal):
             raise Unusable(
-                f"{self.database} has no log beside it: there is none in {self.wal} (was --wal-dir left out?)"
+                f"no WAL found in {self.wal} for the database {self.database}. If etcd used --wal-dir, pass "
+                "the same flag"
             )
         database = self._received() or self.database
         applied = self._applied(database)
         contents, torn = read_tail(self.wal, applied)
         if contents.last_index < applied:
             raise CorruptWal(
-                f"{contents.segments[-1].path}: the log ends at entry {contents.last_index}, {database} is at {applied}"
+                f"{contents.segments[-1].path}: the WAL ends at entry {contents.last_index}, but {database} is at "
+                f"entry {applied}"
             )
         missing = [s.index for s in contents.snapshots if applied < s.index <= contents.hard_state.commit]
         if missing:
             raise Unusable(
-                f"{database} is at entry {applied}, but the log goes on behind a snapshot of entry {missing[-1]}: "
-                f"{self._snapshot_name(missing[-1])} is missing"
+                f"{database} is at entry {applied}, but the WAL continues from a snapshot at entry {missing[-1]}, "
+                f"and the snapshot file {self._snapshot_name(missing[-1])} is missing"
             )
         found = ImportedMemberInfo(database, applied, contents, torn)
         if found.members.keys() - found.agreed:  # a restored database has the Raft configuration of another cluster
@@ -129,12 +131,12 @@ def _locked(database: str) -> int:
     try:
         fd = os.open(database, os.O_RDONLY)
     except FileNotFoundError:
-        raise Unusable(f"{database} is missing: this is no data directory of official etcd") from None
+        raise Unusable(f"{database} is missing: this is not an etcd data directory") from None
     try:
         fcntl.flock(fd, fcntl.LOCK_EX | fcntl.LOCK_NB)
     except BlockingIOError:
         os.close(fd)
-        raise InUse(f"{database} is in use by a running etcd: stop it first") from None
+        raise InUse(f"{database} is in use by a running etcd server. Stop that server first") from None
     return fd
 
 
@@ -250,4 +252,4 @@ def _check_revision(path: str, raw: bytes, body: bytes) -> None:
         if body[0] != 0x0A or not key_of_body(body):
             raise ValueError
     except (ValueError, IndexError):
-        raise BrokenFile(f"{path}: bucket key: {raw.hex()} is no revision of a key") from None
+        raise BrokenFile(f"{path}: bucket key: row {raw.hex()} is not a valid key revision") from None

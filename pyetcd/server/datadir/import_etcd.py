@@ -86,7 +86,10 @@ def _must_be_unchanged(official: OfficialDirectory, ours: str) -> None:
             record = json.load(file)
         imported = record["transaction"]
     except (OSError, ValueError, KeyError, TypeError) as error:
-        raise Unusable(f"{ours} does not say what was imported ({error}): remove it to import anew") from None
+        raise Unusable(
+            f"cannot read the import record in {ours} ({error}). To import etcd's data again, remove that directory. "
+            "This discards all writes since the import"
+        ) from None
     if record.get("has-others"):  # etcd cannot have applied more entries, but even a failed start changes the file
         retire_wal(official.wal, Files())  # in case the import was interrupted before this step
         return
@@ -94,9 +97,9 @@ def _must_be_unchanged(official: OfficialDirectory, ours: str) -> None:
         txid = reader.meta.txid
     if txid != imported:
         raise Unusable(
-            f"{database} has changed since it was imported into {ours}: official etcd has run on it again. "
-            f"Remove {ours} to import it anew, or move {os.path.dirname(os.path.dirname(database))} away to go on "
-            "with what was imported"
+            f"{database} has changed since it was imported into {ours}, because etcd has run on it again. "
+            f"To keep etcd's data, remove {ours}. To keep pyetcd's data, move "
+            f"{os.path.dirname(os.path.dirname(database))} out of the data directory"
         )
 
 
@@ -138,7 +141,7 @@ def _import(official: OfficialDirectory, data_dir: str, wal_dir: str, log: Logge
     if has_others:
         retire_wal(official.wal, files)
     took = f"{time.monotonic() - started:.3f}s"
-    log.info("imported the data directory of official etcd", path=readable(ours), took=took)
+    log.info("imported the etcd data directory", path=readable(ours), took=took)
     root.close()  # After a failure it stays open, because the error message may name paths that go through it.
 
 
@@ -152,8 +155,8 @@ def _make_room(partial: str, ours: str, ours_wal: str) -> None:
     for place in filter(None, (ours, ours_wal)):
         if place != begun and os.path.isdir(place) and os.listdir(place):
             raise Unusable(
-                f"{readable(place)}, where the import goes, is not empty: "
-                "remove it if it belongs to an import that is not wanted any more"
+                f"cannot import etcd's data into {readable(place)}, because that directory is not empty. "
+                "If the directory contains an earlier import that you no longer need, remove it"
             )
     for leftover in filter(None, (partial, begun)):
         shutil.rmtree(leftover, ignore_errors=True)
@@ -161,7 +164,7 @@ def _make_room(partial: str, ours: str, ours_wal: str) -> None:
 
 def _announce(found: ImportedMemberInfo, log: Logger) -> None:
     log.info(
-        "importing a data directory of official etcd; it is only read",
+        "importing an etcd data directory; the original database is not modified",
         path=found.database,
         size=human_bytes(found.size),
         storage_version=found.version,
@@ -169,7 +172,9 @@ def _announce(found: ImportedMemberInfo, log: Logger) -> None:
     log.info("restore consistentIndex", index=found.applied)
     if found.torn is not None:
         log.warn(
-            "the end of the log, which a crash had cut off, is left out", path=found.torn.path, at=found.torn.offset
+            "skipping an incomplete record that a crash left at the end of the WAL",
+            path=found.torn.path,
+            at=found.torn.offset,
         )
 
 

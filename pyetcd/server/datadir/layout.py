@@ -32,7 +32,9 @@ def claim(config: Config, log: Logger) -> int:
     kind = identify(config.data_dir, log)
     if kind == "proxy":
         log.fatal("v2 http proxy has already been deprecated in 3.6", dir_type=kind)
-        raise FatalExit("", 2, reason=f"{config.data_dir} belongs to a proxy of etcd 3.5 or older")
+        raise FatalExit(
+            "", 2, reason=f"{config.data_dir} belongs to a v2 proxy of etcd 3.5 or earlier, which is not supported"
+        )
     text = "Initialize and start etcd server" if kind == "empty" else "server has already been initialized"
     log.info(text, data_dir=config.data_dir, dir_type=kind)
     try:
@@ -77,7 +79,7 @@ def identify(path: str, log: Logger) -> str:
             log.warn("found invalid file under data directory", filename=name, data_dir=path)
     if "member" in names and "proxy" in names:
         log.fatal("invalid datadir; both member and proxy directories exist")
-        raise FatalExit("", reason=f"{path} has both a member and a proxy in it; one has to go")
+        raise FatalExit("", reason=f"{path} contains both a member directory and a proxy directory. Remove one of them")
     return "member" if OURS in names else next((name for name in ("member", "proxy") if name in names), "empty")
 
 

@@ -25,9 +25,9 @@ def must_have_engine(data_dir: str) -> None:
         raise Unusable(f"cannot import {data_dir}, which was not modified: {error}") from None
     except ImportError:
         raise Unusable(
-            f"{data_dir} is that of a member among others, and pyetcd's raft engine was not built. It was not touched. "
-            "Install Rust 1.85 or later, and then pyetcd again, or make a cluster of this member alone with "
-            "--force-new-cluster"
+            f"cannot import {data_dir}, which was not modified: the member belongs to a multi-node cluster, and "
+            "pyetcd's Raft extension is not installed. Install Rust 1.85 or later and then reinstall pyetcd, or "
+            "pass --force-new-cluster to start a single-node cluster"
         ) from None
 
 

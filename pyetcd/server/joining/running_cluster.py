@@ -82,7 +82,7 @@ def _must_be_new(own: MemberInfo, members: Sequence[MemberInfo]) -> None:
         others = ",".join(url for member in members if member.id != own.id for url in member.client_urls)
         etcdctl = f"etcdctl --endpoints={others} member"
         raise ConfigError(
-            f"member {own.id:x} has already been bootstrapped, and its data is not here. Bring the data back, or "
+            f"member {own.id:x} has already been bootstrapped, but its data is missing. Restore the data directory, or "
             f"replace the member: {etcdctl} remove {own.id:x}, then "
             f"{etcdctl} add {own.name} --peer-urls={','.join(own.peer_urls)}, "
             f"then start it with --initial-cluster-state=existing"
@@ -178,7 +178,7 @@ def get_json(
         connection.request("GET", path, body)
         answer = connection.getresponse()
         if answer.status != 200:
-            raise ConnectionError(f"{url}{path}: status {answer.status}")
+            raise ConnectionError(f"{url}{path} returned HTTP status {answer.status}")
         return {name.lower(): value for name, value in answer.getheaders()}, json.load(answer)
     finally:
         connection.close()
@@ -186,7 +186,7 @@ def get_json(
 
 def _connect(host: str, port: int, patience: float) -> socket.socket:
     """Connect to the first reachable address of ``host``. The name lookup in http.client has no timeout."""
-    failure: OSError = ConnectionError(f"{host} has no address")
+    failure: OSError = ConnectionError(f"no IP address found for {host}")
     for address in addresses(host, patience):
         try:
             return socket.create_connection((address, port), patience)

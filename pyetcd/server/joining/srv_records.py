@@ -165,7 +165,7 @@ def _read(data: bytes, id: int) -> dns.Message:
     try:
         answer.decode(BytesIO(data))
     except (EOFError, ValueError, struct.error) as error:
-        raise NoAnswer(f"the answer cannot be read: {error}") from None
+        raise NoAnswer(f"cannot decode the DNS response: {error}") from None
     if answer.id != id:
-        raise NoAnswer("an answer to another question")
+        raise NoAnswer("the ID of the DNS response does not match the query")
     return answer

@@ -13,8 +13,9 @@ from pyetcd.server.mirror.member import MirroredMember
 from pyetcd.server.server import Server
 
 HAS_OTHERS = (
-    "this member has other members, and official ones end at what a migration writes into the log: "
-    "remove them first, or start it without the word migrate"
+    "cannot run a migration on a member of a multi-node cluster, because etcd members crash on the Raft entries "
+    "that a migration writes. Remove the other members first, or start this member with 'pyetcd' instead of "
+    "'pyetcd migrate start'"
 )
 
 
@@ -61,5 +62,5 @@ class MirrorServer:
         try:  # on a thread, because the cleanup needs the member to keep running
             await deferToThreadPool(reactor, reactor.getThreadPool(), self._stopping)
         except Exception as error:  # a bug in pyetcd; the server must still stop
-            self._server.parts.log.error("failed to stop in order", error=error)
+            self._server.parts.log.error("failed to shut down cleanly", error=error)
         await self._server.stop()

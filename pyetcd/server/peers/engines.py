@@ -111,7 +111,7 @@ def _cluster_engine() -> type[ClusterEngine]:
         raise ConfigError(str(error)) from None
     except ImportError:
         raise ConfigError(
-            "a cluster of several members needs pyetcd's raft engine, which was not built: "
-            "install Rust 1.85 or later, and then pyetcd again"
+            "a multi-node cluster requires pyetcd's Raft extension, which is not installed. "
+            "Install Rust 1.85 or later, and then reinstall pyetcd"
         ) from None
     return ClusterEngine

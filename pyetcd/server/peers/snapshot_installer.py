@@ -128,7 +128,8 @@ def check_index(consistent_index: int, snapshot_index: int) -> None:
     """Raise ValueError if a received state is not at the index of its snapshot, because entries would apply twice."""
     if consistent_index != snapshot_index:
         raise ValueError(
-            f"the received state is at entry {consistent_index}, but its snapshot message says {snapshot_index}"
+            f"the received database is at entry {consistent_index}, but the snapshot message is for entry "
+            f"{snapshot_index}"
         )
 
 

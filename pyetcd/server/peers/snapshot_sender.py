@@ -65,7 +65,7 @@ async def or_failure(pieces: AsyncIterator[bytes], failed: Callable[[Exception],
         raise
     except Exception as error:
         failed(error)
-        raise ConnectionAbortedError(f"the state cannot be read: {error}") from error
+        raise ConnectionAbortedError(f"cannot read the database for the snapshot: {error}") from error
 
 
 def _joined(pages: Iterator[bytes]) -> Iterator[bytes]:

@@ -60,7 +60,7 @@ def _with_position(message: bytes, folder: str) -> bytes:
         sorted(metadata.conf_state.voters),
         sorted(metadata.conf_state.learners),
     ):
-        raise LookupError("the members have changed")
+        raise LookupError("the cluster membership has changed since the snapshot was requested")
     metadata.index, metadata.term = int.from_bytes(index), int.from_bytes(term)
     decoded.snapshot.data = FORMAT.encode()
     return decoded.SerializeToString()

@@ -67,11 +67,11 @@ class InheritedAddresses:
         except (CannotListen, ListenError) as error:
             if url not in self._refused:
                 self._refused.add(url)
-                self._log.warn("waiting for an inherited client URL", url=str(url), error=str(error))
+                self._log.warn("cannot listen on an inherited client URL yet; retrying", url=str(url), error=str(error))
 
     def _give_back(self) -> None:
         """Close the listeners. Existing client connections stay open."""
-        self._log.info("giving inherited client URLs back", urls=[str(url) for url in self._open])
+        self._log.info("closing the listeners on the inherited client URLs", urls=[str(url) for url in self._open])
         for port in self._open.values():
             port.close_listener()
         self._open.clear()

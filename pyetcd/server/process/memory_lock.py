@@ -20,4 +20,4 @@ def lock_memory() -> None:
     libc = ctypes.CDLL(None, use_errno=True)
     if libc.mlockall(_CURRENT | _FUTURE if unlimited else _CURRENT):
         number = ctypes.get_errno()
-        raise OSError(number, f"--memory-mlock: cannot lock the memory: {os.strerror(number)}")
+        raise OSError(number, f"--memory-mlock: cannot lock the server's memory: {os.strerror(number)}")

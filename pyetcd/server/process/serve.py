@@ -107,7 +107,7 @@ class Process:
 
     def crash(self, error: BaseException) -> None:
         """Exit immediately, because the state may be partially updated. The next start recovers from the WAL."""
-        self.log.fatal("the member cannot go on", error=error)
+        self.log.fatal("stopping the member because of an unrecoverable error", error=error)
         os._exit(2)
 
     def _stop_for(self, number: int) -> None:
@@ -136,7 +136,10 @@ class Process:
         self._last_words = last_words
 
     def _tell_late(self) -> None:
-        self.log.warn(f"something was not finished within {END_SECONDS:.0f} s; the next start reads it from the log")
+        self.log.warn(
+            f"shutdown did not finish within {END_SECONDS:.0f} s; the server will recover from the WAL at its "
+            "next startup"
+        )
         self._last_words()
 
 

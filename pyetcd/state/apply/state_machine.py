@@ -88,7 +88,7 @@ class StateMachine:
         if handler is None:
             if field == "authenticate":
                 return self._auth_entries.authenticate(request, index)
-            raise LookupError(f"log entry holds a {field} request, which this release does not know how to apply")
+            raise LookupError(f"a Raft log entry contains a {field} request, which this version of pyetcd cannot apply")
         try:
             if self.alarms.active:
                 self._refuse_for_alarms(field, request)

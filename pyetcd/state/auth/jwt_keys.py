@@ -107,9 +107,9 @@ def _checked(kind: str, half: str, load: Callable[[], Any]) -> Any:
     try:
         key = load()
     except (ValueError, TypeError, UnsupportedAlgorithm) as error:
-        raise BadTokenOptions(f"cannot read the {half.lower()} key of signed tokens: {error}") from None
+        raise BadTokenOptions(f"cannot read the JWT {half.lower()} key: {error}") from None
     if not isinstance(key, wanted[kind][half == "Public"]):
-        raise BadTokenOptions(f"the {half.lower()} key of signed tokens is not of kind {kind}")
+        raise BadTokenOptions(f"the JWT {half.lower()} key does not match the signing method: expected key type {kind}")
     return key
 
 

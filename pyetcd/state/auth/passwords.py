@@ -57,7 +57,9 @@ def stored_password(r: Any) -> bytes:
     before 3.5. It raises LookupError, because hashing it here would produce a different record on each member.
     """
     if r.password and not r.hashedPassword:
-        raise LookupError("log entry holds an unhashed password, as releases before 3.5 wrote them")
+        raise LookupError(
+            "cannot apply a Raft log entry with an unhashed password, which etcd wrote before version 3.5"
+        )
     text = r.hashedPassword.replace("\r", "").replace("\n", "")
     try:
         return base64.b64decode(text, validate=True)

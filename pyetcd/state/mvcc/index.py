@@ -89,5 +89,5 @@ class Index:
         """Return the framed KeyValue of a packed revision from the backend; raises DamagedState when it is missing."""
         body = self.backend.get(Bucket.KEY, to_key(rev))
         if body is None:
-            raise DamagedState(f"revision {text(rev)} is in the index and not in the state")
+            raise DamagedState(f"revision {text(rev)} is in the key index, but is missing from the database")
         return frame(body)

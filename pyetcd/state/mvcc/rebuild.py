@@ -86,7 +86,7 @@ class _Loader:
         """
         rows = [(raw, body) for raw, body in zip(raws, bodies, strict=True) if body]
         if len(rows) == len(raws):
-            raise ValueError("a revision's record is cut off")
+            raise ValueError("a key-value record in the database is truncated")
         if rows:
             self.feed([raw for raw, _ in rows], [body for _, body in rows])
 

@@ -40,7 +40,7 @@ def replay_steps(
     The ``prev`` of a change is the state before the transaction, even if the key changes twice in the transaction.
     """
     if main <= store.revision:
-        raise ValueError(f"revision {main} is not after {store.revision}")
+        raise ValueError(f"cannot replay revision {main}: it is not after the current revision {store.revision}")
     before: dict[bytes, bytes | None] = {}
     for event in events:
         change = _repeat(store, main, len(changes), event)

@@ -24,7 +24,7 @@ def read_meta(fd: int) -> Meta:
             break
         second = None
     if first is None and second is None:
-        raise ValueError(f"meta page 0: {trouble}; no valid meta page 1 either")
+        raise ValueError(f"meta page 0: {trouble}; meta page 1 is also invalid")
     meta = max((meta for meta in (first, second) if meta is not None), key=lambda meta: meta.txid)
     _check(meta, size)
     return meta
@@ -39,10 +39,12 @@ def _try(fd: int, at: int) -> tuple[Meta | None, str]:
 
 def _check(meta: Meta, size: int) -> None:
     if meta.page_size not in _PAGE_SIZES:
-        raise ValueError(f"meta page: a page size of {meta.page_size} bytes")
+        raise ValueError(f"meta page: invalid page size of {meta.page_size} bytes")
     if meta.pages * meta.page_size > size:
-        raise ValueError(f"the file is cut off: {size} bytes, but {meta.pages} pages of {meta.page_size} bytes")
+        raise ValueError(
+            f"the file is truncated: it has {size} bytes, but should have {meta.pages} pages of {meta.page_size} bytes"
+        )
     if not _FIRST_DATA_PAGE <= meta.root < meta.pages:
-        raise ValueError(f"meta page: the root is page {meta.root} of {meta.pages}")
+        raise ValueError(f"meta page: root page {meta.root} is out of range (the file has {meta.pages} pages)")
     if meta.freelist != NO_FREELIST and not _FIRST_DATA_PAGE <= meta.freelist < meta.pages:
-        raise ValueError(f"meta page: the free pages are listed on page {meta.freelist} of {meta.pages}")
+        raise ValueError(f"meta page: freelist page {meta.freelist} is out of range (the file has {meta.pages} pages)")

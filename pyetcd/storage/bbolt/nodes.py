@@ -30,7 +30,7 @@ def branch_children(data: bytes, count: int) -> list[tuple[bytes, int]]:
     """Return first key and page of every child of a branch."""
     _check_count(data, count)
     if not count:
-        raise BadNode("a branch without children")
+        raise BadNode("the branch has no children")
     children = []
     elements_end = count * ELEMENT_BYTES
     at = 0
@@ -50,10 +50,10 @@ def _check_count(data: bytes, count: int) -> None:
 
 def _bad(element: int, kind: int, flags: int, key_bytes: int, end: int, size: int) -> BadNode:
     if kind != flags:
-        what = "a bucket where a value should be" if kind & 1 else "a value where a bucket should be"
-        return BadNode(f"element {element}: flags {kind:#x}, {what}")
+        what = "expected a value, found a bucket" if kind & 1 else "expected a bucket, found a value"
+        return BadNode(f"element {element}: {what} (flags {kind:#x})")
     if not key_bytes:
-        return BadNode(f"element {element}: an empty key")
+        return BadNode(f"element {element}: the key is empty")
     if end > size:
-        return BadNode(f"element {element}: ends at byte {end} of {size}")
-    return BadNode(f"element {element}: its key lies among the elements")
+        return BadNode(f"element {element}: the data ends at byte {end}, but the node has only {size} bytes")
+    return BadNode(f"element {element}: the key overlaps the element headers")

@@ -65,13 +65,13 @@ def encode_meta(page: int, meta: Meta) -> bytes:
 def decode_meta(data: bytes) -> Meta:
     """Decode the meta fields in the first ``META_BYTES`` of ``data``. Raises ValueError if they are invalid."""
     if len(data) < META_BYTES:
-        raise ValueError("the file ends inside the meta page")
+        raise ValueError("the meta page is truncated")
     fields = data[: _META.size]
     magic, version, page_size, _, root, sequence, freelist, pages, txid = _META.unpack(fields)
     if magic != MAGIC:
         raise ValueError(f"not a bbolt file: magic is {magic:#010x}, not {MAGIC:#010x}")
     if version != VERSION:
-        raise ValueError(f"bbolt format version {version}, not {VERSION}")
+        raise ValueError(f"unsupported bbolt format version {version} (expected {VERSION})")
     (checksum,) = _CHECKSUM.unpack_from(data, _META.size)
     if checksum != fnv1a(fields):
         raise ValueError("checksum mismatch")

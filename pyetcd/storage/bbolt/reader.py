@@ -98,7 +98,7 @@ class BboltReader:
         for rows in self._leaves(self.meta.root, b"", None, SUB_BUCKET, 0):
             for name, value in rows:
                 if len(value) < BUCKET.size:
-                    raise ValueError(f"bucket {name!r}: {len(value)} bytes are too few for a bucket's header")
+                    raise ValueError(f"bucket {name!r}: the bucket header is truncated to {len(value)} bytes")
                 root, _ = BUCKET.unpack_from(value)
                 found[name] = _Bucket(root, b"" if root else value[BUCKET.size :])
         return found
@@ -157,9 +157,9 @@ class BboltReader:
         data = self._pages(page, 1)
         number, kind, count, overflow = HEADER.unpack_from(data)
         if number != page:
-            raise ValueError(f"page {page}: calls itself page {number}")
+            raise ValueError(f"page {page}: the header has the wrong page ID {number}")
         if kind not in (LEAF, BRANCH):
-            raise ValueError(f"page {page}: neither leaf nor branch, but of type {kind:#x}")
+            raise ValueError(f"page {page}: expected a leaf or a branch, found page type {kind:#x}")
         self._mark(page, overflow)
         if overflow:
             data += self._pages(page + 1, overflow)
@@ -167,19 +167,21 @@ class BboltReader:
 
     def _pages(self, page: int, count: int) -> bytes:
         if not 2 <= page <= page + count <= self.meta.pages:
-            raise ValueError(f"page {page}: there are only {self.meta.pages}")
+            raise ValueError(f"page {page}: the page ID is out of range (the file has {self.meta.pages} pages)")
         size = self.meta.page_size
         data = os.pread(self._fd, count * size, page * size)
         if len(data) != count * size:
-            raise ValueError(f"page {page}: the file ends inside it")
+            raise ValueError(f"page {page}: the page is truncated")
         return data
 
     def _mark(self, page: int, overflow: int) -> None:
         if page + overflow >= self.meta.pages:
-            raise ValueError(f"page {page}: {overflow} pages of overflow, but there are only {self.meta.pages}")
+            raise ValueError(
+                f"page {page}: {overflow} overflow pages are out of range (the file has {self.meta.pages} pages)"
+            )
         for reached in range(page, page + overflow + 1):
             if self._seen[reached]:
-                raise ValueError(f"page {reached}: two places lead to it")
+                raise ValueError(f"page {reached}: the page is referenced more than once")
             self._seen[reached] = 1
 
     # -- free pages -------------------------------------------------------------------------------------------------
@@ -192,11 +194,13 @@ class BboltReader:
             free = self._free_pages(self.meta.freelist)
             for page in free:
                 if not 2 <= page < self.meta.pages or self._seen[page]:
-                    raise ValueError(f"page {page}: listed as free, but in use, listed twice or not there")
+                    raise ValueError(
+                        f"page {page}: the page is in the freelist, but is in use, listed twice or out of range"
+                    )
                 self._seen[page] = 1
             lost = self._seen.find(0, 2)
             if lost >= 0:
-                raise ValueError(f"page {lost}: neither in use nor free")
+                raise ValueError(f"page {lost}: the page is neither in use nor free")
         except ValueError as error:
             raise BrokenFile(f"{self.path}: {error}") from None
 
@@ -204,7 +208,7 @@ class BboltReader:
         data = self._pages(page, 1)
         number, kind, count, overflow = HEADER.unpack_from(data)
         if number != page or kind != FREELIST:
-            raise ValueError(f"page {page}: not the list of free pages")
+            raise ValueError(f"page {page}: expected a freelist page")
         self._mark(page, overflow)
         if overflow:
             data += self._pages(page + 1, overflow)
@@ -212,16 +216,16 @@ class BboltReader:
         if count == 0xFFFF:
             count, first = int.from_bytes(data[first : first + 8], "little"), first + 8
         if first + 8 * count > len(data):
-            raise ValueError(f"page {page}: {count} free pages do not fit into it")
+            raise ValueError(f"page {page}: the freelist is too short for its {count} entries")
         return [int.from_bytes(data[at : at + 8], "little") for at in range(first, first + 8 * count, 8)]
 
 
 def _inline_rows(data: bytes) -> list[Row]:
     if len(data) < HEADER.size:
-        raise ValueError("inline page cut off")
+        raise ValueError("the inline page is truncated")
     _, kind, count, overflow = HEADER.unpack_from(data)
     if kind != LEAF or overflow:
-        raise ValueError(f"inline page of type {kind:#x} with {overflow} pages of overflow")
+        raise ValueError(f"invalid inline page of type {kind:#x} with {overflow} overflow pages")
     try:
         rows = leaf_rows(data[HEADER.size :], count, 0)
         _check_order([key for key, _ in rows], b"", None)
@@ -234,11 +238,11 @@ def _check_order(keys: list[bytes], low: bytes, high: bytes | None) -> None:
     if not keys:
         return
     if keys[0] < low:
-        raise BadNode(f"key {keys[0].hex()} lies before {low.hex()}, where its page begins")
+        raise BadNode(f"key {keys[0].hex()} is out of order: the page must begin at key {low.hex()}")
     if high is not None and keys[-1] >= high:
-        raise BadNode(f"key {keys[-1].hex()} lies behind {high.hex()}, where the next page begins")
+        raise BadNode(f"key {keys[-1].hex()} is out of order: the next page begins at key {high.hex()}")
     if all(map(lt, keys, keys[1:])):
         return
     for left, right in pairwise(keys):
         if left >= right:
-            raise BadNode(f"key {right.hex()} follows {left.hex()}")
+            raise BadNode(f"key {right.hex()} is out of order: it follows key {left.hex()}")

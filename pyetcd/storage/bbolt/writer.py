@@ -69,7 +69,7 @@ class Image:
             else:
                 yield encode_branch(node.page, node.children)
         if (walk.root, walk.next_page) != (self._root, self._pages):
-            raise ValueError("the rows have changed since they were measured")
+            raise ValueError("cannot write the bbolt file: the rows changed after the page layout was computed")
 
 
 class _Walk:

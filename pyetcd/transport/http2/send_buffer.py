@@ -162,7 +162,7 @@ class SendBuffer:
         piece = next(self.source, None)
         self.source_left -= 0 if piece is None else len(piece)
         if self.source_left < 0 or (piece is None and self.source_left):
-            raise ValueError("a rope is not as long as it said")
+            raise ValueError("the length of a streamed response does not match its declared length")
         if self.source_left == 0:
             self.source = None
         if piece:

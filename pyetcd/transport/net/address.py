@@ -39,7 +39,7 @@ def parse_url(url: str) -> Address:
     if parts.scheme not in ("http", "https"):
         raise ValueError(f"cannot listen on {url!r}: URL scheme must be http, https, unix or unixs")
     if parts.path not in ("", "/") or parts.query or parts.fragment or parts.username is not None:
-        raise ValueError(f"cannot listen on {url!r}: only a host and a port may be given")
+        raise ValueError(f"cannot listen on {url!r}: the URL must contain only a host and a port")
     if parts.port is None:
         raise ValueError(f"cannot listen on {url!r}: the port is missing")
     return Address(parts.scheme, parts.hostname or "", parts.port)

@@ -152,9 +152,9 @@ def test_a_read_waits_for_an_entry_of_the_new_term() -> None:
 
 
 def test_log_inconsistent_with_the_applied_or_commit_index_is_rejected() -> None:
-    with pytest.raises(ValueError, match="entry 5 where 4 belongs"):
+    with pytest.raises(ValueError, match="expected entry 4, found entry 5"):
         SoloEngine(ME, HardState(2, ME, 3), [Entry(2, 5)], 3)
-    with pytest.raises(ValueError, match="log ends at 3, but 9 was committed"):
+    with pytest.raises(ValueError, match="log ends at entry 3, but entry 9 was committed"):
         SoloEngine(ME, HardState(2, ME, 9), [Entry(2, 3)], 2)
 
 

@@ -88,7 +88,7 @@ def test_stalled_tls_handshake_times_out(tmp_path: Path) -> None:
 
 
 def test_dialing_https_without_certificates_raises_connection_error() -> None:
-    with pytest.raises(ConnectionError, match="no certificates"):
+    with pytest.raises(ConnectionError, match="peer TLS is not configured"):
         asyncio.run(dial(1.0, None, "https://127.0.0.1:1"))
 
 

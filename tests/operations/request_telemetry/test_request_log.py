@@ -99,7 +99,7 @@ def test_request_formatting_error_is_logged_instead_of_raised(log: Log) -> None:
     ApplyLines(log.log, durations)
     durations.applied("txn", object(), LeaseNotFound(), 0.001)
     (line,) = log.records
-    assert (line["level"], line["msg"]) == ("error", "failed to write about a request")
+    assert (line["level"], line["msg"]) == ("error", "failed to log a request")
 
 
 def test_slow_writes_and_reads_log_a_trace(log: Log) -> None:

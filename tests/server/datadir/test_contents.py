@@ -161,4 +161,4 @@ def test_check_rejects_a_directory_without_member_data(
         if kind in (DirKind.EMPTY, DirKind.STRANGE, DirKind.EXPORT):
             make(Maker(tmp_path / case, whole))
             assert main([str(tmp_path / case)]) == NOT_CHECKED
-            assert "is no data directory" in capsys.readouterr().err
+            assert "is not a data directory" in capsys.readouterr().err

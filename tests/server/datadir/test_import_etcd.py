@@ -151,7 +151,7 @@ def test_import_is_rejected_while_etcd_uses_the_directory(
     running.command = OFFICIAL
     stopped.append(running)
     running.start()
-    assert "is in use by a running etcd: stop it first" in refused(ours_on(data_dir, tmp_path / "new"))
+    assert "is in use by a running etcd server. Stop that server first" in refused(ours_on(data_dir, tmp_path / "new"))
     assert value_of(running) == "2"
 
 
@@ -184,7 +184,7 @@ def test_import_supports_a_separate_wal_directory(data_dir: Path, tmp_path: Path
     log = tmp_path / "fast" / "log"
     log.parent.mkdir()
     (data_dir / "member" / "wal").rename(log)
-    assert "was --wal-dir left out?" in refused(ours_on(data_dir, tmp_path / "without"))
+    assert "If etcd used --wal-dir, pass the same flag" in refused(ours_on(data_dir, tmp_path / "without"))
     before = fingerprint(data_dir / "member") | fingerprint(log)
     new = ours_on(data_dir, tmp_path / "new", f"--wal-dir={log}")
     stopped.append(new)
@@ -206,7 +206,7 @@ def test_import_removes_only_its_own_leftovers(data_dir: Path, tmp_path: Path) -
     for place in (log / "pyetcd", data_dir / "pyetcd"):
         place.mkdir()
         (place / "file").write_text("another's")
-        with pytest.raises(Unusable, match=f"{place}, where the import goes, is not empty"):
+        with pytest.raises(Unusable, match=f"{place}, because that directory is not empty"):
             open_directory(str(data_dir), str(log), Logger())
         assert (place / "file").read_text() == "another's"
         shutil.rmtree(place)

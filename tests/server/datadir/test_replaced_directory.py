@@ -83,8 +83,8 @@ def link(directory: Path) -> None:
         (empty, "was removed or replaced"),
         (empty_member, "was removed or replaced"),
         (remove_files, "was removed or replaced"),
-        (move, "was moved or covered"),
-        (link, "was moved or covered"),
+        (move, "was moved or hidden by a mount"),
+        (link, "was moved or hidden by a mount"),
     ],
 )
 def test_stopping_server_does_not_modify_a_replaced_data_directory(

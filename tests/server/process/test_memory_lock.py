@@ -44,4 +44,4 @@ def test_denied_memory_lock_error_names_the_flag() -> None:
         "except OSError as error: print(error)\n"
     )
     done = subprocess.run([sys.executable, "-c", script], capture_output=True, text=True)
-    assert "--memory-mlock: cannot lock the memory: " in done.stdout, done.stderr
+    assert "--memory-mlock: cannot lock the server's memory: " in done.stdout, done.stderr

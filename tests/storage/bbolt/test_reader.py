@@ -153,41 +153,44 @@ def u64(value: int) -> bytes:
 
 
 DAMAGES: dict[str, tuple[Callable[[bytes], bytes], str]] = {
-    "empty": (lambda data: b"", "meta page 0: the file ends inside the meta page"),
+    "empty": (lambda data: b"", "meta page 0: the meta page is truncated"),
     "other file": (lambda data: b"#!/bin/sh\n" * 2000, "not a bbolt file: magic is"),
-    "cut off": (lambda data: data[:-1], "the file is cut off"),
+    "cut off": (lambda data: data[:-1], "the file is truncated"),
     "both metas": (
         lambda data: at_page(at_page(data, 0, 60, b"\xff"), 1, 60, b"\xff"),
-        "meta page 0: checksum mismatch; no valid meta page 1 either",
+        "meta page 0: checksum mismatch; meta page 1 is also invalid",
     ),
-    "page number": (lambda data: at_page(data, 2, 0, u64(9)), "page 2: calls itself page 9"),
-    "page type": (lambda data: at_page(data, 2, 8, b"\x10"), "page 2: neither leaf nor branch, but of type 0x10"),
-    "zeroed page": (lambda data: at_page(data, 5, 0, bytes(PAGE_SIZE)), "page 5: calls itself page 0"),
-    "overflow": (lambda data: at_page(data, 2, 12, u32(10**6)), "page 2: 1000000 pages of overflow"),
+    "page number": (lambda data: at_page(data, 2, 0, u64(9)), "page 2: the header has the wrong page ID 9"),
+    "page type": (
+        lambda data: at_page(data, 2, 8, b"\x10"),
+        "page 2: expected a leaf or a branch, found page type 0x10",
+    ),
+    "zeroed page": (lambda data: at_page(data, 5, 0, bytes(PAGE_SIZE)), "page 5: the header has the wrong page ID 0"),
+    "overflow": (lambda data: at_page(data, 2, 12, u32(10**6)), "page 2: 1000000 overflow pages are out of range"),
     "count": (lambda data: at_page(data, 2, 10, b"\xff\xff"), "page 2: 65535 elements do not fit into 4080 bytes"),
-    "key outside": (lambda data: element(data, 2, 1, u32(4000), 8), "page 2: element 1: ends at byte"),
-    "value outside": (lambda data: element(data, 2, 0, u32(2**31), 12), "page 2: element 0: ends at byte"),
-    "empty key": (lambda data: element(data, 2, 0, u32(0), 8), "page 2: element 0: an empty key"),
+    "key outside": (lambda data: element(data, 2, 1, u32(4000), 8), "page 2: element 1: the data ends at byte"),
+    "value outside": (lambda data: element(data, 2, 0, u32(2**31), 12), "page 2: element 0: the data ends at byte"),
+    "empty key": (lambda data: element(data, 2, 0, u32(0), 8), "page 2: element 0: the key is empty"),
     "key in elements": (
         lambda data: element(data, 2, 0, u32(0), 4),
-        "page 2: element 0: its key lies among the elements",
+        "page 2: element 0: the key overlaps the element headers",
     ),
     "flags": (
         lambda data: element(data, 2, 0, u32(1)),
-        "page 2: element 0: flags 0x1, a bucket where a value should be",
+        "page 2: element 0: expected a value, found a bucket (flags 0x1)",
     ),
     "root flags": (
         lambda data: element(data, root_of(data), 0, u32(0)),
-        "element 0: flags 0x0, a value where a bucket should be",
+        "element 0: expected a bucket, found a value (flags 0x0)",
     ),
     "order": (lambda data: element(data, 2, 0, element_of(data, 2, 3), 0), "page 2: key"),
     "child outside": (
         lambda data: element(data, tree_root(data), 0, u64(10**9), 8),
-        "page 1000000000: there are only",
+        "page 1000000000: the page ID is out of range",
     ),
     "child twice": (
         lambda data: element(data, tree_root(data), 1, element_of(data, tree_root(data), 0)[8:], 8),
-        "two places lead to it",
+        "the page is referenced more than once",
     ),
     "children exchanged": (
         lambda data: element(
@@ -197,27 +200,27 @@ DAMAGES: dict[str, tuple[Callable[[bytes], bytes], str]] = {
             element_of(data, tree_root(data), 0)[8:],
             8,
         ),
-        "where the next page begins",
+        "is out of order: the next page begins at key",
     ),
     "cycle": (
         lambda data: element(data, tree_root(data), 0, u64(tree_root(data)), 8),
-        "two places lead to it",
+        "the page is referenced more than once",
     ),
     "short bucket": (
         lambda data: with_root(data, encode_leaf(root_of(data), [(b"a", b"short")], 1)),
-        "5 bytes are too few",
+        "the bucket header is truncated to 5 bytes",
     ),
     "inline cut off": (
         lambda data: with_root(data, encode_leaf(root_of(data), [(b"a", BUCKET.pack(0, 0) + b"x")], 1)),
-        "bucket a: inline page cut off",
+        "bucket a: the inline page is truncated",
     ),
     "inline type": (
         lambda data: with_root(data, encode_leaf(root_of(data), [(b"a", BUCKET.pack(0, 0) + bytes(16))], 1)),
-        "bucket a: inline page of type 0x0",
+        "bucket a: invalid inline page of type 0x0",
     ),
     "no children": (
         lambda data: at_page(data, tree_root(data), 0, encode_branch(tree_root(data), [])),
-        "a branch without children",
+        "the branch has no children",
     ),
 }
 
@@ -242,13 +245,17 @@ def test_two_buckets_sharing_a_root_page_are_rejected(tmp_path: Path) -> None:
     data = image_of(large())
     shared = BUCKET.pack(tree_root(data), 0)
     path = save(tmp_path / "db", with_root(data, encode_leaf(root_of(data), [(b"a", shared), (b"b", shared)], 1)))
-    with pytest.raises(BrokenFile, match=f"bucket b: page {tree_root(data)}: two places lead to it"):
+    with pytest.raises(BrokenFile, match=f"bucket b: page {tree_root(data)}: the page is referenced more than once"):
         read(path)
 
 
 @pytest.mark.parametrize(
     ("free", "words"),
-    [([3], "page 3: listed as free, but in use"), ([], "page 4: neither in use nor free"), ([4, 4], "listed twice")],
+    [
+        ([3], "page 3: the page is in the freelist, but is in use"),
+        ([], "page 4: the page is neither in use nor free"),
+        ([4, 4], "listed twice"),
+    ],
 )
 def test_inconsistent_freelist_is_rejected(tmp_path: Path, free: list[int], words: str) -> None:
     """Other bbolt writers store a freelist. Page 4 belongs to no tree."""

@@ -334,4 +334,4 @@ def test_grpc_over_tls_handles_large_messages_concurrent_calls_and_a_slow_watch(
                     break
             call.cancel()
         assert server.stop() != 1
-        assert not server.lines("a call failed unexpectedly", 0)
+        assert not server.lines("a request failed with an unexpected error", 0)

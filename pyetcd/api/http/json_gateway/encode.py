@@ -173,7 +173,7 @@ def _top_level(body: Iterable[bytes], schema: MessageSchema) -> Iterator[tuple[F
             yield field, value
         del buffer[:at]
     if buffer:
-        raise ValueError("a message is cut off")
+        raise ValueError("cannot encode a truncated protobuf message as JSON")
 
 
 def _cut(buffer: bytearray, at: int, schema: MessageSchema) -> tuple[Field, Any, int] | None:

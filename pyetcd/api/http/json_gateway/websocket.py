@@ -188,7 +188,7 @@ class WebSocket:
         """Do nothing, because the connection always closes after this response."""
 
     def upgrade(self, head: bytes, receiver: UpgradeReceiver) -> UpgradeChannel:
-        raise RuntimeError("it is upgraded")
+        raise RuntimeError("the connection has already been upgraded to a WebSocket")
 
     def _close(self) -> None:
         self._channel.close()

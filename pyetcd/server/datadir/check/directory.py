@@ -42,7 +42,7 @@ def check_directory(path: str, wal_dir: str = "", *, original: bool = False, pro
     If the directory was imported, ``original`` selects etcd's original files. Raises CannotCheck or OSError.
     """
     if not os.path.isdir(path):
-        raise CannotCheck(f"{path} is no data directory")
+        raise CannotCheck(f"{path} is not a data directory")
     try:
         lock = lock_directory(path)
     except DirectoryInUse as error:
@@ -60,7 +60,7 @@ def _check(path: str, wal_dir: str, original: bool, progress: Progress) -> Repor
     if found.kind is DirKind.OFFICIAL or (original and os.path.exists(database_of(path))):
         return _check_official(path, wal_dir, progress)
     if not found.has_member and found.kind is not DirKind.UNCLEAR:
-        raise CannotCheck(f"{path} is no data directory: it {found.kind.value}")
+        raise CannotCheck(f"{path} is not a data directory: it {found.kind.value}")
     is_import = found.member == our_folder(path)
     return _check_ours(path, found.member, os.path.join(wal_dir, OURS) if wal_dir and is_import else wal_dir, progress)
 
@@ -72,7 +72,7 @@ def _check_ours(path: str, member: str, wal_dir: str, progress: Progress) -> Rep
     snap = os.path.join(member, "snap")
     state = current_state(snap)
     if not os.path.isdir(state):
-        raise CannotCheck(f"{path} is no data directory: there is neither {state} nor {database_of(path)}")
+        raise CannotCheck(f"{path} is not a data directory: neither {state} nor {database_of(path)} exists")
     report = Report(path, "pyetcd")
     with _locked(path, member):
         wal, wal_part = wal_dir or os.path.join(member, "wal"), report.part("log")
@@ -86,7 +86,7 @@ def _check_ours(path: str, member: str, wal_dir: str, progress: Progress) -> Rep
             return report
         try:
             contents = check_wal(wal, wal_part, _applied_index(backend), ours=True)
-            part.detail = f"{human_bytes(backend.size_on_disk())} of tables"
+            part.detail = f"{human_bytes(backend.size_on_disk())} of RocksDB table files"
             _check_state(backend, contents, report, part, progress)
         finally:
             backend.abandon()
@@ -195,9 +195,9 @@ def _check_store(backend: RocksBackend, part: Part) -> None:
         store.check()
     except AssertionError as error:
         frame = traceback.extract_tb(error.__traceback__)[-1]
-        part.problem(f"an invariant of the index does not hold ({frame.name}): {error or frame.line}")
+        part.problem(f"the key index violates an invariant in {frame.name}: {error or frame.line}")
     except ValueError as error:
-        part.problem(f"the index cannot be built: {error}")
+        part.problem(f"cannot build the key index: {error}")
     else:
         part.detail += f", compacted at {max(0, store.compact_revision)}"
 
@@ -211,12 +211,13 @@ def _check_members(
     if contents is not None and applied:
         me = metadata.Metadata.FromString(contents.metadata).NodeID
         if me not in members:
-            part.problem(f"the log is that of member {me:x}, which is none of them")
+            part.problem(f"the WAL belongs to member {me:x}, which is not in the member list")
     stored = backend.get(Bucket.META, CONF_STATE)
     if stored is not None:
         voters = set(json.loads(stored).get("voters") or ())
         if voters != {member.id for member in members.values() if not member.is_learner}:
-            part.problem(f"the stored configuration has other voters: {', '.join(f'{v:x}' for v in sorted(voters))}")
+            voter_ids = ", ".join(f"{voter:x}" for voter in sorted(voters))
+            part.problem(f"the voters in the stored Raft configuration ({voter_ids}) do not match the member list")
 
 
 def _number(backend: RocksBackend, name: bytes) -> int:

@@ -37,7 +37,7 @@ def _check_row(raw: bytes, body: bytes, history: RowHistory, part: Part) -> None
     try:
         packed = from_key(raw)
     except ValueError:
-        part.problem(f"{raw.hex()} is no revision")
+        part.problem(f"row key {raw.hex()} is not a valid revision")
         return
     history.last = main_of(packed)
     try:
@@ -46,13 +46,13 @@ def _check_row(raw: bytes, body: bytes, history: RowHistory, part: Part) -> None
         elif body:  # a restore with a revision bump writes an empty row
             _check_record(packed, body, history, part)
     except (ValueError, IndexError):
-        part.problem(f"revision {text(packed)}: its record cannot be read")
+        part.problem(f"revision {text(packed)}: cannot decode the record")
 
 
 def _check_tombstone(packed: int, body: bytes, history: RowHistory, part: Part) -> None:
     key = key_of_body(body)
     if body != encode_tombstone(key) or not key:
-        part.problem(f"revision {text(packed)}: a tombstone holds nothing but a key")
+        part.problem(f"revision {text(packed)}: invalid tombstone: expected a key and no other fields")
     history.newest.pop(key, None)
 
 
@@ -61,11 +61,16 @@ def _check_record(packed: int, body: bytes, history: RowHistory, part: Part) -> 
     where = f"revision {text(packed)}, key {shown_key(record.key)}"
     main = main_of(packed)
     if not record.key or record.mod_revision != main:
-        part.problem(f"{where}: the record is one of revision {record.mod_revision}")
+        part.problem(
+            f"{where}: the record has an empty key or a wrong mod revision (mod revision {record.mod_revision})"
+        )
     created, version = record.create_revision, record.version
     if not 0 < created <= main or version < 1 or (version == 1 and created != main):
-        part.problem(f"{where}: version {version}, created at {created}")
+        part.problem(f"{where}: invalid combination of version {version} and create revision {created}")
     before = history.newest.get(record.key)
     if before is not None and (created, version) != (before[0], before[1] + 1):
-        part.problem(f"{where}: version {version} since {created} follows version {before[1]} since {before[0]}")
+        part.problem(
+            f"{where}: version {version} (create revision {created}) cannot follow "
+            f"version {before[1]} (create revision {before[0]})"
+        )
     history.newest[record.key] = (created, version, record.lease)

@@ -19,7 +19,7 @@ def check_wal(wal: str, part: Part, applied: int = 0, *, ours: bool = False) -> 
     """
     segments = list_segments(wal)
     if not segments:
-        part.problem(f"{wal}: there is no log")
+        part.problem(f"{wal}: no WAL segment found")
         return None
     after = max(0, segments[0].index - 1)
     if applied < after and any(segment.index <= applied + 1 for segment in segments):
@@ -32,19 +32,23 @@ def check_wal(wal: str, part: Part, applied: int = 0, *, ours: bool = False) -> 
         part.problem(str(error))
         return None
     if torn is not None:
-        part.notes.append(f"{torn}; the next start cuts it off, it was never acknowledged")
+        part.notes.append(
+            f"{torn}. The write was never acknowledged, and the server removes the record at its next startup"
+        )
     first = contents.entries[0].index if contents.entries else contents.last_index
     commit = contents.hard_state.commit
     part.detail = f"{len(segments)} segments, entries {first} to {contents.last_index}, commit index {commit}"
     if commit > contents.last_index:
-        part.problem(f"entry {commit} was committed, but the log ends at {contents.last_index}")
+        part.problem(f"entry {commit} was committed, but the WAL ends at entry {contents.last_index}")
     return contents
 
 
 def _read(wal: str, after: int, applied: int, part: Part) -> tuple[WalContents, TornTail | None]:
     contents, torn = read_tail(wal, after, applied)
     if contents.base_index > after:
-        part.notes.append(f"entries before {applied + 1} have a gap: a snapshot was received in their place")
+        part.notes.append(
+            f"the WAL has a gap before entry {applied + 1}, because a snapshot from the leader replaced those entries"
+        )
     return contents, torn
 
 
@@ -52,15 +56,15 @@ def check_position(contents: WalContents, applied: int, term: int, part: Part) -
     """Check that the WAL continues from the database's applied index."""
     first = contents.entries[0].index if contents.entries else contents.last_index + 1
     if applied > contents.last_index:
-        part.problem(f"the state is at entry {applied}, but the log ends at {contents.last_index}")
+        part.problem(f"the database is at entry {applied}, but the WAL ends at entry {contents.last_index}")
     elif applied + 1 < first:
-        part.problem(f"the state is at entry {applied}, but the log begins at {first}")
+        part.problem(f"the database is at entry {applied}, but the WAL begins at entry {first}")
     # A crash right after a snapshot was installed leaves the hard state from before the snapshot.
     just_installed = contents.hard_state.commit < applied == contents.last_index
     if term > contents.hard_state.term and not just_installed:
-        part.problem(f"the state is of term {term}, the log of term {contents.hard_state.term}")
+        part.problem(f"the database is at term {term}, but the WAL is only at term {contents.hard_state.term}")
     waiting = sum(1 for entry in contents.entries if entry.index > applied)
-    part.detail = f"the state is at entry {applied}, {waiting} entries are left to apply"
+    part.detail = f"the database is at entry {applied}, with {waiting} entries left to apply"
 
 
 def check_snapshots(snap: str, part: Part) -> None:
@@ -75,5 +79,8 @@ def check_snapshots(snap: str, part: Part) -> None:
             part.problem(str(error))
             continue
         if name != f"{record.term:016x}-{record.index:016x}.snap":
-            part.problem(f"{path}: holds the snapshot of entry {record.index}, term {record.term}")
+            part.problem(
+                f"{path}: the file name does not match the snapshot, which is at entry {record.index}, term "
+                f"{record.term}"
+            )
     part.detail = f"{len(names)} files"

@@ -103,7 +103,7 @@ class LoopReactor(AsyncioSelectorReactor):
 
     def connectTCP(self, host: str, port: int, factory: Any, timeout: float = 30, bindAddress: Any = None) -> Any:
         async def open(new_transport: Callable[[], LoopTransport]) -> object:
-            failure: OSError = ConnectionError(f"{host} has no address")
+            failure: OSError = ConnectionError(f"no IP address found for {host}")
             for address in await self._names.addresses(host):
                 try:
                     return await self.loop.create_connection(new_transport, address, port, local_addr=bindAddress)

@@ -43,7 +43,7 @@ class Names:
         except OSError as error:
             found = error
         except UnicodeError:
-            found = ConnectionError(f"{host} is no name of a host")
+            found = ConnectionError(f"{host} is not a valid host name")
         with suppress(RuntimeError):
             self._loop.call_soon_threadsafe(self._tell, host, found)
 
