@@ -1,4 +1,7 @@
-"""Fixtures of the end-to-end tests: one official server and one of ours, fresh per test file, same identity."""
+"""Fixtures for end-to-end tests.
+
+Each test file gets a new etcd server and a new pyetcd server with the same identity.
+"""
 
 from __future__ import annotations
 

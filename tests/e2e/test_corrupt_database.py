@@ -13,9 +13,9 @@ import pytest
 from pyetcd.pb import rpc_pb2 as rpc
 from tests.servers import NotReady, Server, our_command
 
-VALUE, KEYS = 1 << 20, 40  # more than a memtable: RocksDB writes a table by itself
+VALUE, KEYS = 1 << 20, 40  # larger than a memtable, so that RocksDB flushes a table
 DAMAGED = "etcdserver: the state on disk is damaged, restore this member from a snapshot"
-FOOTER = 0x88E241B785F4CFF7.to_bytes(8, "little")  # what RocksDB's tables end with
+FOOTER = 0x88E241B785F4CFF7.to_bytes(8, "little")  # the magic number at the end of a RocksDB table
 KV, MAINTENANCE = "/etcdserverpb.KV/", "/etcdserverpb.Maintenance/"
 
 
@@ -31,7 +31,7 @@ def refused(channel: grpc.Channel, method: str, request: Any) -> None:
 
 
 def whole_table(server: Server) -> Path | None:
-    """The table, once its footer is written."""
+    """Return the table file after its footer has been written, or None before that."""
     for table in server.data_dir.glob("member/**/*.sst"):
         if table.stat().st_size > VALUE and table.read_bytes().endswith(FOOTER):
             return table
@@ -39,7 +39,7 @@ def whole_table(server: Server) -> Path | None:
 
 
 def is_met(channel: grpc.Channel) -> bool:
-    """Until the table is RocksDB's, the same rows are read from memory."""
+    """Return whether a read reaches the corrupt table. Until RocksDB installs the table, reads use the memtable."""
     try:
         call(channel, KV + "Range", rpc.RangeRequest(key=b"k", revision=3))
     except grpc.RpcError:
@@ -57,7 +57,7 @@ def wait_for(condition: Callable[[], Any]) -> Any:
 
 @pytest.fixture
 def server(tmp_path: Path) -> Iterator[Server]:
-    """Every old value is in a damaged table."""
+    """Yield a server whose old values are all in a corrupt table."""
     server = Server(our_command(), tmp_path)
     server.start()
     with grpc.insecure_channel(server.endpoint) as channel:
@@ -103,7 +103,7 @@ def test_corrupt_table_cancels_historical_watch_but_not_current_watch(channel: g
     requests = iter([past.SerializeToString(), present.SerializeToString()])
     answers = channel.stream_stream("/etcdserverpb.Watch/Watch")(requests, timeout=60)
     seen = [rpc.WatchResponse.FromString(next(answers)) for _ in range(3)]
-    (end,) = (answer for answer in seen if answer.canceled)  # before or after the second one is created
+    (end,) = (answer for answer in seen if answer.canceled)  # arrives before or after the second watcher is created
     assert sorted(answer.watch_id for answer in seen if answer.created) == [7, 8]
     assert (end.watch_id, end.canceled, end.cancel_reason) == (7, True, DAMAGED)
     call(channel, KV + "Put", rpc.PutRequest(key=b"other", value=b"v"))

@@ -21,11 +21,11 @@ from tests.servers import NotReady, Server, our_command
 
 ROUNDS = 6
 WRITERS = 4
-MEMBER_ID = 0xB71F75320DC06A6C  # of http://127.0.0.1:2380 with the default token
+MEMBER_ID = 0xB71F75320DC06A6C  # the ID for http://127.0.0.1:2380 and the default cluster token
 
 
 class Client:
-    """Raw unary calls."""
+    """A client for unary requests that uses no etcd library."""
 
     def __init__(self, endpoint: str) -> None:
         self.channel = grpc.insecure_channel(endpoint)
@@ -48,7 +48,7 @@ class Client:
 
 
 class Writer(threading.Thread):
-    """Writes until the server dies; ``acknowledged``: (number, revision) in order."""
+    """Writes until the server is killed. ``acknowledged`` lists the (number, revision) of each acknowledged write."""
 
     def __init__(self, endpoint: str, name: str, start: int) -> None:
         super().__init__(daemon=True)
@@ -69,7 +69,7 @@ class Writer(threading.Thread):
 
 
 def history(endpoint: str, last: int) -> dict[int, list[tuple[bytes, bytes]]]:
-    """Every event from revision 2 to ``last``, by revision, as a watcher reads them."""
+    """Watch the events from revision 2 to ``last``, and return them by revision."""
     requests: list[bytes] = [
         rpc.WatchRequest(
             create_request=rpc.WatchCreateRequest(key=b"\0", range_end=b"\0", start_revision=2)
@@ -106,13 +106,14 @@ def test_nothing_acknowledged_is_lost_when_the_server_is_killed(tmp_path: Path) 
         ]
         for writer in writers:
             writer.start()
-        while not all(writer.acknowledged or not writer.is_alive() for writer in writers):  # a busy machine takes long
+        # This can take long on a busy machine.
+        while not all(writer.acknowledged or not writer.is_alive() for writer in writers):
             time.sleep(0.01)
         time.sleep(chance.uniform(0.2, 1.2))
         server.kill()
         for writer in writers:
             writer.join()
-            # the write under way may or may not have landed: its number is not used again
+            # The in-flight write may or may not have been applied, so its number is not used again.
             acknowledged[writer.label] += [*writer.acknowledged]
             writer.next += 1
         server.start()
@@ -127,18 +128,18 @@ def check(endpoint: str, acknowledged: dict[str, list[tuple[int, int]]]) -> None
     events = history(endpoint, last)
     for name, pairs in acknowledged.items():
         keys = [f"{name}/a".encode(), f"{name}/b".encode()]
-        assert now.get(keys[0]) == now.get(keys[1]), "a transaction is half there"
-        assert not pairs or int(now[keys[0]]) >= pairs[-1][0], "an acknowledged write is gone"
+        assert now.get(keys[0]) == now.get(keys[1]), "a transaction was partly applied"
+        assert not pairs or int(now[keys[0]]) >= pairs[-1][0], "an acknowledged write was lost"
         for number, revision in pairs:
             expected = [(key, b"%d" % number) for key in keys]
-            assert events[revision] == expected, f"revision {revision} is not what was acknowledged"
+            assert events[revision] == expected, f"revision {revision} differs from the acknowledged write"
     assert sorted(events) == list(range(2, max(events) + 1)), "a revision is missing from history"
     client.close()
 
 
 @pytest.fixture
 def written(tmp_path: Path) -> Server:
-    """A server that was killed with two hundred entries in its log that the state has not seen."""
+    """Return a killed server whose WAL has 200 entries that are not yet in the database."""
     server = Server(our_command(), tmp_path)
     server.start()
     client = Client(server.endpoint)
@@ -165,7 +166,7 @@ def test_torn_wal_tail_is_repaired(written: Server) -> None:
     path.write_bytes(data[: end - 7] + bytes(len(data) - end + 7))
     written.start()
     client = Client(written.endpoint)
-    assert client.all()[b"k/a"] == b"198"  # the last entry was cut, as a power cut cuts what was not synced
+    assert client.all()[b"k/a"] == b"198"  # the torn entry was removed, like an unsynced write after a power loss
     client.close()
     written.stop()
 
@@ -173,7 +174,7 @@ def test_torn_wal_tail_is_repaired(written: Server) -> None:
 def test_corrupt_wal_record_fails_startup_with_file_and_offset(written: Server) -> None:
     path = segment(written)
     data = bytearray(path.read_bytes())
-    data[data.index(b"k/b", end_of_records(bytes(data)) // 2)] ^= 0x55  # not in padding, which nothing covers
+    data[data.index(b"k/b", end_of_records(bytes(data)) // 2)] ^= 0x55  # avoids padding, which no checksum covers
     path.write_bytes(data)
     with pytest.raises(NotReady, match=r"\.wal: corrupt record at offset \d+"):
         written.start()

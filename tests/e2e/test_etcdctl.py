@@ -29,7 +29,7 @@ def new_pair(tmp_path):
 
 
 def revision_of(pair: Pair) -> int:
-    """The store's revision, the same on both."""
+    """Return the current revision, which must be the same on both servers."""
     return int(json.loads(pair.same("get", "no-such-key", "-w", "json"))["header"]["revision"])
 
 
@@ -103,7 +103,10 @@ def test_interactive_txn_matches_etcd(pair: Pair) -> None:
 
 
 def watched(pair: Pair, lines: int, *arguments: str, then: list[str] | None = None, more: int = 0) -> list[str]:
-    """A watch's first ``lines`` lines and, after the call ``then``, ``more`` lines; both servers' must be equal."""
+    """Return the first ``lines`` lines of a watch, and ``more`` further lines after running the command ``then``.
+
+    Both servers must produce the same output.
+    """
 
     def watch(side: Side) -> list[str]:
         with Background(side, "watch", *arguments) as running:
@@ -210,7 +213,7 @@ def test_continuous_lease_keep_alive_matches_etcd(pair: Pair) -> None:
 
 
 def test_an_expired_lease_deletes_its_keys_in_one_revision(pair: Pair) -> None:
-    pair.grant("short", 12)  # long enough for the calls to come, on a busy machine
+    pair.grant("short", 12)  # long enough for the following requests on a busy machine
     pair.same("put", "short/a", "1", "--lease={short}")
     pair.same("put", "short/b", "2", "--lease={short}")
     revision = revision_of(pair)

@@ -66,6 +66,6 @@ def test_full_disk_fails_new_writes_and_keeps_acknowledged_writes(tmp_path: Path
     server.kill()
     server.start()
     with grpc.insecure_channel(server.endpoint) as channel:
-        assert count(channel) in (acknowledged, acknowledged + 1)  # the one that failed may have landed
+        assert count(channel) in (acknowledged, acknowledged + 1)  # the failed write may have been applied
         put(channel, 0)
     server.stop()

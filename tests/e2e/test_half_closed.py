@@ -27,7 +27,10 @@ def request(path: str, message: object) -> bytes:
 
 
 def ask(server: Server, *requests: bytes) -> list[bytes]:
-    """The answers, up to the end of the connection."""
+    """Send the requests and half-close the connection.
+
+    Return all responses that arrive before the connection closes.
+    """
     with socket.create_connection(("127.0.0.1", server.client_port)) as client:
         client.sendall(b"".join(requests))
         client.shutdown(socket.SHUT_WR)

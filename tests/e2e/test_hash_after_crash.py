@@ -30,7 +30,7 @@ def servers(tmp_path: Path) -> Iterator[list[Server]]:
 
 
 class Client:
-    """The four calls this takes."""
+    """A client for the four RPCs that this test uses."""
 
     def __init__(self, server: Server) -> None:
         self._channel = grpc.insecure_channel(server.endpoint)
@@ -57,7 +57,7 @@ class Client:
         return found.hash, found.compact_revision, found.hash_revision, found.header.revision
 
     def write(self, count: int) -> int:
-        """Keys written, overwritten and deleted; the revision afterwards."""
+        """Write, overwrite and delete keys. Return the resulting revision."""
         for number in range(count):
             self.put(b"k%d" % (number % 7), b"%d" % number)
             if number % 5 == 4:
@@ -65,7 +65,7 @@ class Client:
         return self.put(b"last", b"")
 
     def hashes(self) -> Hashes:
-        """What HashKV says about every revision there ever was."""
+        """Return the HashKV result for every revision."""
         revision = self.put(b"last", b"")
         return {each: self.hash(each) for each in range(revision + 1)}
 
@@ -80,7 +80,7 @@ def first_run(client: Client) -> list[Hashes]:
 
 
 def next_run(client: Client) -> list[Hashes]:
-    """Asked before and after a compaction of its own."""
+    """Return the hashes before and after a new compaction."""
     found = client.hashes()
     client.compact(client.write(5) - 4)
     return [found, client.hashes()]

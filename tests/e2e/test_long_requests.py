@@ -21,7 +21,10 @@ Answer = TypeVar("Answer")
 
 @pytest.fixture(scope="module")
 def ours(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Server]:
-    """A request may take five seconds and two elections: on a busy machine minutes."""
+    """Yield a pyetcd server with a long election timeout.
+
+    A request times out after five seconds plus two election timeouts, and can take minutes on a busy machine.
+    """
     patient = ("--heartbeat-interval=1000", "--election-timeout=50000")
     server = Server(our_command(), tmp_path_factory.mktemp("patient"), patient)
     server.start()
@@ -30,14 +33,14 @@ def ours(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Server]:
 
 
 class Client:
-    """One connection of its own; messages of any size."""
+    """A client with its own connection and no limit on the message size."""
 
     def __init__(self, server: Server) -> None:
         unlimited = [("grpc.max_receive_message_length", -1), ("grpc.use_local_subchannel_pool", 1)]
         self.channel = grpc.insecure_channel(server.endpoint, options=unlimited)
 
     def begin(self, method: str, request: Any, kind: type[Answer]) -> Any:
-        """A future of the answer."""
+        """Start a request, and return a future for the response."""
         call = self.channel.unary_unary(f"/etcdserverpb.{method}", type(request).SerializeToString, kind.FromString)  # type: ignore[attr-defined]
         return call.future(request, timeout=300)
 
@@ -47,7 +50,7 @@ class Client:
 
 
 def fill(client: Client, lease: int) -> None:
-    """KEYS keys on a lease."""
+    """Attach KEYS keys to a lease."""
     client.call("Lease/LeaseGrant", rpc.LeaseGrantRequest(ID=lease, TTL=9000), rpc.LeaseGrantResponse)
     for first in range(0, KEYS, OPERATIONS):
         request = rpc.TxnRequest()
@@ -78,7 +81,7 @@ def test_renewals_are_served_while_large_lease_is_revoked(ours: Server) -> None:
             answered += 1
         revoked.result()
         most = max(most, answered)
-        if most > 5:  # one may come before the revoke and one behind it
+        if most > 5:  # one renewal may arrive before the revocation, and another after it
             break
     assert most > 5
     found = quiet.call("KV/Range", rpc.RangeRequest(key=b"\0", range_end=b"\0", keys_only=True), rpc.RangeResponse)

@@ -19,13 +19,13 @@ from pyetcd.client import Client
 from tests.servers import OFFICIAL, Server, etcdctl, our_command
 from tests.upstream_tools import FOLDER
 
-# Of another process, another storage, another moment; or of how busy the machine is.
+# These values depend on the process, the storage engine, the time or the load of the machine.
 DIFFERENT_VALUES = re.compile(
     r"go_|process_|os_fd_|promhttp_|.*_(bucket|sum)$|etcd_disk_|etcd_debugging_(disk|snap)|etcd_mvcc_db_|"
     r"etcd_network_client_grpc_sent|etcd_server_go_version|etcd_debugging_mvcc_db_compaction_(last|pause)|"
     r"etcd_debugging_mvcc_index|.*watch_send_loop|etcd_server_(slow_|heartbeat_send)"
 )
-# Queries of contrib/mixin's dashboards and alerts, as selectors: family and labels.
+# The queries of the dashboards and alerts in etcd's contrib/mixin, as selectors with a family and labels.
 DASHBOARD = (
     "etcd_server_has_leader",
     'grpc_server_started_total{grpc_type="unary"}',
@@ -50,7 +50,7 @@ DASHBOARD = (
     "etcd_mvcc_db_total_size_in_use_in_bytes",
     "etcd_server_quota_backend_bytes",
 )
-# After the traffic these stand for something that has happened.
+# These selectors must have nonzero values after the traffic.
 MOVED = (
     'grpc_server_started_total{grpc_type="unary"}',
     'grpc_server_started_total{grpc_service="etcdserverpb.Watch",grpc_type="bidi_stream"}',
@@ -68,13 +68,13 @@ MOVED = (
 
 
 class Page(NamedTuple):
-    """A scrape: comment lines in order, and value by (name, labels)."""
+    """A parsed metrics page, with the comment lines in order and the values by (name, labels)."""
 
     comments: list[str]
     samples: dict[tuple[str, frozenset[tuple[str, str]]], str]
 
     def select(self, selector: str) -> list[str]:
-        """The values a Prometheus selector finds (=, !=, =~)."""
+        """Return the values that match a Prometheus selector. The operators =, != and =~ are supported."""
         name, _, inside = selector.rstrip("}").partition("{")
         wanted = re.findall(r'(\w+)(=~|!=|=)"([^"]*)"', inside)
         return [
@@ -104,7 +104,7 @@ def scrape(server: Server) -> Page:
 
 
 def traffic(server: Server) -> None:
-    """A little of everything that has a metric, none of it racing with the next."""
+    """Send a few requests of every type that has a metric, one request at a time."""
 
     def ctl(*words: str, stdin: str | None = None) -> None:
         etcdctl(server.endpoint, *words, stdin=stdin)
@@ -200,7 +200,7 @@ def put(server: Server, times: int) -> None:
 
 
 def story_of_members(command: tuple[str, ...], folder: Path) -> Iterator[dict[Any, str]]:
-    """What the old store has counted: of a new member, with others added and removed, and after a restart."""
+    """Yield the v2 store metrics of a new member, after members are added and removed, and after a restart."""
     server = Server(command, folder)
     with server:
         put(server, 20)

@@ -17,7 +17,7 @@ OWN_FLAGS = {"gateway": [], "grpc-proxy": ["--advertise-client-url=127.0.0.1:237
 
 
 class Proxy(Server):
-    """A proxy as a server that listens at an endpoint of its own."""
+    """An etcd proxy, which the tests use as a server with its own endpoint."""
 
     def __init__(self, kind: str, behind: Server, folder: Path) -> None:
         super().__init__([*OFFICIAL, kind, "start"], folder, OWN_FLAGS[kind])

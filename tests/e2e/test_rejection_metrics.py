@@ -27,13 +27,13 @@ COUNTED = (
     "etcd_network_snapshot_receive_failures",
     "etcd_server_learner_promote_failures",
 )
-"""Families whose values must be the same, too."""
+"""The metric families whose values must also match."""
 NOSPACE, CORRUPT = 1, 2
 ACTIVATE, DEACTIVATE = 1, 2
 
 
 class Client:
-    """Calls that may be refused; ``learner`` is the member that was added."""
+    """A client whose requests may be rejected. ``learner`` is the ID of the added member."""
 
     def __init__(self, server: Server) -> None:
         self.server = server
@@ -48,13 +48,13 @@ class Client:
             return b""
 
     def stream(self, method: str, message: bytes) -> None:
-        """One message, and all answers, if there are any."""
+        """Send one message on a stream, and read all responses."""
         stub = self.channel.stream_stream(f"/etcdserverpb.{method}", bytes, bytes)
         with suppress(grpc.RpcError):
             list(stub(iter([message]), wait_for_ready=True, timeout=60))
 
     def post(self, path: str, body: bytes | None = b"x") -> None:
-        """To the peer port."""
+        """Send a POST request to the peer port."""
         try:
             urllib.request.urlopen(f"http://127.0.0.1:{self.server.peer_port}{path}", data=body).close()
         except HTTPError as refused:
@@ -129,7 +129,7 @@ def families(page: Page) -> set[str]:
 
 
 def counts(client: Client, page: Page) -> dict[Any, str]:
-    """Samples of COUNTED; the learner's id is another one each time."""
+    """Return the samples of the COUNTED families. The learner's ID is masked, because it differs between runs."""
     learner = f"{client.learner:x}"
     return {
         (name, frozenset((label, "learner" if value == learner else value) for label, value in labels)): number
@@ -143,7 +143,7 @@ def test_metric_families_appear_at_the_same_step_as_in_etcd(clients: tuple[Clien
         for client in clients:
             step(client)
         while "etcd_network_peer_sent_failures_total" not in families(scrape(clients[0].server)):
-            pass  # official etcd tries to reach its learner
+            pass  # etcd tries to connect to its learner
         official, ours = (scrape(client.server) for client in clients)
         assert families(ours) == families(official), step.__name__
         assert counts(clients[1], ours) == counts(clients[0], official), step.__name__

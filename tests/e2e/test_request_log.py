@@ -65,7 +65,7 @@ def debugged(tmp_path_factory: pytest.TempPathFactory) -> Iterator[tuple[Lines, 
 
 
 def stats(lines: Lines, level: str) -> Lines:
-    """``request stats`` without what differs from run to run."""
+    """Return the ``request stats`` lines without the fields that differ between runs."""
     found = []
     for line in lines:
         if line["msg"] == "request stats":
@@ -90,7 +90,7 @@ def test_debug_request_log_lines_match_etcd(debugged: tuple[Lines, Lines]) -> No
 
 
 def applied(lines: Lines, text: str) -> list[tuple[Any, ...]]:
-    """The lines' fields; an entry's number is known to official etcd alone."""
+    """Return the fields of the lines with this message. Request IDs are removed, because only etcd logs them."""
     found = []
     for line in lines:
         if line["msg"] == text:

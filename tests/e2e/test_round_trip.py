@@ -29,7 +29,7 @@ IDENTITY = (
 
 @pytest.fixture
 def servers() -> Iterator[list[Server]]:
-    """Whatever is in here is stopped at the end."""
+    """Yield a list of servers that are stopped at the end of the test."""
     running: list[Server] = []
     yield running
     for server in running:
@@ -83,7 +83,7 @@ def test_data_is_unchanged_after_round_trip_between_etcd_and_pyetcd(tmp_path: Pa
     assert check([str(official.data_dir)]) == CONSISTENT
 
     statuses = [run(etcdutl, "snapshot", "status", path, "-w", "fields").split("\n") for path in (theirs, ours)]
-    assert statuses[0][1:3] == statuses[1][1:3]  # revision and number of keys
+    assert statuses[0][1:3] == statuses[1][1:3]  # the revision and the number of keys
     back = on(servers, OFFICIAL, tmp_path / "back")
     run(etcdutl, "snapshot", "restore", ours, f"--data-dir={back.data_dir}", *IDENTITY)
     assert told_by(back) == expected

@@ -25,7 +25,7 @@ VALUE = bytes(20_000)
 
 
 class SlowClient:
-    """One connection with watch streams; reads only when told."""
+    """One connection with watch streams. The client reads only when the test tells it to."""
 
     def __init__(self, endpoint: str) -> None:
         host, port = endpoint.split(":")
@@ -59,7 +59,7 @@ class SlowClient:
         self.socket.sendall(self.h2.data_to_send())
 
     def take(self, stream: int) -> None:
-        """The whole messages of a stream."""
+        """Decode the complete messages that a stream has received."""
         body = self.bodies[stream]
         while len(body) >= 5 and len(body) >= (end := 5 + int.from_bytes(body[1:5], "big")):
             response = rpc.WatchResponse.FromString(bytes(body[5:end]))
@@ -69,7 +69,7 @@ class SlowClient:
 
 
 def resident(server: Server) -> int:
-    """MiB."""
+    """Return the resident memory of the server in MiB."""
     pages = int(Path(f"/proc/{server.pid}/statm").read_text().split()[1])
     return pages * 4096 >> 20
 
@@ -86,7 +86,7 @@ def test_slow_client_with_sixty_watch_streams_misses_no_events(ours: Server) -> 
         answers = [put(rpc.PutRequest(key=b"k", value=VALUE).SerializeToString(), timeout=60) for _ in range(PUTS)]
     written = [rpc.PutResponse.FromString(answer).header.revision for answer in answers]
     owed = STREAMS * PUTS * len(VALUE) >> 20
-    assert resident(ours) < owed, "everything owed is held in memory"
+    assert resident(ours) < owed, "the server buffers all undelivered events in memory"
     client.socket.settimeout(60)
     while sum(map(len, client.revisions.values())) < STREAMS * PUTS:
         client.read_some()

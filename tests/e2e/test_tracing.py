@@ -16,7 +16,7 @@ import pytest
 
 from tests.servers import OFFICIAL, Server, etcdctl, our_command
 
-pytest.importorskip("opentelemetry.sdk.trace", reason="the extra `tracing` is not installed")
+pytest.importorskip("opentelemetry.sdk.trace", reason="the optional `tracing` dependencies are not installed")
 pytest.importorskip("opentelemetry.exporter.otlp.proto.grpc.trace_exporter")
 
 from opentelemetry.proto.collector.trace.v1 import trace_service_pb2 as service
@@ -28,7 +28,7 @@ TRACE, PARENT = "0af7651916cd43dd8448eb211c80319c", "b7ad6b7169203331"
 
 
 class Collector:
-    """An OTLP collector on a port of its own."""
+    """An OTLP collector that listens on a free port."""
 
     def __init__(self) -> None:
         self.requests: list[Any] = []
@@ -75,7 +75,7 @@ def traffic(server: Server) -> None:
     ctl("compact", "2", "--physical")
     ctl("lease", "grant", "100")
     ctl("lease", "revoke", "4d2")
-    # One call of a trace that began elsewhere.
+    # Send one request that continues an existing trace.
     with grpc.insecure_channel(server.endpoint) as channel:
         get = channel.unary_unary("/etcdserverpb.KV/Range")
         get(b"\x0a\x06traced", metadata=[("traceparent", f"00-{TRACE}-{PARENT}-01")])
@@ -90,7 +90,7 @@ def run(folder: Path, command: tuple[str, ...], *flags: str) -> Collector:
     try:
         traffic(server)
     finally:
-        server.stop()  # sends what waits
+        server.stop()  # flushes the pending spans
         collector.close()
     return collector
 
@@ -103,7 +103,7 @@ def collectors(tmp_path_factory: pytest.TempPathFactory) -> Iterator[tuple[Colle
 
 
 def described(span: Any) -> tuple[str, str]:
-    """A lease's id is random."""
+    """Return the name and attributes of a span, without the random lease ID."""
     hidden = {"id"} if span.name == "lease_grant" else set()
     shown = {each.key: str(each.value).strip() for each in span.attributes if each.key not in hidden}
     return span.name, str(sorted(shown.items()))
@@ -154,7 +154,7 @@ def test_unreachable_collector_blocks_neither_requests_nor_shutdown(tmp_path: Pa
     assert etcdctl(server.endpoint, "put", "a", "b").returncode == 0
     server.stop()
     lines = server.log.read_text().splitlines()
-    assert all(line.startswith("{") for line in lines), "everything on standard error is a log line"
+    assert all(line.startswith("{") for line in lines), "standard error must contain only JSON log lines"
     assert '"msg":"closed etcd server"' in "".join(lines)
 
 

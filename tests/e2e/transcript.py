@@ -1,8 +1,8 @@
-"""Run the same etcdctl calls against two servers and reduce what they print to what must be equal.
+"""Runs the same etcdctl commands against two servers, and compares the output.
 
-Only what cannot be equal is masked: the endpoint's port, lease ids (the server draws them) and keys made of them,
-times, sizes of files on disk, and the memory address in etcdctl's own error log.  Revisions, indexes, ids
-of cluster and member, hashes, texts and the order of everything stay as printed.
+Only values that cannot be equal are masked. These are the endpoint's port, random lease IDs and the keys that contain
+them, times, file sizes, and the memory address in etcdctl's error log. Revisions, indexes, cluster and member IDs,
+hashes, messages and the order of the output are compared as printed.
 """
 
 from __future__ import annotations
@@ -31,19 +31,19 @@ MASKS: list[tuple[re.Pattern[str], str]] = [
     (re.compile(r"took [\d.]+[µm]?s"), "took TIME"),
     (re.compile(r"remaining\(\d+s\)"), "remaining(TIME)"),
     (re.compile(r'"ttl":\d+'), '"ttl":TIME'),
-    # dbSize and dbSizeInUse are pages of a bbolt file on one side and of none on the other
+    # dbSize and dbSizeInUse count bbolt pages in etcd, but pyetcd has no bbolt file.
     (re.compile(r'"dbSize(InUse)?":\d+'), r'"dbSize\1":SIZE'),
     (re.compile(r'"DBSize(InUse)?" : \d+'), r'"DBSize\1" : SIZE'),
     (re.compile(r"\b\d+(\.\d+)? [kMG]?B\b"), "SIZE"),
     (re.compile(r"\b\d+%"), "SHARE"),
-    # a lock's or an election's key ends in the lease id
+    # The key of a lock or an election ends with the lease ID.
     (re.compile(r"(?<=/)[0-9a-f]{14,16}\b"), "LEASE"),
 ]
 
 
 @dataclass
 class Output:
-    """What one etcdctl call left: comparable as a whole."""
+    """The result of one etcdctl command. Two results can be compared directly."""
 
     status: int
     stdout: str
@@ -52,19 +52,19 @@ class Output:
 
 @dataclass
 class Side:
-    """One of the two servers and the lease ids it gave out, by the name the transcript uses for them."""
+    """One of the two servers, and the IDs of its leases by the names that the test uses."""
 
     server: Server
     leases: dict[str, str] = field(default_factory=dict)
 
     def run(self, *arguments: str, stdin: str | None = None) -> Output:
         done = etcdctl(self.server.endpoint, *map(self.fill, arguments), stdin=stdin)
-        # utf-8 with escapes keeps binary output (-w protobuf) comparable byte by byte
+        # Decoding with escapes keeps binary output (-w protobuf) comparable byte by byte.
         out, err = (text.decode("utf-8", "backslashreplace") for text in (done.stdout, done.stderr))
         return Output(done.returncode, out, err)
 
     def fill(self, argument: str) -> str:
-        """Put this server's lease ids where the transcript names them, as ``{name}``."""
+        """Replace each ``{name}`` in the argument with this server's lease ID of that name."""
         for name, lease in self.leases.items():
             argument = argument.replace("{" + name + "}", lease)
         return argument
@@ -75,9 +75,9 @@ class Side:
             text = re.sub(rf"\b{lease}\b|\b{int(lease, 16)}\b", f"LEASE-{name}", text)
         for pattern, replacement in MASKS:
             text = pattern.sub(replacement, text)
-        # official etcd keeps a lease's keys in a map and lists them in no order
+        # etcd stores the keys of a lease in a map, and lists them in random order.
         text = re.sub(r"(?<=attached keys\(\[)[^\]]*", lambda keys: " ".join(sorted(keys[0].split())), text)
-        # a masked cell of a table has another width: collapse its padding and rules
+        # Masking changes the width of a table cell, so collapse the padding and the borders.
         return re.sub(r" {2,}", " ", re.sub(r"-{3,}", "---", text))
 
     def masked(self, output: Output) -> Output:
@@ -85,20 +85,23 @@ class Side:
 
 
 class Pair:
-    """The two servers, asked the same things in the same order."""
+    """The two servers, which receive the same commands in the same order."""
 
     def __init__(self, official: Server, ours: Server) -> None:
         self.sides = (Side(official), Side(ours))
 
     def same(self, *arguments: str, stdin: str | None = None, status: int = 0) -> str:
-        """Run on both; the answers must be equal and end with ``status``.  Returns official's text, masked."""
+        """Run a command on both servers, and return etcd's masked output.
+
+        The outputs must be equal, and the exit status must be ``status``.
+        """
         expected, got = self.both(lambda side: side.masked(side.run(*arguments, stdin=stdin)))
         assert got == expected, f"etcdctl {' '.join(arguments)}"
         assert expected.status == status, expected
         return expected.stdout + expected.stderr
 
     def grant(self, name: str, ttl: int) -> None:
-        """Grant a lease on both and remember the ids as ``name``."""
+        """Grant a lease on both servers, and store the IDs under ``name``."""
 
         def granted(side: Side) -> str:
             text = side.run("lease", "grant", str(ttl)).stdout
@@ -111,14 +114,14 @@ class Pair:
         assert got == expected
 
     def both(self, ask: Callable[[Side], T]) -> tuple[T, T]:
-        """Return the answers of official etcd and of ours, which are asked at the same time."""
+        """Call ``ask`` for both servers concurrently. Return the result for etcd and the result for pyetcd."""
         with ThreadPoolExecutor(2) as pool:
             official, ours = pool.map(ask, self.sides)
         return official, ours
 
 
 class Background:
-    """An etcdctl call that runs until told to stop (watch, lock, elect, keep-alive)."""
+    """An etcdctl command that runs until it is stopped, such as watch, lock, elect or keep-alive."""
 
     def __init__(self, side: Side, *arguments: str) -> None:
         self.side = side
@@ -142,13 +145,13 @@ class Background:
                 self._arrived.notify_all()
 
     def wait_for(self, count: int, timeout: float = 120) -> list[str]:
-        """The first ``count`` lines, once they are there."""
+        """Wait for the first ``count`` lines, and return them."""
         with self._arrived:
             self._arrived.wait_for(lambda: len(self.lines) >= count, timeout)
             return self.lines[:count]
 
     def stop(self) -> tuple[int, list[str]]:
-        """Interrupt as a person's Ctrl-C would; returns the exit status and all lines."""
+        """Interrupt the command as Ctrl-C would. Return the exit status and all output lines."""
         self.process.send_signal(signal.SIGINT)
         try:
             status = self.process.wait(120)

@@ -1,4 +1,7 @@
-"""``python -m tests.e2e.without_linux SYSTEM …``: pyetcd with the calls taken away that SYSTEM does not have."""
+"""Runs pyetcd without the system calls that another operating system lacks.
+
+Usage: ``python -m tests.e2e.without_linux SYSTEM …``
+"""
 
 from __future__ import annotations
 
@@ -27,7 +30,7 @@ MOST_FILES = 10_240
 
 
 def hide_proc() -> None:
-    """No file of /proc is there for Python; libraries in C still see it."""
+    """Hide all files under /proc from Python code. C libraries can still read the files."""
 
     def hidden(real: Callable[..., Any]) -> Callable[..., Any]:
         def call(path: Any, *arguments: Any, **named: Any) -> Any:
@@ -47,7 +50,7 @@ def like_macos() -> None:
         for name in names:
             if hasattr(module, name):
                 delattr(module, name)
-    fcntl.F_FULLFSYNC = 51  # type: ignore[attr-defined]  # unknown to Linux, as to some file systems there
+    fcntl.F_FULLFSYNC = 51  # type: ignore[attr-defined]  # Linux rejects this command, as some macOS file systems do
     hide_proc()
     get, put = resource.getrlimit, resource.setrlimit
 

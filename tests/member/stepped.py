@@ -1,4 +1,4 @@
-"""A member in a world that moves only when told: stepped loop, log held in memory, time by hand."""
+"""A member that runs only when the test steps it. The event loop, the in-memory WAL and the clock are all simulated."""
 
 from __future__ import annotations
 
@@ -29,11 +29,11 @@ CONTEXT = json.dumps({"id": MEMBER_ID, "peerURLs": ["http://localhost:2380"], "n
 
 
 class SteppedLoop:
-    """member.loop.Loop; ``run`` does everything due now, ``advance`` lets time pass."""
+    """A simulated member.loop.Loop. ``run`` runs all actions that are due, and ``advance`` advances the clock."""
 
     def __init__(self, now: Callable[[], float] | None = None) -> None:
         self.time = 1000.0
-        self.cost_of_now = 0.0  # seconds that each look at the clock takes
+        self.cost_of_now = 0.0  # the seconds by which each clock read advances the time
         self.now = now or self._look
         self.turns: deque[Callable[[], object]] = deque()
         self.timers: list[tuple[float, int, list[Callable[[], object]]]] = []
@@ -47,7 +47,7 @@ class SteppedLoop:
         self.turns.append(action)
 
     def failed(self, error: Exception, _call: object) -> None:
-        """Raise the error: nothing fails here but by mistake."""
+        """Raise the error, because any failure in these tests is a bug."""
         raise error
 
     def later(self, seconds: float, action: Callable[[], object]) -> Callable[[], None]:
@@ -64,7 +64,7 @@ class SteppedLoop:
         self.run()
         while self.timers and self.timers[0][0] <= end:
             due, _, cell = heapq.heappop(self.timers)
-            self.time = max(self.time, due)  # late, when everything had stood still
+            self.time = max(self.time, due)  # the timer is late if the clock was advanced without running timers
             for action in list(cell):
                 action()
             self.run()
@@ -72,11 +72,14 @@ class SteppedLoop:
 
 
 def ignore(*_: object) -> None:
-    """Do nothing with a report to the process."""
+    """Ignore a notification to the server process."""
 
 
 class HeldLog:
-    """A log whose writes reach the disk when ``complete`` says so; a restart finds ``entries`` and ``hard_state``."""
+    """An in-memory WAL whose writes finish when ``complete`` is called.
+
+    ``entries`` and ``hard_state`` survive a restart.
+    """
 
     def __init__(self) -> None:
         self.entries: list[Entry] = []
@@ -92,14 +95,14 @@ class HeldLog:
     def complete(self, error: BaseException | None = None) -> None:
         ready, done = self.waiting.popleft()
         if error is None:
-            # A real log keeps bytes only: what was proposed here is not known after a restart.
+            # A real WAL stores only bytes, so the link between an entry and its proposal is lost in a restart.
             self.entries += [Entry(*e.row()) for e in ready.entries]
             self.hard_state = ready.hard_state or self.hard_state
         done(error)
 
 
 class SilentHub:
-    """A hub without watchers."""
+    """A watch hub that has no watchers."""
 
     def __init__(self, _store: Store) -> None:
         self.heard: list[tuple[int, int]] = []
@@ -116,7 +119,7 @@ class SilentHub:
 
 
 class World:
-    """One member over a backend and a log that survive ``restart``."""
+    """One member with a backend and a WAL that survive ``restart``."""
 
     def __init__(
         self,
@@ -124,7 +127,7 @@ class World:
         hub_of: Callable[[Store], Any] = SilentHub,
         now: Callable[[], float] | None = None,
     ) -> None:
-        """Take a real clock in ``now`` instead of the one that stands still."""
+        """Create the member. Pass a real clock as ``now`` to replace the simulated clock."""
         self._hub_of = hub_of
         self._now = now
         self.backend: Any = backend or MemoryBackend()
@@ -154,7 +157,7 @@ class World:
         return SoloEngine(MEMBER_ID, self.log.hard_state, self.log.entries[applied:], applied)
 
     def elect(self) -> None:
-        """Start the member and complete every write until it takes proposals."""
+        """Start the member, and complete WAL writes until the member accepts proposals."""
         self.member.start()
         self.settle()
         assert self.member.availability.phase is Phase.SERVING
@@ -166,12 +169,15 @@ class World:
             self.loop.run()
 
     def restart(self) -> None:
-        """End the process: unwritten log writes and uncommitted backend writes are gone."""
+        """Simulate a crash and a restart. Pending WAL writes and uncommitted backend writes are lost."""
         self.log.waiting.clear()
         self.start()
 
     def refused(self, key: bytes, value: bytes = b"v") -> object:
-        """Return the refusal of a Put that does not get into the log; its caller hears of it in a later turn."""
+        """Return the error of a put that is rejected before it reaches the Raft log.
+
+        The error arrives in a later iteration.
+        """
         results = self.put(key, value)
         assert results == []
         self.loop.run()
@@ -179,7 +185,7 @@ class World:
         return error
 
     def put(self, key: bytes, value: bytes = b"v") -> list[object]:
-        """Propose a Put; the result appears in the returned list."""
+        """Propose a put. The result is later appended to the returned list."""
         request = rpc.PutRequest(key=key, value=value)
         results: list[object] = []
         self.member.propose("put", request.SerializeToString(), request, results.append)

@@ -34,15 +34,15 @@ MEMBERS = [(id, json.dumps({"id": id, "peerURLs": [f"http://{id}"]}).encode()) f
 class Node(NoPeers):
     """One member, and its connection to the other members.
 
-    is_paused   stops the whole process.  Messages wait in ``inbox``, as they would in a socket.
-    is_stalled  stops only the WAL writes
+    - ``is_paused`` stops the entire process. Messages wait in ``inbox``, as they would in a socket.
+    - ``is_stalled`` stops only the WAL writes.
     """
 
     def __init__(self, id: int, cluster: SteppedCluster) -> None:
         self.cluster = cluster
         self.loop, self.wal = SteppedLoop(), HeldLog()
         self.is_paused = self.is_stalled = False
-        self.inbox: list[tuple[float, bytes]] = []  # with the time of arrival
+        self.inbox: list[tuple[float, bytes]] = []  # (arrival time, message)
         self.lines: list[str] = []
         backend = MemoryBackend()
         machine = load_machine(backend)
@@ -68,7 +68,10 @@ class Node(NoPeers):
     warn = info
 
     def step(self) -> bool:
-        """Read the messages that have arrived, run one turn and complete one write.  Return whether there was work."""
+        """Read the arrived messages, run one loop iteration and complete one write.
+
+        Return whether there was any work.
+        """
         if self.is_paused:
             return False
         arrived = [message for time, message in self.inbox if time <= self.loop.time]
@@ -114,7 +117,7 @@ class Node(NoPeers):
         handler = {"/leases": self.peer_port.renew, "/leases/internal": self.peer_port.time_to_live}[path]
         handler(Request("POST", path, body=body), done)
 
-    # -- client requests, which do not move the cluster -------------------------------------------------------------
+    # -- client requests, which do not step the cluster -------------------------------------------------------------
 
     def propose(self, field: str, request: Any) -> list[Any]:
         results: list[Any] = []
@@ -139,11 +142,11 @@ class Node(NoPeers):
 
 
 class SteppedCluster:
-    """Members 1, 2 and 3.  Member 1 leads, unless ``elect`` is false.
+    """Members 1, 2 and 3. Member 1 is the leader, unless ``elect`` is false.
 
-    isolated  has the IDs of the members that neither send nor receive
-    lost      has the types of the Raft messages that are dropped
-    delay     is the number of seconds that each Raft message takes
+    - ``isolated`` has the IDs of the members that neither send nor receive messages.
+    - ``lost`` has the types of the Raft messages that are dropped.
+    - ``delay`` is the number of seconds that each Raft message takes to arrive.
     """
 
     def __init__(self, *, elect: bool = True) -> None:
@@ -170,12 +173,12 @@ class SteppedCluster:
         return sum(node.step() for node in self.nodes.values()) > 0
 
     def settle(self) -> None:
-        """Do all work that needs no time."""
+        """Finish all work that does not require the clock to advance."""
         while self.step():
             pass
 
     def run(self, seconds: float) -> None:
-        """Let time pass, one heartbeat interval at a time."""
+        """Advance the clock, one heartbeat interval at a time."""
         for _ in range(round(seconds / TICK)):
             self.settle()
             for node in self.nodes.values():

@@ -96,7 +96,8 @@ def test_leader_catches_up_before_it_reports_a_learner_as_missing(is_added: bool
 
 def test_reads_that_fail_or_time_out_are_counted() -> None:
     world, member, log = elected()
-    reads = Reads(member.consensus, world.loop, 7.0, log)  # the member does not know it, so no response arrives
+    # The member is not connected to this object, so no response arrives.
+    reads = Reads(member.consensus, world.loop, 7.0, log)
     errors: list[object] = []
     add = partial(reads.add, errors.append, None)
     add()

@@ -23,7 +23,7 @@ class World:
         self.told_first += 1
 
     def put(self, after: float, entries: list[Entry] = OWN) -> float:
-        """Return how long the followers had to wait for the news, if no append brings it."""
+        """Return how long the followers wait for the commit index if no append carries the index."""
         self.loop.advance(after)
         self.news.proposed()
         self.told.clear()
@@ -44,7 +44,7 @@ def test_commit_notification_waits_for_the_next_append_during_continuous_writes(
         world.news.committed(OWN)
         world.loop.advance(WAIT / 5)
         world.news.proposed()
-    assert len(world.told) == 1  # the first time nobody knew
+    assert len(world.told) == 1  # at the first commit, no further proposal was expected yet
     world.news.committed(OWN)
     end = world.loop.time
     world.loop.advance(1.0)

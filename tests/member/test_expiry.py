@@ -18,7 +18,7 @@ ID, TTL = 7, 2
 
 
 class SocketLoop(SteppedLoop):
-    """A loop that reads sockets between two turns, after the actions that were due when they became readable."""
+    """An event loop that reads sockets between iterations, after the actions that were already due."""
 
     def __init__(self) -> None:
         super().__init__()
@@ -33,7 +33,7 @@ class SocketLoop(SteppedLoop):
                 read()  # type: ignore[operator]
 
     def wake(self) -> None:
-        """Go on after a standstill: due actions come before readable sockets."""
+        """Resume after a pause. Due actions run before readable sockets."""
         while self.timers and self.timers[0][0] <= self.time:
             for action in list(heapq.heappop(self.timers)[2]):
                 action()
@@ -41,7 +41,7 @@ class SocketLoop(SteppedLoop):
 
 
 class Watched:
-    """A primary lessor with one lease of TTL seconds, and the revokes that were proposed."""
+    """A primary lessor with one lease of TTL seconds, and a record of the proposed revocations."""
 
     def __init__(self) -> None:
         self.loop = SocketLoop()
@@ -57,7 +57,7 @@ class Watched:
         self.answers.append(self.lessor.renew(ID, self.loop.now()))
 
     def stand_still(self, seconds: float) -> None:
-        """Let time pass without timers and sockets."""
+        """Advance the clock without running timers or reading sockets."""
         self.loop.time += seconds
 
 

@@ -23,13 +23,13 @@ EVERYTHING = Query(b"k", b"l")
 
 @pytest.fixture(autouse=True)
 def one_key_a_turn() -> Iterator[None]:
-    """Have one key a slice, and nothing in one go."""
+    """Process one key in each time slice, and apply every request incrementally."""
     with small_slices(ONE_KEY_A_TURN):
         yield
 
 
 class Busy(Served):
-    """KEYS keys on lease 5, lease 6 with nothing, and ``turn`` for one turn of the loop."""
+    """A member with KEYS keys on lease 5 and no keys on lease 6. ``turn`` runs one event loop iteration."""
 
     def __init__(self) -> None:
         super().__init__()
@@ -53,7 +53,7 @@ class Busy(Served):
         return results
 
     def begin(self, field: str, request: Any) -> list[Any]:
-        """Propose a request and go as far as its first slices."""
+        """Propose a request, and run until its first time slices have been applied."""
         results = self.propose(field, request)
         while not self.member.store.drafting:
             self.turn()

@@ -20,11 +20,11 @@ from tests.api.rpc.watch_member import Served
 
 KEYS = 40_000
 FAIR = 8
-"""The longest turn may take this part of the whole: it took nearly all before there were slices."""
+"""The longest iteration may take at most 1/FAIR of the total time of a request."""
 
 
 def ranged(request: Any, **fields: Any) -> Any:
-    """Return ``request`` about all keys."""
+    """Set the range of ``request`` to all keys, and return the request."""
     for name, value in {"key": b"k", "range_end": b"l", **fields}.items():
         setattr(request, name, value)
     return request
@@ -72,7 +72,7 @@ def served(tmp_path: Path) -> Iterator[Served]:
 
 
 def turns(served: Served) -> list[float]:
-    """Return the seconds of CPU of every turn until nothing is left to do."""
+    """Run until the event loop is idle. Return the CPU seconds of each iteration."""
     loop, spent = served.world.loop, []
     while loop.turns or served.world.log.waiting:
         if not loop.turns:
@@ -91,13 +91,14 @@ def test_longest_loop_iteration_is_a_small_fraction_of_a_large_request(served: S
     if name.startswith("watched"):
         session, call = served.watch()
         served.create(session, b"k", range_end=b"l", prev_kv=True)
-        call.send_pieces = lambda pieces: None  # the client's side is not what is measured
+        call.send_pieces = lambda pieces: None  # excludes the cost of sending from the measurement
     results: list[Any] = []
     served.member.propose(field, request.SerializeToString(), request, results.append)
     spent = turns(served)
     whole, longest = sum(spent), max(spent)
     print(
-        f"{name}: {KEYS} keys, {whole / KEYS * 1e6:.1f} µs each, longest of {len(spent)} turns {longest * 1000:.1f} ms"
+        f"{name}: {KEYS} keys, {whole / KEYS * 1e6:.1f} µs each, longest of {len(spent)} iterations "
+        f"{longest * 1000:.1f} ms"
     )
     assert results and not served.world.crashes
     assert longest < whole / FAIR

@@ -49,7 +49,7 @@ def test_requests_of_one_loop_iteration_share_a_wal_write_with_one_entry_each(wo
     saves, index = world.log.saves, world.member.applied_index
     results = [world.put(b"k%d" % i) for i in range(5)]
     world.settle()
-    assert world.log.saves - saves <= 2  # the batch, and the commit index that follows it
+    assert world.log.saves - saves <= 2  # one write for the batch and one for the commit index
     assert world.member.applied_index == index + 5
     assert [r[0].revision for r in results] == [2, 3, 4, 5, 6]  # type: ignore[attr-defined]
 
@@ -125,7 +125,8 @@ def test_restart_replays_unapplied_wal_entries(world: World) -> None:
     world.put(b"b")
     world.loop.run()
     ready, _ = world.log.waiting[0]
-    world.log.entries += [Entry(*e.row()) for e in ready.entries]  # on disk, but the process dies before it hears
+    # The entries are on disk, but the process crashes before the write is reported.
+    world.log.entries += [Entry(*e.row()) for e in ready.entries]
     world.restart()
     world.elect()
     assert world.member.store.get(b"b") is not None

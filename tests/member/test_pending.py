@@ -1,4 +1,4 @@
-"""Proposals that return unsent, and their deadlines."""
+"""Proposals that the engine returns without sending them, and their deadlines."""
 
 from __future__ import annotations
 

@@ -29,7 +29,7 @@ REACHED: dict[Phase, list[Event]] = {
 FULL = DiskFailure("full")
 
 TAKES: dict[Phase, tuple[type[EtcdError] | None, type[EtcdError] | None]] = {
-    # why a proposal is refused, and a linearizable read
+    # (error for a proposal, error for a linearizable read)
     Phase.ELECTING: (None, NoLeader),
     Phase.SERVING: (None, None),
     Phase.OVERLOADED: (TooManyRequests, None),

@@ -13,7 +13,7 @@ TOO_LARGE = b"\xff" * 9 + b"\x02"
 VALUES = [b"", b"v" * 10_000, TOO_LARGE * 1000]
 
 
-@pytest.mark.parametrize("value", VALUES, ids=["no value", "text", "a value that looks like it"])
+@pytest.mark.parametrize("value", VALUES, ids=["no value", "text", "a value that resembles an overflow"])
 def test_varint_overflow_is_detected_around_a_value_and_in_nested_messages(value: bytes) -> None:
     put = rpc.PutRequest(key=b"k", value=value).SerializeToString()
     for lease, found in ((LARGEST, False), (TOO_LARGE, True)):
@@ -42,7 +42,7 @@ def test_overflow_check_skips_the_bytes_of_a_large_value(monkeypatch: pytest.Mon
 
     class Untouched(bytes):
         def translate(self, *_: object) -> bytes:  # type: ignore[override]
-            raise AssertionError("every byte was looked at")
+            raise AssertionError("the check scanned every byte of the value")
 
     monkeypatch.setattr(overflow, "_number", counted)
     body = Untouched(rpc.PutRequest(key=b"k", value=b"\xff" * 1_000_000, lease=-1).SerializeToString())

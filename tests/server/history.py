@@ -1,4 +1,4 @@
-"""A store with everything a data directory can hold, and every question about it, asked of any server."""
+"""Fills a server with every kind of data that a data directory can contain, and reads that data back for comparison."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ NOSPACE = 1
 
 
 class Client:
-    """Calls by name, ``KV/Range`` or so, on one connection; ``user`` is also the password."""
+    """Sends requests by method name, such as ``KV/Range``, on one connection. ``user`` is also the password."""
 
     def __init__(self, server: Server, user: str = "") -> None:
         self._channel = grpc.insecure_channel(server.endpoint, options=[("grpc.max_receive_message_length", -1)])
@@ -41,7 +41,7 @@ class Client:
         return call(getattr(rpc, request)(**fields), metadata=self._metadata, timeout=60)
 
     def save(self, path: Path) -> None:
-        """A snapshot into a file."""
+        """Save a snapshot to a file."""
         stream = self._channel.unary_stream(
             "/etcdserverpb.Maintenance/Snapshot", response_deserializer=rpc.SnapshotResponse.FromString
         )
@@ -67,9 +67,10 @@ class Client:
 
 
 def fill(server: Server, keys: int, *, alarm: bool = False) -> None:
-    """``keys`` keys with a value of their own, a tenth of them changed, some deleted, some on leases; users and roles.
+    """Write ``keys`` keys with distinct values, create users and roles, and enable authentication.
 
-    The server must have FLAGS.  Authentication is on afterwards.
+    A tenth of the keys are overwritten, and some keys are deleted or attached to leases. The server must run with
+    FLAGS.
     """
     with Client(server) as call:
         leases = [call("Lease/LeaseGrant", "LeaseGrantRequest", TTL=ttl).ID for ttl in (50_000, 90_000)]
@@ -114,7 +115,7 @@ def _puts(numbers: range, word: str, lease: int) -> list[rpc.RequestOp]:
 
 
 def answers(server: Server) -> dict[str, Any]:
-    """What the server says about everything fill() has made; equal for equal histories."""
+    """Query all data that fill() created. Servers with the same history return equal results."""
     with Client(server, "root") as call, Client(server, "bob") as bob:
         header = call("Maintenance/Status", "StatusRequest").header
         users = call("Auth/UserList", "AuthUserListRequest").users
@@ -163,7 +164,7 @@ def _digest(data: bytes) -> str:
 
 
 def fingerprint(folder: Path) -> dict[str, tuple[int, int, str]]:
-    """Size, time of change and contents of every file below, by its path."""
+    """Return the size, modification time and content hash of every file in the directory tree, by path."""
     return {str(path.relative_to(folder)): _file(path) for path in sorted(folder.rglob("*")) if path.is_file()}
 
 
@@ -174,12 +175,12 @@ def _file(path: Path) -> tuple[int, int, str]:
 
 
 def without_reserve(data_dir: Path) -> Path:
-    """Cut off the 64 MB of zeros that are reserved behind a log, so that copies are quick."""
+    """Remove the 64 MB of zeros that are preallocated at the end of the WAL, so that copying is fast."""
     log = read_wal(str(data_dir / "member" / "wal"))
     os.truncate(log.segments[-1].path, log.tail_offset)
     return data_dir
 
 
 def copy(data_dir: Path, target: Path) -> None:
-    """A data directory, copied as an operator would."""
+    """Copy a data directory as an administrator would."""
     shutil.copytree(data_dir, target, symlinks=True)

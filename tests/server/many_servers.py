@@ -1,7 +1,9 @@
-"""Servers in one process and on one reactor: ``python -m tests.server.many_servers memory|FOLDER SERVERS ROUNDS``.
+"""Runs many servers in one process and on one reactor.
 
-In every round so many are started together; their addresses are one line of JSON.  A line from standard input stops
-them, and what is left in the process then is the next line.
+Usage: ``python -m tests.server.many_servers memory|FOLDER SERVERS ROUNDS``
+
+Each round starts SERVERS servers and prints their addresses as one line of JSON. A line on standard input stops the
+servers. The next output line lists the resources that remain in the process.
 """
 
 from __future__ import annotations
@@ -28,7 +30,7 @@ SILENT = Logger(LogOutput([]))
 
 
 def new_server(reactor: LoopReactor, folder: str, name: str, *more: str) -> Server:
-    """In ``folder``, or in memory."""
+    """Build a server that stores its data in a directory or in memory."""
     flags = [
         f"--data-dir={folder}/{name}",
         "--listen-client-urls=http://127.0.0.1:0",
@@ -47,13 +49,16 @@ def crash(error: BaseException) -> None:
 
 
 def open_files() -> list[str]:
-    """What they are, without numbers of sockets; the folder itself is closed by the time it is asked for."""
+    """List the open files without socket numbers.
+
+    The descriptor of the listing itself is already closed and is skipped.
+    """
     paths = [f"/proc/self/fd/{name}" for name in os.listdir("/proc/self/fd")]
     return sorted(os.readlink(path).split(":")[0] for path in paths if os.path.lexists(path))
 
 
 def left(reactor: LoopReactor) -> dict[str, object]:
-    """What a server would leave behind if it left anything."""
+    """Return the resources that a stopped server could leak."""
     gc.collect()
     return {
         "reactor": "twisted.internet.reactor" in sys.modules,

@@ -16,7 +16,7 @@ from tests.transport.net.on_reactor import run, turn
 
 
 class Answering:
-    """A peer that answers everything; ``patience``: how many questions a connection is for."""
+    """A peer that responds to every request. ``patience`` is the number of requests that one connection serves."""
 
     def __init__(self) -> None:
         self.patience = 1 << 30
@@ -69,7 +69,7 @@ def test_sequential_peer_requests_reuse_one_connection(peer: Answering) -> None:
     assert peer.connections == 1
 
 
-@pytest.mark.parametrize("pause", [0, 0.05], ids=["as it asks", "before"])
+@pytest.mark.parametrize("pause", [0, 0.05], ids=["closed during the request", "closed before the request"])
 def test_peer_request_reconnects_after_the_peer_closes_the_connection(pause: float, peer: Answering) -> None:
     peer.patience = 1
     ask(peer, 10, pause)

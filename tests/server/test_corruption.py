@@ -32,7 +32,7 @@ VARYING = ("ts", "caller")
 
 
 def checks_of(server: Server) -> list[dict[str, Any]]:
-    """The lines about checks, each once, without what differs from run to run."""
+    """Return the distinct log lines about corruption checks, without the fields that differ between runs."""
     found: list[dict[str, Any]] = []
     for line in map(json.loads, server.log.read_text().splitlines()):
         message = line["msg"].replace(str(server.folder), "")  # The path contains the name of the test.
@@ -40,19 +40,19 @@ def checks_of(server: Server) -> list[dict[str, Any]]:
             plain = {name: value for name, value in line.items() if name not in VARYING}
             if (
                 plain not in found and plain.get("number-of-hashes-checked") != 0
-            ):  # whether it looks before the compaction
+            ):  # a check with no hashes occurs only if it runs before the compaction
                 found.append(plain)
     return sorted(found, key=str)
 
 
 def checked_so_far(server: Server) -> list[int]:
-    """How often each of the two periodic checks has said so."""
+    """Return how often each of the two periodic checks has logged its result."""
     text = server.log.read_text()
     return [text.count(words) for words in CHECKED]
 
 
 def lived(command: tuple[str, ...], folder: Path) -> Server:
-    """A server that was started twice, compacted once, and checked after that."""
+    """Return a server that was started twice, was compacted once, and then ran its checks."""
     server = Server(command, folder, FLAGS)
     for _ in range(2):
         server.start()
@@ -79,7 +79,7 @@ def test_corruption_check_log_lines_match_etcd(tmp_path: Path) -> None:
 
 @dataclass
 class FakeStore:
-    """Gives one result after the other; ``None`` is a step in between, an error is raised."""
+    """Returns the given results in order. ``None`` is an intermediate step, and an exception is raised."""
 
     told: list[HashResult | DiskFailure | None]
     revision: int = 9
@@ -140,7 +140,7 @@ def checked(*told: HashResult | DiskFailure | None, is_leader: bool = True) -> t
     checks = CorruptionChecks(member, FakeConfig(), log)  # type: ignore[arg-type]
     checks.start()
     member.waiting.pop(0)()
-    assert len(member.waiting) == 1, "the next check is due"
+    assert len(member.waiting) == 1, "the next check must be scheduled"
     checks.stop()
     assert not member.waiting
     return member, log.lines.getvalue()

@@ -32,7 +32,7 @@ def without_the_engine(monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 def started(state: list[MemberInfo], log: list[ConfChange], commit: int) -> Engine:
-    """``state`` has members that are applied, ``log`` the changes behind them."""
+    """Start an engine. ``state`` has the applied members, and ``log`` has the later membership changes."""
     backend = MemoryBackend()
     for member in state:
         Membership(backend, 0).add(member)

@@ -19,7 +19,7 @@ from tests.upstream_tools import need
 
 
 def blank_log(data_dir: Path) -> None:
-    """A start that was killed before its first entry was on disk."""
+    """Create the files of a server that was killed before its first entry was on disk."""
     directory = DataDirectory(str(data_dir))
     create_wal(directory.wal, b"m")
     directory.close()
@@ -55,7 +55,7 @@ def test_existing_cluster_state_does_not_bootstrap_from_a_blank_wal(tmp_path: Pa
     server.flags = ()
     server.start()
     assert server.stop() == -signal.SIGTERM
-    server.flags = ("--initial-cluster-state=existing",)  # read once only
+    server.flags = ("--initial-cluster-state=existing",)  # the flag applies only to the first startup
     server.start()
     server.stop()
 

@@ -20,7 +20,7 @@ METRICS = "pyetcd.server.ports.member_metrics"
 
 
 class Watch(MetaPathFinder):
-    """Notes of each import of ``module`` whether a loop waits for it."""
+    """Records for each import of ``module`` whether the import blocks an event loop."""
 
     def __init__(self, module: str) -> None:
         self.module = module

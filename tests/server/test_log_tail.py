@@ -9,12 +9,12 @@ def test_log_is_retained_while_a_member_loads_a_snapshot() -> None:
     """With a short fixed retention time, the leader would send one snapshot after another."""
     tail, matched = LogTail(10), {1: 1000, 2: 3}
     assert tail.next_cut(500, 0.0, lambda: matched) == 490
-    assert tail.next_cut(510, 0.0, lambda: matched) is None  # too little to be worth it
+    assert tail.next_cut(510, 0.0, lambda: matched) is None  # too few entries to be worth compacting
     tail.state_begins(2, 1.0)
     assert tail.next_cut(900, 1.0, lambda: matched) is None
     tail.state_sent(2, True, 2.0)
     assert tail.next_cut(1000, 100.0, lambda: matched) is None
-    matched[2] = 600  # it has loaded the state, and the first entries after it are on their way to its slow disk
+    matched[2] = 600  # the member has loaded the snapshot, and is still writing the next entries to its slow disk
     assert tail.next_cut(1000, 101.0, lambda: matched) is None
     matched[2] = 990
     assert tail.next_cut(1000, 102.0, lambda: matched) == 990
@@ -30,7 +30,7 @@ def test_log_is_released_after_a_failed_transfer_a_timeout_or_member_removal() -
     assert tail.next_cut(2000, 5.0, lambda: {2: 3}) is None
     assert tail.next_cut(2000, 1000.0, lambda: {2: 3}) == 1990
     tail.state_begins(2, 1000.0)
-    assert tail.next_cut(3000, 1002.0, dict) == 2990  # it was removed, or this member leads no more
+    assert tail.next_cut(3000, 1002.0, dict) == 2990  # the member was removed, or this member is no longer the leader
 
 
 def test_log_retention_grows_with_the_snapshot_transfer_time() -> None:

@@ -20,11 +20,14 @@ from pyetcd.pb import rpc_pb2 as rpc
 TOGETHER = 5
 PATIENCE = 60
 CANCELLED = {"Context", "DelayedCall", "TimerHandle", "method", "tuple"}
-"""What timers with their arguments consist of: asyncio and Twisted keep cancelled ones until it would be their time."""
+"""The object types that make up timers and their arguments.
+
+asyncio and Twisted keep canceled timers until they are due.
+"""
 
 
 def use(address: str) -> grpc.Channel:
-    """A client over HTTP and gRPC.  Its channel still has a watcher."""
+    """Send HTTP and gRPC requests to a server. Return the channel, which still has an active watcher."""
     with urllib.request.urlopen(f"http://{address}/v3/kv/put", json.dumps({"key": "YQ=="}).encode(), PATIENCE) as reply:
         assert json.load(reply)["header"]["revision"] == "2"
     with urllib.request.urlopen(f"http://{address}/metrics", timeout=PATIENCE) as reply:
@@ -50,7 +53,7 @@ def use(address: str) -> grpc.Channel:
 
 
 def rounds(folder: str, count: int) -> Iterator[dict[str, Any]]:
-    """What is left after each round of servers that were started, used and stopped together."""
+    """Start, use and stop a group of servers in each round. Yield the resources that remain after the round."""
     command = [sys.executable, "-m", "tests.server.many_servers", folder, str(TOGETHER), str(count)]
     with (
         subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True) as process,
@@ -74,6 +77,6 @@ def test_stopped_servers_leak_no_resources(tmp_path: Path, where: str, count: in
     _, before, *_, after = rounds(where if where == "memory" else str(tmp_path), count)
     objects = [Counter(each.pop("objects")) for each in (before, after)]
     assert after == before
-    assert not after["reactor"], "the one of the process belongs to others"
+    assert not after["reactor"], "the servers must not install Twisted's global reactor"
     more = {name: count for name, count in (objects[1] - objects[0]).items() if count >= TOGETHER}
     assert more.keys() <= CANCELLED

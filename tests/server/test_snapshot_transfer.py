@@ -35,7 +35,7 @@ VALUE = b"v" * 300
 
 
 def written(folder: Path) -> Store:
-    """Keys that were written once, twice and deleted, and a compaction in the middle."""
+    """Return a store with new, overwritten and deleted keys, and with a compaction in the middle of its history."""
     store = Store(RocksBackend(str(folder)))
     for number in range(KEYS):
         store.put(b"key/%05d" % number, VALUE)
@@ -97,7 +97,7 @@ def test_bbolt_snapshot_with_a_malformed_key_row_is_rejected(tmp_path: Path) -> 
 
 
 def copied(sent: Store, folder: Path) -> tuple[raft_pb2.Message, RocksBackend]:
-    """The message that goes with the tables, and a state made of them."""
+    """Transfer the tables. Return the snapshot message and a backend that is opened on the received tables."""
     assert isinstance(sent.backend, RocksBackend)
     asked = raft_pb2.Message(type=raft_pb2.MsgSnap)
     asked.snapshot.metadata.index, asked.snapshot.metadata.term = 5, 2
@@ -121,7 +121,7 @@ def applied(sent: Store, index: int, members: bytes = b'{"voters":[1,2],"auto_le
 
 def test_table_snapshot_arrives_intact_with_its_actual_applied_index(tmp_path: Path) -> None:
     sent = written(tmp_path / "sent")
-    applied(sent, 9)  # while the copy began, more was applied than raft's message says
+    applied(sent, 9)  # more entries were applied after Raft created the snapshot message
     message, backend = copied(sent, tmp_path)
     assert (message.snapshot.metadata.index, message.snapshot.metadata.term) == (9, 3)
     index = Index(backend)
@@ -198,7 +198,7 @@ def test_replaced_database_is_kept_until_its_last_reader_is_done(tmp_path: Path)
 
 
 class Receiver:
-    """ReceivedFiles with a member that is only its applied index and commit index."""
+    """A ReceivedFiles with a fake member that has only an applied index and a commit index."""
 
     def __init__(self, snap: Path, form: str, sent: Store) -> None:
         snap.mkdir()
@@ -226,7 +226,7 @@ class Receiver:
         for block in blocks:
             incoming.write(block)
         incoming.finish(results.append)
-        assert self.names_after_cleanup(), "a transfer in progress keeps its files"
+        assert self.names_after_cleanup(), "the cleanup must keep the files of a transfer in progress"
         return results[0]
 
     def names_after_cleanup(self) -> list[str]:
@@ -237,7 +237,7 @@ class Receiver:
 
 @pytest.fixture(params=["tables", "database"])
 def receiver(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[Receiver]:
-    """A receiver for a state at entry 9."""
+    """Yield a receiver for a database at entry 9."""
     backend = RocksBackend(str(tmp_path / "sent"))
     applied(sent := Store(backend), 9)
     yield Receiver(tmp_path / "snap", request.param, sent)

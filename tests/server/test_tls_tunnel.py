@@ -41,6 +41,6 @@ def test_tunnel_encrypts_traffic_to_a_server_with_an_untrusted_certificate(tmp_p
             assert near.recv(100) == b"HELLO"
         server.join()
     with connect(tunnel) as near:
-        assert near.recv(100) == b"", "there is no server any more"
+        assert near.recv(100) == b"", "the tunnel must close the connection after the server has stopped"
     assert [type(failure) for failure in failures] == [ConnectionRefusedError]
     tunnel.close()

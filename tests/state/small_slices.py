@@ -1,6 +1,6 @@
-"""Leaves, slices and batches of a few entries, so that small examples cross every boundary.
+"""Reduces the sizes of leaves, time slices and batches, so that small examples cross every boundary.
 
-Every size that tests make smaller is named here and nowhere else.
+This module lists every size that tests reduce.
 """
 
 from __future__ import annotations
@@ -63,7 +63,7 @@ ONE_KEY_A_TURN: Sizes = {
 
 @contextmanager
 def small_slices(*tables: Sizes) -> Iterator[None]:
-    """Have the sizes of these tables until the end of the block."""
+    """Apply the sizes in the given tables for the duration of a ``with`` block."""
     with ExitStack() as stack:
         for sizes in tables:
             for module, values in sizes.items():

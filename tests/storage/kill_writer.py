@@ -1,7 +1,8 @@
-"""A member reduced to its disk: proposes, saves, applies, checkpoints; prints what it acknowledges.  Made to be killed.
+"""The storage layer of a member, as a process that tests kill. The arguments are a directory and a random seed.
 
-Arguments: directory, seed.  Every entry n (a proposal's data is its number) puts key n and adds n to a sum, so a state
-that applied half an entry, one twice or one never does not add up.  Prints ``<n>`` once n may be answered.
+The process proposes, saves and applies entries, and runs checkpoints. Entry n puts key n and adds n to a sum. The sum
+is therefore wrong if an entry is applied partly, twice or not at all. The process prints n when entry n is
+acknowledged.
 """
 
 from __future__ import annotations
@@ -25,7 +26,7 @@ SEGMENT = 256 << 10
 
 
 class KillMe:
-    """The loop's side of the writer."""
+    """The part of the writer that runs on the event loop."""
 
     def __init__(self, path: str, random: Random, loop: asyncio.AbstractEventLoop) -> None:
         self.random = random

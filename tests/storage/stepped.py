@@ -1,4 +1,4 @@
-"""A log that can be driven step by step, without threads."""
+"""A WAL that tests run step by step, without threads."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ METADATA = bytes.fromhex("08cdd2918bd2b881cf8e0110b298eaf1948386fccd01")
 
 
 class SteppedLog:
-    """A WriteAheadLog with a stepped worker and loop; ``heard`` has the outcomes of save() in order."""
+    """A WriteAheadLog with a stepped worker and event loop. ``heard`` has the results of save() in order."""
 
     def __init__(
         self,

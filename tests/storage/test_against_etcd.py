@@ -29,7 +29,7 @@ def put(number: int) -> bytes:
 
 
 def write_log(path: Path) -> None:
-    """Write the log of a member that ran, restarted, and wrote KEYS keys over several segments."""
+    """Write the WAL of a member that ran, restarted, and wrote KEYS keys over several segments."""
     context = MemberInfo(ME, ("http://localhost:2380",), "default").to_json()
     engine = SoloEngine.bootstrap(ME, bootstrap_entries([(ME, context)]))
     path.parent.mkdir(parents=True)

@@ -26,7 +26,7 @@ MEMBERS = ConfState((7,))
 
 
 class Station:
-    """A log, a state and a checkpointer, stepped; ``write`` does what a member does with one entry."""
+    """A stepped WAL, database and checkpointer. ``write`` processes one entry as a member does."""
 
     def __init__(self, path: Path, entries: int = 10, wal_bytes: int = 1 << 30) -> None:
         self.path = path
@@ -62,7 +62,7 @@ class Station:
         self.checkpointer.applied(self.index, 2, lambda: MEMBERS)
 
     def after_a_crash(self) -> tuple[int, int]:
-        """Return applied index and last index of the log that a copy of the present files recovers to."""
+        """Recover from a copy of the current files. Return the applied index and the last index of the WAL."""
         copy = self.path.with_name("copy")
         shutil.rmtree(copy, ignore_errors=True)
         shutil.copytree(self.path, copy)
@@ -86,9 +86,9 @@ def station(tmp_path: Path) -> Station:
 def test_crash_at_any_step_of_a_checkpoint_is_recoverable(station: Station) -> None:
     for _ in range(10):
         station.write()
-    assert station.after_a_crash() == (0, 10), "nothing was flushed yet"
+    assert station.after_a_crash() == (0, 10), "nothing must be flushed yet"
     station.write()
-    assert station.background.step(), "the flush and the .snap file"
+    assert station.background.step(), "the job that flushes and writes the .snap file must be pending"
     assert station.after_a_crash() == (11, 11)
     station.write()
     station.log.settle()

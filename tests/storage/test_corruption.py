@@ -18,7 +18,7 @@ from pyetcd.state.mvcc.revision import main_key
 from pyetcd.state.mvcc.store import Store
 from pyetcd.storage.rocks import RocksBackend
 
-KEYS, ROUNDS, VALUE = 30, 40, 300  # some twenty blocks
+KEYS, ROUNDS, VALUE = 30, 40, 300  # about twenty blocks
 REVISIONS = KEYS * ROUNDS
 READERS: dict[str, Callable[[Store, RocksBackend], Any]] = {
     "get": lambda store, backend: [backend.get(Bucket.KEY, main_key(n)) for n in range(2, REVISIONS + 2)],
@@ -41,7 +41,7 @@ READERS: dict[str, Callable[[Store, RocksBackend], Any]] = {
 
 
 def pages(backend: RocksBackend) -> Iterator[tuple[bytes, bytes]]:
-    """Read as compaction does: a bounded batch, the next from behind its last row."""
+    """Read in bounded batches as a compaction does. Each batch starts after the last row of the previous batch."""
     start = b""
     while rows := backend.scan(Bucket.KEY, start, None, 64):
         yield from rows
@@ -50,7 +50,7 @@ def pages(backend: RocksBackend) -> Iterator[tuple[bytes, bytes]]:
 
 @pytest.fixture(scope="module")
 def good(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    """Return a state with one table, its keys overwritten again and again."""
+    """Return a database with one table, in which every key was overwritten many times."""
     path = tmp_path_factory.mktemp("good")
     backend, random = RocksBackend(str(path)), Random(1)
     store = Store(backend)
@@ -66,7 +66,7 @@ def table_of(path: Path) -> Path:
 
 
 def loaded(path: Path, damaged: Callable[[DamagedState], object] = lambda error: None) -> tuple[Store, RocksBackend]:
-    """Return the index loaded from the whole tables; later reads meet the damage."""
+    """Load a store while the tables are intact, so that only later reads encounter the corruption."""
     backend = RocksBackend(str(path), damaged)
     store = Store(backend)
     store.load()
@@ -90,7 +90,7 @@ def answers(good: Path) -> dict[str, Any]:
 
 
 def places(size: int) -> list[int]:
-    """Return places in every other block, and close ones behind the blocks: index, properties, footer."""
+    """Return offsets in every second data block, and closely spaced offsets in the index, properties and footer."""
     return [*range(40, size - 3000, 32_000), *range(size - 2600, size, 130)]
 
 
@@ -107,7 +107,7 @@ def test_flipped_byte_is_detected_or_does_not_affect_the_result(
         told: list[DamagedState] = []
         try:
             backend = RocksBackend(str(path), told.append)
-        except DiskFailure:  # seen at once
+        except DiskFailure:  # the corruption was detected immediately
             assert at > blocks
             continue
         store = Store(backend)
@@ -116,7 +116,7 @@ def test_flipped_byte_is_detected_or_does_not_affect_the_result(
         store.live, store.history, store.revision = index.live, index.history, index.revision
         try:
             assert READERS[reader](store, backend) == answers[reader], at
-            assert at > blocks or reader == "stream", "every block holds rows"
+            assert at > blocks or reader == "stream", "corruption in a data block was not detected"
         except DamagedState as error:
             assert told and table_of(path).name in str(error) and "checksum" in str(error)
         backend.abandon()
@@ -150,7 +150,7 @@ def test_rewriting_corrupt_tables_fails_and_later_writes_are_rejected(good: Path
     shutil.copytree(good, path := tmp_path / "state")
     flip(table_of(path), 200_000)
     backend = RocksBackend(str(path))
-    for n in (2, REVISIONS):  # so that both tables have to be merged
+    for n in (2, REVISIONS):  # forces RocksDB to merge both tables
         backend.delete(Bucket.KEY, main_key(n))
     backend.commit()
     with pytest.raises(DamagedState, match="background flush or compaction failed"):

@@ -60,7 +60,7 @@ def test_existing_directory_keeps_its_permissions(tmp_path: Path) -> None:
     assert mode(tmp_path / "data") == 0o755
 
 
-# -- the directory as a whole ---------------------------------------------------------------------------------------
+# -- the lock on the entire directory -------------------------------------------------------------------------------
 
 
 def test_directory_lock_applies_to_the_directory_and_not_to_its_path(tmp_path: Path) -> None:
@@ -72,7 +72,7 @@ def test_directory_lock_applies_to_the_directory_and_not_to_its_path(tmp_path: P
         with pytest.raises(DirectoryInUse, match=f"{name} is in use by process {os.getpid()}$"):
             lock_directory(str(name))
     path.rename(tmp_path / "moved")
-    os.close(lock_directory(str(path)))  # another one by now
+    os.close(lock_directory(str(path)))  # the path now refers to a new directory
     os.close(held)
     os.close(lock_directory(str(tmp_path / "moved")))
 

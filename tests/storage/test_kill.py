@@ -20,7 +20,7 @@ WRITER = Path(__file__).with_name("kill_writer.py")
 
 
 def run_and_kill(directory: Path, seed: int) -> list[int]:
-    """Kill the writer once it has acknowledged something; return its last acknowledgement."""
+    """Kill the writer after it has acknowledged an entry, and return its last acknowledgment."""
     random = Random(seed)
     command = [sys.executable, str(WRITER), str(directory), str(seed)]
     process = subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True)
@@ -40,7 +40,7 @@ def number(backend: RocksBackend, name: bytes) -> int:
 
 
 def check(directory: Path, acknowledged: int) -> int:
-    """Check that state and log together have each entry once, up to some number, at least the acknowledged one."""
+    """Check that the database and the WAL together have every entry exactly once, at least up to ``acknowledged``."""
     backend = RocksBackend(str(directory / "member" / "snap" / "rocks"))
     applied, count = number(backend, b"consistent_index"), number(backend, b"count")
     assert number(backend, b"sum") == count * (count + 1) // 2
@@ -61,7 +61,7 @@ def test_sigkill_loses_no_acknowledged_write_and_leaves_no_partial_write(
     total = 0
     for seed in range(rounds):
         acknowledged = run_and_kill(tmp_path, seed)
-        assert acknowledged == sorted(set(acknowledged)), "answered in order, once"
+        assert acknowledged == sorted(set(acknowledged)), "entries must be acknowledged once and in order"
         if (tmp_path / "member" / "wal").exists():
             total = check(tmp_path, max(acknowledged, default=total))
     assert total > writes

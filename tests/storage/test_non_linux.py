@@ -15,11 +15,11 @@ from pyetcd.consensus.raft import Entry
 from pyetcd.storage.file_ops import Files
 from tests.storage.stepped import SteppedLog
 
-FULL_SYNC = 51  # macOS's number of F_FULLFSYNC
+FULL_SYNC = 51  # the value of F_FULLFSYNC on macOS
 
 
 class Calls:
-    """Notes every write and sync in order, and does the real ones, too."""
+    """Records every write and sync in order, and also performs the real system calls."""
 
     def __init__(self, monkeypatch: pytest.MonkeyPatch) -> None:
         self.made: list[str] = []

@@ -22,7 +22,7 @@ from tests.storage.stepped import SteppedLog
 pytestmark = pytest.mark.usefixtures("process_exit")
 
 SEGMENT = 16 << 10
-OPENED = 8  # operations on files until a new log is open
+OPENED = 8  # the number of file operations that opening a new WAL takes
 
 
 def value(index: int, size: int = 700) -> Entry:
@@ -30,7 +30,7 @@ def value(index: int, size: int = 700) -> Entry:
 
 
 def written(path: Path) -> tuple[SteppedLog, int, int]:
-    """Return a log with three acknowledged entries and one more write, and where that write begins and ends."""
+    """Return a WAL with three acknowledged entries and one more write, and the start and end offsets of that write."""
     log = SteppedLog(path, segment_size=SEGMENT)
     log.save(value(1), value(2), value(3), state=HardState(2, 7, 0))
     log.settle()
@@ -41,9 +41,9 @@ def written(path: Path) -> tuple[SteppedLog, int, int]:
 
 
 def survives(path: Path, acknowledged: int = 3) -> int:
-    """Open the log, write on and read it again; return how many entries there were.
+    """Open the WAL, append to it and read it again. Return the number of entries that the WAL had.
 
-    Nothing acknowledged may be missing.
+    No acknowledged entry may be missing.
     """
     log = SteppedLog(path, Files(durable=False), segment_size=SEGMENT)
     entries = log.contents.entries
@@ -57,7 +57,7 @@ def survives(path: Path, acknowledged: int = 3) -> int:
 
 
 def variants(tmp_path: Path, data: bytes) -> Path:
-    """Return the log directory with ``data`` as its only segment."""
+    """Return a WAL directory that has ``data`` as its only segment."""
     shutil.rmtree(tmp_path / "cut", ignore_errors=True)
     shutil.copytree(tmp_path / "wal", tmp_path / "cut")
     segment = list_segments(str(tmp_path / "cut"))[0]
@@ -123,9 +123,9 @@ def test_changed_byte_is_reported_with_file_and_offset(tmp_path: Path) -> None:
         except CorruptWal as error:
             assert str(error).startswith(f"{segment}: corrupt record at offset ")
             offsets.add(int(str(error).split("offset ")[1].split(":")[0]))
-            assert Path(segment).read_bytes() == broken, "a refused log is left as it is"
+            assert Path(segment).read_bytes() == broken, "a corrupt WAL must not be modified"
         else:
-            assert data[position] == 0 and len(contents.contents.entries) == 5  # a pad byte
+            assert data[position] == 0 and len(contents.contents.entries) == 5  # a padding byte
             contents.close()
     assert len(offsets) >= 5
 
@@ -171,7 +171,7 @@ def test_corruption_in_an_older_segment_is_not_treated_as_a_torn_write(tmp_path:
 
 
 class FaultyFiles(Files):
-    """Files on a disk that breaks at the ``fatal``-th operation, leaving ``part`` of that write."""
+    """A disk that fails at operation number ``fatal``, after writing only ``part`` of the data."""
 
     def __init__(self, fatal: int, part: float, error: int = errno.ENOSPC) -> None:
         super().__init__()
@@ -212,12 +212,15 @@ class FaultyFiles(Files):
 
 
 def drive(log: SteppedLog) -> int:
-    """Save 40 entries one by one; return how many were acknowledged, which must be a prefix."""
+    """Save 40 entries one at a time, and return how many were acknowledged.
+
+    The acknowledged entries must be a prefix.
+    """
     for index in range(1, 41):
         log.save(value(index), state=HardState(2, 7, index - 1))
         log.settle()
     outcomes = [error is None for error in log.heard]
-    assert outcomes == sorted(outcomes, reverse=True), "something was acknowledged after a failure"
+    assert outcomes == sorted(outcomes, reverse=True), "an entry was acknowledged after a failure"
     assert all(error is None or type(error) is DiskFailure for error in log.heard)
     return sum(outcomes)
 
@@ -268,7 +271,7 @@ def test_failed_segment_preallocation_frees_its_space(tmp_path: Path) -> None:
     files = FaultyFiles(1000, 1.0)
     log = SteppedLog(tmp_path / "wal", files, segment_size=SEGMENT)
     log.save(*(value(index) for index in range(1, 21)))
-    files.countdown = 2  # the write succeeds, the space for the next segment is not there
+    files.countdown = 2  # the write succeeds, but preallocating the next segment fails
     log.settle()
     assert files.broken and log.heard == [None]
     assert os.listdir(log.directory) == [Path(log.contents.segments[0].path).name]

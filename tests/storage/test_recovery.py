@@ -32,7 +32,7 @@ def record_snapshot(log: SteppedLog, index: int, term: int) -> None:
 
 
 class Follower:
-    """A reference model of a Raft follower, which writes every change of its log to a real WAL as well."""
+    """A reference model of a Raft follower, which also writes every change of its log to a real WAL."""
 
     def __init__(self, directory: Path, random: Random) -> None:
         self.directory, self.random = directory, random
@@ -41,7 +41,7 @@ class Follower:
         self.log: dict[int, Entry] = {}  # by index; a snapshot leaves only its last entry
         self.term = 2
         self.commit = 0
-        self.flushed = 0  # the lowest index at which a crash can leave the state
+        self.flushed = 0  # the lowest index at which a crash can leave the database
         self.abandoned: list[Entry] = []  # the last entries of snapshots that were recorded but not installed
 
     @property
@@ -88,7 +88,10 @@ class Follower:
             self.wal.wal.release(self.flushed)
 
     def receive_snapshot(self) -> None:
-        """Receive a snapshot that does not match the log.  A crash can come before or after the state is replaced."""
+        """Receive a snapshot that does not match the log.
+
+        A crash can occur before or after the database is replaced.
+        """
         index = self.random.randint(self.commit + 1, self.last + 3)
         terms = range(self.term_at(self.commit), self.term + 3)
         term = self.random.choice([term for term in terms if index > self.last or term != self.term_at(index)])
@@ -108,7 +111,7 @@ class Follower:
         self.wal.wal.release(index)
 
     def restart(self) -> None:
-        """Compare recovery with the model for several possible states, then continue from one of them."""
+        """Compare recovery with the model for several possible applied indexes, and then continue from one of them."""
         self.wal.close()
         for applied in {self.flushed, self.random.randint(self.flushed, self.commit), self.commit}:
             expected = [entry for entry in self.log.values() if entry.index > applied]

@@ -31,7 +31,7 @@ keys = st.binary(max_size=2) | st.sampled_from([b"\x00", b"\xff", b"\xff\xff"])
 
 
 class RocksTwin(RuleBasedStateMachine):
-    """Both backends side by side, for everything that the Protocol promises."""
+    """Runs every operation of the Backend protocol on both backends, and compares the results."""
 
     def __init__(self) -> None:
         super().__init__()
@@ -112,7 +112,7 @@ for n in range(first, first + 1_000_000):
 
 
 def kill_while_writing(path: Path, seed: int) -> int:
-    """Run the writer until after a few flushes and kill it anywhere; return the newest commit it said was flushed."""
+    """Kill the writer at a random time after a few flushes. Return the latest commit that it reported as flushed."""
     random = Random(seed)
     process = subprocess.Popen([sys.executable, "-c", WRITER, str(path), str(seed)], stdout=subprocess.PIPE, text=True)
     assert process.stdout is not None
@@ -197,7 +197,7 @@ def test_full_disk_raises_disk_failure_on_every_later_write(tmp_path: Path) -> N
 
 def test_size_is_in_pages_and_survives_a_restart(tmp_path: Path) -> None:
     backend = RocksBackend(str(tmp_path))
-    assert (backend.size(), backend.size_in_use()) == (20480, 16384), "as a fresh etcd 3.7.1 says"
+    assert (backend.size(), backend.size_in_use()) == (20480, 16384), "the sizes must match a new etcd 3.7.1 server"
     for n in range(100):
         backend.put(Bucket.KEY, n.to_bytes(17, "big"), b"x" * 1000)
     backend.commit()

@@ -29,7 +29,7 @@ def backend(tmp_path: Path) -> RocksBackend:
 
 
 def shown(backend: RocksBackend) -> list[tuple[bytes, bytes]]:
-    """Return the bucket as every way of reading shows it."""
+    """Return the rows of the bucket, and check that every read method returns the same rows."""
     rows = backend.scan(KEY, b"", None)
     assert rows == list(backend.snapshot().rows("key"))
     skip, columns = backend.columns(KEY, 7)

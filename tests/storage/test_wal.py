@@ -26,20 +26,20 @@ OpenLog = Callable[..., SteppedLog]
 
 
 class Clock:
-    """A clock that stands still but for the time that a slow disk takes."""
+    """A clock that advances only by the time that a slow disk takes."""
 
     now = 0.0
 
 
 @pytest.fixture
 def clock() -> Clock:
-    """Return the clock by which the log measures its writes."""
+    """Return the clock with which the WAL times its writes."""
     return Clock()
 
 
 @pytest.fixture
 def stepped(tmp_path: Path, clock: Clock) -> OpenLog:
-    """Return a function that opens the log of this test, and makes it the first time."""
+    """Return a function that opens this test's WAL. The first call creates the WAL."""
     return lambda **options: SteppedLog(tmp_path / "wal", now=lambda: clock.now, **options)
 
 
@@ -75,7 +75,7 @@ def test_first_start_writes_the_same_wal_bytes_as_etcd(stepped: OpenLog) -> None
             if ready.committed:
                 engine.applied(ready.committed[-1].index)
 
-    # etcd had taken the third proposal before its commit index moved to 2, so that record is not there.
+    # etcd accepted the third proposal before its commit index reached 2, so its WAL has no record of that commit index.
     for _ in range(4):
         ready = engine.ready()
         assert ready is not None
@@ -123,7 +123,7 @@ def test_commit_index_for_new_entries_is_deferred_to_the_next_write(stepped: Ope
     assert log.read().hard_state.commit == 3
     written = log.wal.bytes_written
     log.save()
-    assert log.wal.bytes_written == written  # it is said once
+    assert log.wal.bytes_written == written  # an unchanged hard state is not written again
 
 
 def test_membership_change_commit_is_persisted_before_it_is_acknowledged(stepped: OpenLog) -> None:
@@ -147,7 +147,7 @@ def test_save_is_not_acknowledged_before_the_sync(stepped: OpenLog) -> None:
     assert log.heard == [] and log.read().entries == []
     log.settle()
     assert log.heard == [None] and len(log.read().entries) == 10
-    log.save(value(11), value(12))  # few and nothing under way: written on the spot
+    log.save(value(11), value(12))  # a small write with no other write in flight is done immediately
     assert log.heard == [None, None] and len(log.read().entries) == 12
 
 

@@ -37,7 +37,7 @@ def records(data: bytes) -> list[LogRecord]:
 
 
 def sample() -> tuple[bytes, int]:
-    """Return a small log and where its last record begins."""
+    """Return a small WAL and the offset of its last record."""
     encoder = RecordEncoder()
     out = [encoder.record(RecordType.CRC), encoder.record(RecordType.METADATA, b"\x08\x01\x10\x02")]
     encoder.entries([Entry(2, n, 0, b"value %d" % n * 20) for n in range(3, 9)], out)
@@ -131,7 +131,7 @@ def test_record_zeroed_from_any_byte_is_torn_or_absent() -> None:
             assert decoder.offset == start and cut == start
 
 
-@pytest.mark.skipif(sys.platform != "linux", reason="only Linux shortens a mapping")
+@pytest.mark.skipif(sys.platform != "linux", reason="only Linux can shrink a memory mapping")
 def test_record_search_does_not_read_past_the_end_of_the_segment() -> None:
     """With Debian 12's Python, reading the unmapped memory after the segment crashes the process."""
     with mmap.mmap(-1, 2 * mmap.PAGESIZE, flags=mmap.MAP_PRIVATE | mmap.MAP_ANONYMOUS) as segment:
@@ -169,10 +169,10 @@ def test_flipped_bit_is_detected_and_not_treated_as_a_torn_write() -> None:
 
 
 def is_harmless(data: bytes, broken: bytes, position: int) -> bool:
-    """Tell whether a changed byte does no harm.
+    """Return whether a changed byte is harmless.
 
-    No checksum covers pad bytes, which carry nothing, nor a record's type, which the reader checks against the records
-    before it.
+    Checksums do not cover padding, which has no content. They also do not cover a record's type, which the reader
+    checks against the preceding records.
     """
     was, now = records(data), records(broken)
     type_bytes = {0 + 9} | {record.end + 9 for record in was}

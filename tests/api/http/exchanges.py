@@ -1,6 +1,6 @@
-"""What is asked of the HTTP endpoints, and what official etcd 3.7.1 answered (recorded in testdata).
+"""HTTP requests, and the responses that etcd 3.7.1 sent to them, which are recorded in testdata.
 
-``python -m tests.api.http.exchanges`` records again: it starts the official server twice on free ports.
+To record the responses again, run ``python -m tests.api.http.exchanges``. The command starts etcd twice on free ports.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ _DATE = re.compile(rb"Date: [^\r]+")
 
 
 def mask(answer: bytes) -> str:
-    """The answer with its date masked, one character per byte."""
+    """Mask the Date header of a response, and decode the response with one character per byte."""
     return _DATE.sub(b"Date: (now)", answer).decode("latin-1")
 
 
@@ -160,7 +160,7 @@ LISTED = [
 
 
 def ask(port: int, text: str) -> tuple[bytes, bool]:
-    """The raw answer, and whether the server kept the connection open."""
+    """Send a request. Return the raw response, and whether the server kept the connection open."""
     with socket.create_connection(("127.0.0.1", port)) as connection:
         connection.settimeout(0.4)
         connection.sendall(text.encode("latin-1"))

@@ -44,7 +44,7 @@ def hang_up(_request: Request, done: Done) -> None:
 
 
 def exchange(handler: Callable[[Request, Done], None]) -> list[str]:
-    """Ask for ``/x`` over HTTP/2 and return the kinds of events that the client sees on its stream."""
+    """Request ``/x`` over HTTP/2, and return the types of the events that the client receives on its stream."""
     router, settings = HTTPRouter({"/x": handler}, log=NO_LOG, controlled=False), ConnectionSettings()
     resolver = MixedResolver(PlainRouter(), settings, lambda plain: StreamResponseWriter(router, plain))
     server = Connection(PlainRouter(), settings, now=0.0, resolver=resolver)

@@ -17,7 +17,7 @@ from pyetcd.transport.http2.send_buffer import Traffic
 
 
 class Loop:
-    """Its turns run when told to."""
+    """An event loop that runs its callbacks only when the test steps the loop."""
 
     def __init__(self) -> None:
         self.waiting: deque[Callable[[], object]] = deque()
@@ -39,7 +39,7 @@ class Loop:
 
 
 class Client:
-    """Keeps what it is answered; ``pending`` is what it has not read."""
+    """A client that records the response. ``pending`` is the number of bytes that the client has not read."""
 
     peer = "127.0.0.1:1"
     on_lost = on_drain = None

@@ -19,7 +19,7 @@ HEAD = "POST /v3/kv/range HTTP/1.1\r\nHost: a\r\n"
 
 
 class Talk:
-    """A connection whose clock is ours; ``closed`` when the server has ended it."""
+    """An HTTP connection with a simulated clock. ``closed`` is true after the server has closed the connection."""
 
     def __init__(self, timeout: int = 300) -> None:
         self.clock = Clock()
@@ -53,7 +53,7 @@ def test_ambiguous_framing_is_rejected_and_closes_the_connection(rest: str) -> N
 
 
 class Member:
-    """Never asked."""
+    """A stub member that the handler never calls."""
 
 
 @pytest.mark.parametrize(

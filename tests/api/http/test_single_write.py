@@ -14,7 +14,7 @@ from tests.api.http.test_exchanges import Silent
 
 
 class Writes(StringTransport):
-    """Keeps every write apart."""
+    """A transport that records each write separately."""
 
     def __init__(self) -> None:
         super().__init__()

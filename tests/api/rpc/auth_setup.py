@@ -1,4 +1,4 @@
-"""A stepped member with every service of the client port, and clients with and without tokens."""
+"""A stepped member with all client services, and helpers that send requests with or without an auth token."""
 
 from __future__ import annotations
 
@@ -38,7 +38,7 @@ _KINDS = {**vars(rpc), **vars(lock_pb2), **vars(election_pb2)}
 
 
 class Space:
-    """Maintenance's view of the disk."""
+    """A stub for the disk usage that the Maintenance service reports."""
 
     size = size_in_use = staticmethod(lambda: 4096)
 
@@ -54,21 +54,21 @@ class Space:
 
 
 class AuthCall(RecordedCall):
-    """A call with headers."""
+    """A recorded call that has request headers."""
 
     def __init__(self, kind: Any, headers: Iterable[tuple[bytes, bytes]] = ()) -> None:
         super().__init__(kind)
-        self.session: Any = None  # where a stream's further messages go
+        self.session: Any = None  # receives the later messages of a streaming request
         self.metadata = Metadata(b"", b"", tuple(headers))
 
     @property
     def outcome(self) -> Any:
-        """The only message, or (code, text) of a refusal."""
+        """The only response message, or the (code, message) status if the request failed."""
         return self.sent[0] if self.status == (0, "") and self.sent else self.status
 
 
 class AuthWorld:
-    """``call`` makes one call of any service and waits for its end."""
+    """A stepped member with all client services. ``call`` sends one request and waits for the result."""
 
     def __init__(self, common_name: Any = None) -> None:
         self.world = World(hub_of=WatchHub)
@@ -102,14 +102,14 @@ class AuthWorld:
     def _new_member(self, urls: Iterable[str], is_learner: bool) -> MemberInfo:
         return MemberInfo(99, tuple(urls), is_learner=is_learner)
 
-    # -- calls ------------------------------------------------------------------------------------------------------
+    # -- requests ---------------------------------------------------------------------------------------------------
 
     def start(
         self, method: str, request: Any = None, *, user: str | None = None, headers: Any = (), made: Any = None
     ) -> AuthCall:
-        """Begin a call of ``Service/Method``; of a stream the request is its first message.
+        """Start a request to ``Service/Method``. For a streaming RPC, ``request`` is the first message.
 
-        ``made``: a list that has the call before its service does.
+        If ``made`` is a list, the call is appended to the list before the service receives the call.
         """
         path = next(path for path in self.methods if path.endswith(method))
         name = path.rpartition("/")[2]
@@ -128,13 +128,13 @@ class AuthWorld:
         return call  # type: ignore[no-any-return]
 
     def call(self, method: str, request: Any = None, **options: Any) -> Any:
-        """The answer, or (code, text)."""
+        """Send a request. Return the response, or the (code, message) status if the request failed."""
         call = self.start(method, request, **options)
         self.settle()
         return call.outcome if call.outcome is not None else call.sent[0]
 
     def settle(self) -> None:
-        """Everything under way, password work included."""
+        """Finish all pending work, including password hashing."""
         self.world.settle()
         while self.worker.step():
             self.world.settle()
@@ -146,7 +146,7 @@ class AuthWorld:
     # -- a cluster with users ---------------------------------------------------------------------------------------
 
     def allow(self, user: str, kind: int, key: bytes, range_end: bytes = b"") -> None:
-        """Give ``user``, who may be new, a role of the same name with one permission more."""
+        """Grant a permission to ``user`` through a role of the same name. Create the user if necessary."""
         if user not in self.auth.users:
             self.must("Auth/UserAdd", rpc.AuthUserAddRequest(name=user, password=PASSWORD))
             self.must("Auth/RoleAdd", rpc.AuthRoleAddRequest(name=user))
@@ -156,13 +156,13 @@ class AuthWorld:
         self.must("Auth/RoleGrantPermission", request)
 
     def must(self, method: str, request: Any = None) -> Any:
-        """A call that has to succeed; as root once authentication is on."""
+        """Send a request that must succeed. If authentication is enabled, send the request as root."""
         answer = self.call(method, request, user="root" if self.auth.enabled else None)
         assert not isinstance(answer, tuple), (method, answer)
         return answer
 
     def enable(self) -> None:
-        """Switch authentication on, with everybody logged in."""
+        """Enable authentication, and get an auth token for every user."""
         self.must("Auth/UserAdd", rpc.AuthUserAddRequest(name="root", password=ROOT_PASSWORD))
         self.must("Auth/UserGrantRole", rpc.AuthUserGrantRoleRequest(user="root", role="root"))
         self.must("Auth/AuthEnable")
@@ -176,7 +176,7 @@ class AuthWorld:
 
 
 def response_of(name: str) -> Any:
-    """The response class of a method."""
+    """Return the response class of a method."""
     spelled = {
         "Compact": "Compaction", "MoveLeader": "MoveLeader", "Campaign": "Campaign", "Observe": "Leader",
     }.get(name, name)  # fmt: skip

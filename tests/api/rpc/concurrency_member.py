@@ -1,4 +1,4 @@
-"""A stepped member that serves Lock and Election, and what tests ask of it."""
+"""A stepped member with the Lock and Election services, and helpers that send requests to both services."""
 
 from __future__ import annotations
 
@@ -15,7 +15,10 @@ from tests.api.rpc.watch_member import RecordedCall, Served
 
 
 class Standing(Served):
-    """Calls that wait are given back as they are; a settled world has done all it can."""
+    """A member with leases 1 to 9.
+
+    The helpers finish all pending work and return the call, which may still be waiting.
+    """
 
     def __init__(self, max_txn_ops: int = 128) -> None:
         super().__init__()
@@ -61,7 +64,7 @@ class Standing(Served):
         self.world.settle()
 
     def keys(self) -> list[bytes]:
-        """All keys in line, by age."""
+        """Return the keys of all holders and waiters, oldest first."""
         request = Query(b"\0", b"\0", order=1, target=2)
         framed = self.member.store.range(request).kvs.join()
         return [kv.key for kv in rpc.RangeResponse.FromString(framed).kvs]

@@ -1,4 +1,4 @@
-"""A call that records what a service says to it."""
+"""A fake call that records the responses of a service."""
 
 from __future__ import annotations
 
@@ -10,7 +10,11 @@ from tests.state.watch.recorded_sink import RecordedSink
 
 
 class RecordedCall(RecordedSink):
-    """In the place of http2.call.Call: ``sent`` messages as bytes in ``raw``, ``status`` once it has ended."""
+    """A fake http2.call.Call.
+
+    ``sent`` has the decoded responses, and ``raw`` has the same responses as bytes. ``status`` is set when the call
+    finishes.
+    """
 
     def __init__(self, kind: Any, *, has_leader: bool = False) -> None:
         super().__init__(kind)
@@ -46,14 +50,14 @@ class RecordedCall(RecordedSink):
             self.status = (int(code), text)
 
     def abandon(self, code: int, text: str) -> None:
-        """As http2.call.Call has it."""
+        """Abort the call in the same way as http2.call.Call.abandon()."""
         told = self.on_cancel if self.open else None
         self.fail(code, text)
         if told is not None:
             told()
 
     def reset(self) -> None:
-        """The client goes away."""
+        """Simulate a client that cancels the request."""
         self.open = False
         if self.on_cancel is not None:
             self.on_cancel()

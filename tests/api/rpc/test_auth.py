@@ -27,7 +27,7 @@ DENIED = (Code.PERMISSION_DENIED, "etcdserver: permission denied")
 
 @pytest.fixture
 def world() -> AuthWorld:
-    """A user ``u`` who may write the keys a to c."""
+    """Return a member with a user ``u`` that may write the keys a to c."""
     world = AuthWorld()
     world.allow("u", 2, b"a", b"c")
     world.enable()
@@ -42,7 +42,7 @@ def login(world: AuthWorld, name: str, password: str) -> Any:
     return world.call("Auth/Authenticate", rpc.AuthenticateRequest(name=name, password=password))
 
 
-# -- what the log holds -----------------------------------------------------------------------------------------
+# -- Raft log entries -------------------------------------------------------------------------------------------
 
 
 def test_plaintext_passwords_never_reach_the_wal(world: AuthWorld) -> None:
@@ -95,13 +95,13 @@ def test_auth_store_is_reloaded_from_the_backend(world: AuthWorld) -> None:
     back.check_read(Caller("u", back.revision), b"a")
 
 
-# -- the worker -------------------------------------------------------------------------------------------------
+# -- the password worker ----------------------------------------------------------------------------------------
 
 
 def test_other_requests_continue_while_passwords_are_hashed(world: AuthWorld) -> None:
     storm = [world.start("Auth/Authenticate", rpc.AuthenticateRequest(name="u", password=PASSWORD)) for _ in range(100)]
     put = world.start("KV/Put", rpc.PutRequest(key=b"a"), user="u")
-    world.world.settle()  # the loop and the disk, not the worker
+    world.world.settle()  # steps the event loop and the disk, but not the password worker
     assert put.status == (0, "")
     assert [call.status for call in storm] == [None] * 100
     world.settle()
@@ -152,12 +152,12 @@ def test_queued_authenticate_requests_fail_when_the_server_stops(world: AuthWorl
     assert login(world, "u", PASSWORD) == stopped
 
 
-# -- logging in while things change -----------------------------------------------------------------------------
+# -- authentication during concurrent changes -------------------------------------------------------------------
 
 
 def test_authenticate_fails_if_the_password_changes_concurrently(world: AuthWorld) -> None:
     call = world.start("Auth/Authenticate", rpc.AuthenticateRequest(name="u", password=PASSWORD))
-    assert world.worker.step()  # compared, and right
+    assert world.worker.step()  # the password has been checked and is correct
     change = rpc.AuthUserChangePasswordRequest(name="u", hashedPassword="eA==")
     world.start("Auth/UserChangePassword", change, user="root")
     world.settle()
@@ -172,7 +172,7 @@ def test_authenticate_is_retried_and_succeeds_after_an_unrelated_auth_change(wor
     token = call.sent[0].token.encode()
     assert world.call("KV/Range", rpc.RangeRequest(key=b"a"), headers=((b"token", token),)).count == 0
     attempts = [message for field, message, _ in entries(world) if field == "authenticate" and message.name == "u"]
-    assert len(attempts) == 3  # one from the world's start, one that came too late, one that counts
+    assert len(attempts) == 3  # one attempt during setup, one outdated attempt and one successful retry
 
 
 def test_authenticate_fails_if_the_user_is_deleted_concurrently(world: AuthWorld) -> None:
@@ -252,7 +252,7 @@ def test_long_range_fails_if_the_auth_revision_changes_before_it_finishes(world:
         world.must("KV/Txn", rpc.TxnRequest(success=fill))
     everything = rpc.RangeRequest(key=b"a", range_end=b"b", sort_order=2)  # type: ignore[arg-type]
     call = world.start("KV/Range", everything, user="u")
-    while call.status is None:  # change something between the first slice and the last
+    while call.status is None:  # change the auth store between the first time slice and the last
         world.auth.add_role(f"r{world.auth.revision}")
         turn = world.world.loop.turns
         assert turn
@@ -270,7 +270,7 @@ def test_range_stream_fails_if_the_auth_revision_changes_before_it_finishes(worl
     assert sum(len(each.range_response.kvs) for each in call.sent) == 15
 
 
-# -- the lease that ends ----------------------------------------------------------------------------------------
+# -- lease expiry -----------------------------------------------------------------------------------------------
 
 
 def test_expired_leases_are_revoked_as_root(world: AuthWorld) -> None:

@@ -41,7 +41,7 @@ TABLE: list[tuple[str, Any, str]] = [
     ("KV/Put", rpc.PutRequest(key=b"k", lease=LEASE), WRITE),
     ("KV/DeleteRange", rpc.DeleteRangeRequest(key=b"k"), WRITE),
     ("KV/DeleteRange", rpc.DeleteRangeRequest(key=b"k", prev_kv=True), BOTH),
-    ("KV/Txn", rpc.TxnRequest(), KNOWN + " or not"),  # asks for nothing
+    ("KV/Txn", rpc.TxnRequest(), KNOWN + " or not"),  # an empty transaction requires no permission
     ("KV/Txn", rpc.TxnRequest(compare=[COMPARE]), READ),
     ("KV/Txn", rpc.TxnRequest(success=[GET]), READ),
     ("KV/Txn", rpc.TxnRequest(failure=[GET]), READ),
@@ -94,7 +94,7 @@ TABLE: list[tuple[str, Any, str]] = [
     ("Election/Campaign", election.CampaignRequest(name=b"k", lease=8), ROOT),
     ("Election/Leader", election.LeaderRequest(name=b"k"), ROOT),
 ]
-BY_OTHER_MEANS = {"Authenticate", "Watch", "Observe", "Proclaim", "Resign"}  # tests of their own, here or beside
+BY_OTHER_MEANS = {"Authenticate", "Watch", "Observe", "Proclaim", "Resign"}  # these RPCs have separate tests
 
 SUFFICES = {ANYBODY: {"none", "r", "w", "rw", "root"}, KNOWN: {"none", "r", "w", "rw", "root"}}
 SUFFICES |= {READ: {"r", "rw", "root"}, WRITE: {"w", "rw", "root"}, BOTH: {"rw", "root"}, ROOT: {"root"}}
@@ -102,7 +102,10 @@ SUFFICES[KNOWN + " or not"] = SUFFICES[KNOWN]
 
 
 def make_world() -> AuthWorld:
-    """Users named after what they may do with the key k, which hangs on a lease; ``none`` may touch another one."""
+    """Return a member with a leased key ``k``, and with users that are named after their permissions for that key.
+
+    The user ``none`` has permissions only for another key.
+    """
     world = AuthWorld()
     world.must("Lease/LeaseGrant", rpc.LeaseGrantRequest(ID=LEASE, TTL=1000))
     world.must("Lease/LeaseGrant", rpc.LeaseGrantRequest(ID=8, TTL=1000))
@@ -117,7 +120,10 @@ def make_world() -> AuthWorld:
 
 @pytest.fixture(scope="module")
 def world() -> AuthWorld:
-    """For calls that are refused or ask for nothing: each leaves it as it was, which the tests see to."""
+    """Return a shared member for requests that are rejected or change nothing.
+
+    The tests check that the member is unchanged.
+    """
     return make_world()
 
 
@@ -186,7 +192,7 @@ def refused(answer: Any) -> bool:
 
 
 def state(world: AuthWorld) -> object:
-    """Everything a call could have changed."""
+    """Return all stored data that a request could change."""
     backend = world.world.backend
     return {bucket: rows for bucket, rows in ((b, backend.scan(b, b"", None)) for b in buckets()) if bucket != "meta"}
 

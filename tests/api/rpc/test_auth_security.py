@@ -20,7 +20,10 @@ MINE, ALL = b"a", b"\0"
 
 @pytest.fixture
 def world() -> AuthWorld:
-    """``u`` may read and write [a, c), ``r`` only read it, ``w`` only write it; z is nobody's but root's."""
+    """Return a member on which ``u`` may read and write [a, c), ``r`` may only read, and ``w`` may only write.
+
+    Only root may access the key z.
+    """
     world = AuthWorld()
     for key in (b"a", b"b", b"z"):
         world.must("KV/Put", rpc.PutRequest(key=key, value=b"secret of " + key))
@@ -151,7 +154,7 @@ def test_prev_kv_and_compare_require_read_permission(world: AuthWorld) -> None:
 
 @pytest.fixture
 def leased(world: AuthWorld) -> AuthWorld:
-    """Root's key z hangs on lease 5; lease 6 is free."""
+    """Attach root's key z to lease 5, and grant lease 6 without keys."""
     world.must("Lease/LeaseGrant", rpc.LeaseGrantRequest(ID=5, TTL=1000))
     world.must("Lease/LeaseGrant", rpc.LeaseGrantRequest(ID=6, TTL=1000))
     world.must("KV/Put", rpc.PutRequest(key=b"z", lease=5))
@@ -236,7 +239,8 @@ def test_client_certificate_authenticates_direct_requests_but_not_gateway_reques
     assert world.call("KV/Range", get_a).count == 0
     assert world.call("KV/Range", get_z) == DENIED
     assert world.call("KV/Range", get_a, headers=((b"grpcgateway-accept", b"*/*"),)) == EMPTY
-    assert world.call("KV/Range", get_a, headers=((b"token", b""),)) == INVALID  # a token beats it, even a wrong one
+    # A token takes precedence, even if it is invalid.
+    assert world.call("KV/Range", get_a, headers=((b"token", b""),)) == INVALID
     assert world.call("KV/Range", get_z, user="root").count == 0
     for name, answer in (("nobody", DENIED), ("", DENIED), (None, EMPTY)):
         names["now"] = name  # type: ignore[assignment]
@@ -277,7 +281,7 @@ def test_user_without_a_password_cannot_authenticate_with_any_password(world: Au
             assert isinstance(answer, tuple), (name, password)
 
 
-# -- the member as its own client -------------------------------------------------------------------------------
+# -- internal requests of the member ----------------------------------------------------------------------------
 
 
 def test_election_rpcs_require_permission_on_the_election_keys(world: AuthWorld) -> None:

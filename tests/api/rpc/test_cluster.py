@@ -65,7 +65,7 @@ class Cluster(Served):
         return [member.ID for member in answer.members]
 
     def entries(self) -> int:
-        """How many entries the log has."""
+        """Return the number of entries in the Raft log."""
         return self.member.applied_index
 
 
@@ -99,7 +99,7 @@ def test_members_survive_a_restart_that_replays_the_log() -> None:
     cluster.add("abc")
     cluster.remove(3)
     cluster.add("abcd")
-    cluster.world.backend = type(cluster.world.backend)()  # the state is lost, the log is not
+    cluster.world.backend = type(cluster.world.backend)()  # the database is lost, but the WAL is kept
     cluster.restart()
     assert cluster.ids() == [4, MEMBER_ID]
     assert cluster.member.membership.removed == {3}

@@ -1,4 +1,4 @@
-"""Downgrade, MoveLeader and the versions that follow, on a stepped member (docs/protocol/maintenance.md)."""
+"""Downgrade and MoveLeader requests, and the resulting versions, on a stepped member (docs/protocol/maintenance.md)."""
 
 from __future__ import annotations
 
@@ -37,13 +37,13 @@ class Versioned(Served):
         self.versions = VersionMonitor(self.member, ClusterVersion(3, 7), lambda heard: heard(None))
 
     def downgrade(self, action: int, version: str = "") -> Any:
-        """The version answered, or (code, text)."""
+        """Send a Downgrade request. Return the version in the response, or the (code, message) status of a failure."""
         request = rpc.DowngradeRequest(action=action, version=version)  # type: ignore[arg-type]
         answer = self.unary(self.service.downgrade, request, rpc.DowngradeResponse)
         return answer if isinstance(answer, tuple) else answer.version
 
     def known(self) -> tuple[str, str]:
-        """Cluster and storage version."""
+        """Return the cluster version and the storage version."""
         stored = self.member.backend.get(Bucket.META, STORAGE_VERSION)
         return self.member.membership.version, (stored or b"").decode()
 

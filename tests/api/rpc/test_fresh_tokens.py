@@ -23,7 +23,10 @@ CALLS: list[tuple[str, Any]] = [
 
 
 class Behind(AuthWorld):
-    """A member among others.  The leader hears of reads when the test says so: the token's entry is committed then."""
+    """A member of a multi-node cluster that has not yet applied the entry that issues a token.
+
+    The test decides when reads reach the leader. The entry is committed at that time.
+    """
 
     def __init__(self) -> None:
         super().__init__()
@@ -43,7 +46,7 @@ class Behind(AuthWorld):
 
 @pytest.fixture
 def behind() -> Behind:
-    """With users, a lease, and a leader of the election ``e``."""
+    """Return a lagging member with users, a lease, and a leader of the election ``e``."""
     world = Behind()
     world.must("Lease/LeaseGrant", rpc.LeaseGrantRequest(ID=7, TTL=100))
     world.must("Election/Campaign", election_pb2.CampaignRequest(name=b"e", lease=7))
@@ -55,7 +58,10 @@ def behind() -> Behind:
 
 
 def next_token(world: AuthWorld) -> tuple[tuple[bytes, bytes], ...]:
-    """What the entry that is on its way will make, as a client of another member knows it already."""
+    """Return the headers with the token that the pending entry will issue.
+
+    A client of another member already has this token.
+    """
     request = raft_internal_pb2.InternalAuthenticateRequest(name="root", simple_token="a" * 16)
     world.member.propose("authenticate", request.SerializeToString(), request, lambda _: None)
     return ((b"token", f"{request.simple_token}.{world.member.applied_index}".encode()),)

@@ -25,16 +25,19 @@ from tests.api.rpc.auth_setup import AuthCall, AuthWorld
 
 ROOM = str(Path(services.__file__).parent)
 SAFE = ("<genexpr>", "_sync", "_wake")
-"""Not entered but closed, perhaps; and two that all watchers need, which hold nothing that could fail."""
+"""Functions that never get an injected exception.
+
+A generator expression may be entered only to be closed. All watchers share the other two functions, which cannot fail.
+"""
 INTERNAL = (13, "internal error")
 
 
 class Mistake(Exception):
-    """Nobody foresaw it."""
+    """The unexpected exception that the tests inject."""
 
 
 class Fault:
-    """Raises when the ``wanted``-th function of the services is entered; ``raised`` says whether it came to that."""
+    """Raises an exception when the ``wanted``-th service function is entered. ``raised`` is true if that happened."""
 
     def __init__(self, wanted: int) -> None:
         self.left = wanted
@@ -53,7 +56,7 @@ class Fault:
     @contextmanager
     def injected(self) -> Iterator[None]:
         before = sys.gettrace()
-        gc.disable()  # generators of earlier worlds would be entered to be closed
+        gc.disable()  # collecting the generators of earlier members would count as entering a function
         sys.settrace(self)
         try:
             yield
@@ -63,7 +66,7 @@ class Fault:
 
 
 class FailingWorld(AuthWorld):
-    """Calls are started as http2 starts them, and work is done as the server's loop does it."""
+    """A member that starts calls like the HTTP/2 transport, and runs deferred work like the server's event loop."""
 
     def __init__(self) -> None:
         super().__init__()
@@ -94,7 +97,7 @@ class FailingWorld(AuthWorld):
             self.do(turns.popleft())
 
     def begin(self, method: str, request: Any) -> None:
-        """A call that may fail at once."""
+        """Start a request that may fail immediately."""
         made: list[AuthCall] = []
         try:
             self.start(method, request, made=made)
@@ -139,7 +142,7 @@ ALONE: dict[str, Any] = {
 
 
 def faults() -> Iterator[tuple[FailingWorld, Fault]]:
-    """A new world for each place, until there is none left; what was found there is judged in between."""
+    """Yield a new member and a fault for each injection point, until a run finishes without reaching its fault."""
     number, fault = 0, Fault(0)
     while number == 0 or fault.raised:
         number += 1
@@ -149,7 +152,7 @@ def faults() -> Iterator[tuple[FailingWorld, Fault]]:
 
 
 def judge(world: FailingWorld, fault: Fault) -> None:
-    """All have ended, the mistake was told once, and the member serves the next one."""
+    """Check that all requests finished, the exception was reported once, and the member serves the next request."""
     assert [type(error) for error in world.errors] == [Mistake] * fault.raised, fault.where
     assert all(call.ends == 1 for call in world.calls), world.errors
     assert world.world.crashes == []
@@ -171,7 +174,7 @@ def test_dependent_lock_requests_finish_exactly_once_whichever_function_raises()
         with fault.injected():
             world.begin("Lock/Lock", lock_pb2.LockRequest(name=b"l"))
             world.begin("Lock/Unlock", lock_pb2.UnlockRequest(key=first.key))
-        world.must("KV/DeleteRange", rpc.DeleteRangeRequest(key=first.key))  # should that have failed
+        world.must("KV/DeleteRange", rpc.DeleteRangeRequest(key=first.key))  # in case the unlock request failed
         judge(world, fault)
 
 

@@ -10,7 +10,7 @@ from pyetcd.pb import rpc_pb2 as rpc
 from tests.api.rpc.auth_setup import AuthCall, AuthWorld
 
 KEYS = 1500
-PAST = KEYS + 1  # every key is there, and everything after it has changed them
+PAST = KEYS + 1  # the first revision at which all keys exist; later revisions change them
 Range = rpc.RangeRequest
 
 
@@ -46,7 +46,7 @@ STREAMS = {
 
 @pytest.fixture
 def world() -> AuthWorld:
-    """Keys written once, then some of them again, and some deleted."""
+    """Return a member on which every key was written once, and some keys were then overwritten or deleted."""
     world = AuthWorld()
     store = world.member.store
     for number in range(KEYS):
@@ -59,7 +59,7 @@ def world() -> AuthWorld:
 
 
 def change(world: AuthWorld, turn: int, *, compact: bool) -> None:
-    """What others do between two slices: writes, deletes, and a compaction of all that is old."""
+    """Simulate other clients between two time slices: write keys, delete keys, and optionally compact the history."""
     store = world.member.store
     for number in range(turn, KEYS, 40):
         store.put(b"k%05d+%d" % (number, turn), b"new")
@@ -71,7 +71,7 @@ def change(world: AuthWorld, turn: int, *, compact: bool) -> None:
 
 
 def answer_meanwhile(world: AuthWorld, read: tuple[str, Any], *, compact: bool) -> tuple[AuthCall, int]:
-    """The call, and how many turns of the loop it took."""
+    """Run a read during concurrent changes. Return the call and the number of event loop iterations that it took."""
     turns, call = 0, world.start(*read)
     while call.open:
         change(world, turns, compact=compact)

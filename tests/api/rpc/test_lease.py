@@ -133,7 +133,9 @@ def test_renewal_of_an_expired_lease_waits_for_the_revoke_and_responses_stay_in_
     served.elapse(1.0)
     replies = call.take()
     assert [(reply.ID, reply.TTL) for reply in replies] == [(5, 0), (6, 60), (5, 0)]
-    assert [reply.header.revision for reply in replies] == [revision] * 3, "headers are made before the renewal"
+    assert [reply.header.revision for reply in replies] == [revision] * 3, (
+        "the headers must be built before the renewal"
+    )
     assert served.member.store.revision == revision + 1
     assert call.status == (0, "")
 

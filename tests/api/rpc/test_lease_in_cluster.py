@@ -24,7 +24,7 @@ TIME_TO_LIVE = lease_pb2.LeaseInternalRequest(
 
 
 class SlowApplier:
-    """Keeps the committed entries of one member from being applied, as a very large entry does."""
+    """Blocks one member from applying committed entries, as a very large entry does."""
 
     def __init__(self, node: Node) -> None:
         self._node = node

@@ -118,7 +118,7 @@ def test_server_stop_fails_waiters_but_keeps_their_keys() -> None:
 def test_names_with_a_common_prefix_are_different_locks() -> None:
     standing = Standing()
     assert [standing.lock(1, name).status for name in (b"a", b"a/b", b"", b"a0")] == [OK] * 4
-    assert standing.lock(2, b"a").status is None  # a/b/1 lies under a/, as in etcd
+    assert standing.lock(2, b"a").status is None  # a/b/1 has the prefix a/, so it blocks the lock as in etcd
     standing.unlock(b"a/1")
     assert standing.keys() == [b"a/b/1", b"/1", b"a0/1", b"a/2"]
 

@@ -21,7 +21,7 @@ COST = 258
 
 
 class Tight(Served):
-    """Services of a member whose database has ``room`` bytes left."""
+    """The services of a member whose database is ``room`` bytes below the quota."""
 
     def __init__(self, room: int) -> None:
         super().__init__()
@@ -110,4 +110,4 @@ def test_put_that_exceeds_the_quota_after_admission_is_stored_but_returns_nospac
     served.world.settle()
     assert [call.status for call in calls] == [FULL, FULL]
     assert [event.kv.key for response in watch.take() for event in response.events] == [b"k0", b"k1"]
-    assert served.alarms == [(MEMBER_ID, 1)]  # who stores above its quota says so
+    assert served.alarms == [(MEMBER_ID, 1)]  # the member that exceeded its quota raises the alarm

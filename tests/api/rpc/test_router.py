@@ -13,7 +13,7 @@ from tests.transport.http2.peer import ECHO, UNARY, EchoRouter, Raw, headers
 
 
 class World:
-    """A connection to services whose interceptors note their names in ``seen``."""
+    """A connection to services whose interceptors append their names to ``seen``."""
 
     def __init__(self) -> None:
         self.seen: list[str] = []
@@ -32,7 +32,7 @@ class World:
         return intercept
 
     def call(self, *more: tuple[bytes, bytes], path: bytes = UNARY) -> list[str]:
-        """Make a call and return who has seen it; it must be answered."""
+        """Send a request that must get a response. Return the names of the interceptors that received the request."""
         self.seen.clear()
         stream = next(self.streams)
         self.raw.feed(self.raw.call(stream, b"hello", [*headers(path), *more]))

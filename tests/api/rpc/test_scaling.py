@@ -30,11 +30,11 @@ READWRITE: Any = 2
 ALL = {"key": b"k", "range_end": b"l"}
 
 
-# -- what grows -------------------------------------------------------------------------------------------------------
+# -- setup functions, which create data of a given size ---------------------------------------------------------------
 
 
 def nothing(world: AuthWorld, size: int) -> None:
-    """For calls that ask for nothing of any size: all they could depend on is how much is stored."""
+    """Set up requests that have no size. Their cost could depend only on the amount of stored data."""
     keys(world, size)
 
 
@@ -44,7 +44,7 @@ def keys(world: AuthWorld, size: int) -> None:
 
 
 def updates(world: AuthWorld, size: int) -> None:
-    """Of one key since the last compaction."""
+    """Update one key ``size`` times since the last compaction."""
     store = world.member.store
     for _ in range(3):
         store.put(b"k", b"v")
@@ -54,7 +54,7 @@ def updates(world: AuthWorld, size: int) -> None:
 
 
 def overwritten(world: AuthWorld, size: int) -> None:
-    """Keys that had other values at the first revisions."""
+    """Write the keys twice, so that the first revisions have different values."""
     keys(world, size)
     keys(world, size)
 
@@ -64,7 +64,7 @@ def leases(world: AuthWorld, size: int) -> None:
 
 
 def leased(world: AuthWorld, size: int) -> None:
-    """Keys of each of a few leases."""
+    """Attach ``size`` keys to each of a few leases."""
     leases(world, 2 * ROUNDS[1])
     for id in range(1, ROUNDS[1] + 1):
         puts = (rpc.PutRequest(key=b"k%d/%06d" % (id, number), lease=id) for number in range(size // 10))
@@ -77,13 +77,13 @@ def watchers(world: AuthWorld, size: int) -> None:
 
 
 def permissions(world: AuthWorld, size: int) -> None:
-    """Of one role, which a user has; and as many users and other roles."""
+    """Grant ``size`` permissions to the role of one user, and create the same number of other users and roles."""
     world.allow(USER, READWRITE, b"k")
     auth = world.auth
     for number in range(size):
         auth.add_role(f"role {number}")
         auth.add_user(rpc.AuthUserAddRequest(name=f"user {number}", options={"no_password": True}))
-    # Together: each grant goes through all that are there.
+    # Add the permissions together, because each grant scans all existing permissions.
     perms = [authpb.Permission(key=b"k%06d" % number, permType=READWRITE) for number in range(size)]
     auth.roles[USER].keyPermission.extend(perms[:-1])
     auth.grant_permission(rpc.AuthRoleGrantPermissionRequest(name=USER, perm=perms[-1]))
@@ -98,24 +98,24 @@ def candidates(world: AuthWorld, size: int) -> None:
 
 
 def waiting(world: AuthWorld, size: int) -> range:
-    """Leases of those who wait; the ones before are for the calls."""
+    """Grant the leases of the waiters and return their IDs. Lower IDs are reserved for the measured requests."""
     ids = range(2 * ROUNDS[1], 2 * ROUNDS[1] + size)
     leases(world, ids.stop)
     return ids
 
 
 def calls(world: AuthWorld, method: str, requests: Iterable[Any]) -> None:
-    """All at once."""
+    """Start all requests concurrently, and wait until the member is idle."""
     for request in requests:
         world.start(method, request)
     world.settle()
 
 
-# -- what is asked ----------------------------------------------------------------------------------------------------
+# -- requests ---------------------------------------------------------------------------------------------------------
 
 
 def txn(size: int) -> Any:
-    """Puts, gets and compares; max_txn_ops is no limit here."""
+    """Return a transaction with puts, ranges and comparisons. max_txn_ops does not limit these tests."""
     ops = [rpc.RequestOp(request_put=rpc.PutRequest(key=b"k%d" % number)) for number in range(size // 100)]
     compares = [rpc.Compare(key=b"k%d" % number) for number in range(size // 100)]
     return rpc.TxnRequest(compare=compares, success=ops, failure=ops)
@@ -135,7 +135,7 @@ def leader_key(world: AuthWorld) -> Any:
 
 
 class Row(NamedTuple):
-    """``request`` makes the one of a round (1, 2, …); it may look at the world and the size."""
+    """One test case. ``request`` builds the request for a round (1, 2, …), and may use the member and the size."""
 
     method: str
     grows: Callable[[AuthWorld, int], None]
@@ -153,7 +153,7 @@ def numbered(make: Callable[[int], Any]) -> Callable[[AuthWorld, int, int], Any]
 
 
 def in_line(method: str, request: Callable[[AuthWorld, int, int], Any]) -> Row:
-    """Every waiter looks at the whole line, so the line is short."""
+    """Return a case with a short queue, because every waiter reads the entire queue."""
     return Row(method, in_lock if method.startswith("Lock") else candidates, request, size=100)
 
 
@@ -225,7 +225,7 @@ TABLE = [
 
 
 def log_in(world: AuthWorld, user: str) -> None:
-    """Authentication is on, and one user is known."""
+    """Enable authentication, and get an auth token for one user."""
     world.must("Auth/UserAdd", rpc.AuthUserAddRequest(name="root", password="r"))
     world.must("Auth/UserGrantRole", rpc.AuthUserGrantRoleRequest(user="root", role="root"))
     world.must("Auth/AuthEnable")
@@ -233,7 +233,7 @@ def log_in(world: AuthWorld, user: str) -> None:
 
 
 class Measured:
-    """One size: a world of its own, and the least that a call has taken so far."""
+    """The measurement for one size: a separate member, and the shortest time that a request has taken so far."""
 
     def __init__(self, row: Row, size: int) -> None:
         self.row = row

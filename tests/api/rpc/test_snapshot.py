@@ -23,13 +23,13 @@ VERSION = "3.7.0"
 
 
 class Turns:
-    """The loop: actions wait until the test runs them."""
+    """An event loop whose actions wait until the test runs them."""
 
     def __init__(self) -> None:
         self.actions: deque[Callable[[], object]] = deque()
 
     def run(self) -> int:
-        """Until nothing waits; how many turns that took."""
+        """Run until no action is waiting, and return the number of iterations."""
         turns = 0
         while self.actions:
             self.actions.popleft()()
@@ -98,7 +98,7 @@ def test_concurrent_writes_do_not_appear_in_the_snapshot(backend: RocksBackend) 
 def test_snapshot_sends_a_bounded_amount_per_iteration(backend: RocksBackend) -> None:
     stream, call, turns = begin(backend.snapshot().rows)
     stream.step()
-    assert call.sent == []  # the first slice only counts
+    assert call.sent == []  # the first time slice only computes the size
     largest = 0
     while turns.actions:
         before = len(call.sent)

@@ -42,7 +42,7 @@ def etcdutl(*arguments: str | Path) -> str:
 
 
 def fill(server: Server) -> None:
-    """History of every kind: rewritten, deleted, leased, compacted, large."""
+    """Write keys that are overwritten, deleted, leased, compacted or large."""
     for at in range(0, 300, 50):
         ctl(server, "put", f"key/{at:04}", "v" * (at * 7))
     script = "\n".join(f'put script/{at:03} "{"x" * at}"' for at in range(100))
@@ -70,7 +70,7 @@ IDENTITY = (
 
 
 def restored(snapshot: Path, folder: Path, *flags: str) -> Server:
-    """An official server on what official etcdutl makes of the file."""
+    """Restore the snapshot with etcdutl, and return an etcd server that runs on the result."""
     server = Server(OFFICIAL, folder)
     etcdutl("snapshot", "restore", snapshot, f"--data-dir={server.data_dir}", *IDENTITY, *flags)
     server.start()
@@ -78,7 +78,7 @@ def restored(snapshot: Path, folder: Path, *flags: str) -> Server:
 
 
 def restored_by_us(snapshot: Path, folder: Path, *flags: str) -> Server:
-    """Our server on what we make of the file."""
+    """Restore the snapshot with pyetcd, and return a pyetcd server that runs on the result."""
     server = Server(our_command(), folder)
     command = [*our_command(), "snapshot", "restore", str(snapshot), f"--data-dir={server.data_dir}", *IDENTITY, *flags]
     done = subprocess.run(command, capture_output=True, text=True, timeout=60)

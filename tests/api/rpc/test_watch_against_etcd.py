@@ -19,7 +19,7 @@ FLAGS = ("--watch-progress-notify-interval=1s",)
 
 @pytest.fixture(scope="module")
 def pair(tmp_path_factory: pytest.TempPathFactory) -> Iterator[tuple[servers.Server, servers.Server]]:
-    """(ours, official), started on empty data directories with the same identity."""
+    """Yield a pyetcd server and an etcd server that have empty data directories and the same identity."""
     upstream_tools.need("etcd")
     folder: Path = tmp_path_factory.mktemp("official")
     ours = servers.Server(servers.our_command(), folder / "ours", FLAGS)
@@ -35,7 +35,7 @@ def pair(tmp_path_factory: pytest.TempPathFactory) -> Iterator[tuple[servers.Ser
 
 
 def create(t: Transcript) -> None:
-    """Ids, ranges and rejections (3.2)."""
+    """Test watch IDs, key ranges and rejected watches."""
     t.put(b"a/1")
     w = t.watch()
     for fields in (
@@ -64,7 +64,7 @@ def create(t: Transcript) -> None:
 
 
 def live(t: Transcript) -> None:
-    """Events as they happen, with every option (3.4)."""
+    """Test live events with every watch option."""
     streams = []
     for name, fields in (
         ("plain", {}),
@@ -91,7 +91,7 @@ def live(t: Transcript) -> None:
 
 
 def history(t: Transcript) -> None:
-    """Replay from the past, and starts at and beyond the present (3.3)."""
+    """Test the replay of past events, and watches that start at the current revision or at a future revision."""
     first = t.put(b"h/1", b"one")
     t.put(b"h/2", b"two")
     t.put(b"h/1", b"three")
@@ -117,7 +117,7 @@ def history(t: Transcript) -> None:
 
 
 def long_history(t: Transcript) -> None:
-    """More than 1000 revisions come in several responses."""
+    """Test that more than 1000 revisions arrive in several responses."""
     first = t.put(b"n", b"0")
     for number in range(2300):
         t.put(b"n", str(number).encode())
@@ -128,7 +128,10 @@ def long_history(t: Transcript) -> None:
 
 
 def compaction(t: Transcript) -> None:
-    """A start that is compacted: created, canceled, and once more canceled when the client says so."""
+    """Test a compacted start revision.
+
+    The watch is created and canceled, and is canceled again at the client's request.
+    """
     first = t.put(b"c", b"1")
     for number in range(5):
         t.put(b"c", str(number).encode())
@@ -153,7 +156,7 @@ def compaction(t: Transcript) -> None:
 
 
 def progress(t: Transcript) -> None:
-    """Manual progress, its silence, and the periodic kind (3.7)."""
+    """Test progress requests, including those that get no response, and periodic progress notifications."""
     w = t.watch()
     w.progress()
     w.quiet()
@@ -187,7 +190,7 @@ def periodic(t: Transcript) -> None:
 
 
 def half_close(t: Transcript) -> None:
-    """The server goes on sending after the client has closed its side (3.1)."""
+    """Test that the server keeps sending after the client has half-closed the stream."""
     w = t.watch()
     w.create(b"hc")
     w.expect()
@@ -198,7 +201,7 @@ def half_close(t: Transcript) -> None:
 
 
 def large(t: Transcript) -> None:
-    """Fragments from 2 MiB on for who asked, one response for who did not (3.6)."""
+    """Test that a response of 2 MiB or more is fragmented only for watchers that requested fragments."""
     first = t.put(b"big", b"0" * 700_000)
     for number in range(6):
         t.put(b"big", str(number).encode() * 700_000)
@@ -210,13 +213,13 @@ def large(t: Transcript) -> None:
 
 
 def _mask_remaining(answer: Any) -> None:
-    """The whole seconds left depend on how long the calls took."""
+    """Mask the remaining TTL, which depends on how long the requests took."""
     if 0 <= answer.TTL < answer.grantedTTL:
         answer.TTL = 0
 
 
 def leases(t: Transcript) -> None:
-    """Grant, attach, time to live, list, revoke (4.1)."""
+    """Test granting, attaching, querying, listing and revoking leases."""
     for id, ttl in (
         (100, 600),
         (101, 0),
@@ -258,7 +261,10 @@ def leases(t: Transcript) -> None:
 
 
 def lease_list(t: Transcript) -> None:
-    """Ids by the time left; what earlier calls left behind may expire at any moment, so only long ones count."""
+    """Test that leases are listed in the order of their remaining TTL.
+
+    Only long leases are compared, because leases from earlier scenarios may expire at any time.
+    """
     for id, ttl in ((201, 3000), (202, 1000), (203, 2000)):
         t.unary("Lease/LeaseGrant", rpc.LeaseGrantRequest(ID=id, TTL=ttl))
 
@@ -271,7 +277,7 @@ def lease_list(t: Transcript) -> None:
 
 
 def keep_alive(t: Transcript) -> None:
-    """A reply per request, in order; a missing lease has TTL 0; half-closing ends the stream."""
+    """Test that each renewal gets a response in order, a missing lease has TTL 0, and a half-close ends the stream."""
     t.unary("Lease/LeaseGrant", rpc.LeaseGrantRequest(ID=300, TTL=600))
     k = t.keep_alive()
     for id in (300, 301, 0, -1, 300):
@@ -288,7 +294,7 @@ def keep_alive(t: Transcript) -> None:
 
 
 def expiry(t: Transcript) -> None:
-    """The keys of an expired lease go at one revision, ascending, as ordinary deletes (4.2)."""
+    """Test that the keys of an expired lease are deleted in one revision, in ascending order, with ordinary events."""
     t.unary("Lease/LeaseGrant", rpc.LeaseGrantRequest(ID=400, TTL=10))
     w = t.watch()
     w.create(b"ex/", range_end=b"ex0", prev_kv=True)
@@ -297,7 +303,7 @@ def expiry(t: Transcript) -> None:
         t.put(key, lease=400)
     w.expect(3)
     w.expect()
-    t.put(b"elsewhere")  # applied behind the end of the lease
+    t.put(b"elsewhere")  # applied after the lease has been revoked
     t.unary("Lease/LeaseTimeToLive", rpc.LeaseTimeToLiveRequest(ID=400))
     k = t.keep_alive()
     k.say(rpc.LeaseKeepAliveRequest(ID=400))

@@ -1,4 +1,4 @@
-"""A client that writes down, byte for byte, what a server answers to watch and lease calls."""
+"""A client that records the exact bytes of a server's responses to watch and lease requests."""
 
 from __future__ import annotations
 
@@ -13,9 +13,9 @@ import grpc
 from pyetcd.pb import rpc_pb2 as rpc
 
 PATIENCE = 60.0
-"""Seconds a message may take before the server is said not to send it."""
+"""The number of seconds after which an expected message is considered missing."""
 QUIET, LOOKS = 0.05, 8
-"""A stream has nothing to say after so many looks of so many seconds without a message (passes run every 0.1 s)."""
+"""A stream is considered idle after LOOKS polls of QUIET seconds without a message. Watchers are synced every 0.1 s."""
 
 _RESPONSES: dict[str, Any] = {
     "KV/Put": rpc.PutResponse,
@@ -32,7 +32,7 @@ _RESPONSES: dict[str, Any] = {
 
 
 class Stream:
-    """A bidirectional call: ``expect`` waits for messages, ``quiet`` asserts by writing down that none comes."""
+    """A bidirectional stream. ``expect`` waits for messages, and ``quiet`` records that no further message arrives."""
 
     def __init__(self, transcript: Transcript, method: str, name: str) -> None:
         self._transcript = transcript
@@ -66,7 +66,7 @@ class Stream:
         self.say(rpc.WatchRequest(progress_request=rpc.WatchProgressRequest()))
 
     def expect(self, count: int = 1) -> None:
-        """Write down the next messages."""
+        """Record the next ``count`` messages."""
         for _ in range(count):
             try:
                 body = self._responses.get(timeout=PATIENCE)
@@ -79,9 +79,10 @@ class Stream:
             self._transcript.record(self._name, self._method, body)
 
     def quiet(self) -> None:
-        """Write down whatever comes until nothing does.
+        """Record messages until the stream is idle.
 
-        A look counts when the machine was awake all the time and the server answers another call at once.
+        A poll counts only if the machine did not pause during the poll and the server responds to another request
+        immediately.
         """
         looks, give_up = 0, time.monotonic() + PATIENCE
         while looks < LOOKS:
@@ -101,7 +102,7 @@ class Stream:
         self._transcript.note(self._name, "quiet")
 
     def expect_end(self) -> None:
-        """Write down how a watch ends; until then there are as many periodic notes of progress as the time allows."""
+        """Record the final status of a watch. Any number of periodic progress notifications may arrive first."""
         while body := self._responses.get(timeout=PATIENCE):
             answer = rpc.WatchResponse.FromString(body)
             if answer.created or answer.canceled or answer.events:
@@ -114,7 +115,7 @@ class Stream:
         self._requests.put(None)
 
     def ending(self) -> None:
-        """Wait for the server to end the call and write down how."""
+        """Wait for the server to close the stream, and record the status."""
         deadline = time.monotonic() + PATIENCE
         while self._call.code() is None and time.monotonic() < deadline:
             time.sleep(0.01)
@@ -127,7 +128,7 @@ class Stream:
 
 
 class Transcript:
-    """Calls to one server and ``lines``: (what, raw bytes or a note, the same readable)."""
+    """Sends requests to one server. Each item of ``lines`` is (label, raw bytes or a note, human-readable form)."""
 
     def __init__(self, endpoint: str) -> None:
         options = [("grpc.max_receive_message_length", -1), ("grpc.max_send_message_length", -1)]
@@ -136,7 +137,7 @@ class Transcript:
         self._streams: list[Stream] = []
 
     def look(self) -> None:
-        """A call that changes nothing and is not written down."""
+        """Send a request that changes nothing and is not recorded."""
         request = rpc.RangeRequest(key=b"look", serializable=True).SerializeToString()
         self.channel.unary_unary("/etcdserverpb.KV/Range")(request, timeout=PATIENCE)
 
@@ -147,7 +148,7 @@ class Transcript:
         self.lines.append((name, body, readable(_RESPONSES[method].FromString(body))))
 
     def unary(self, method: str, request: Any, mask: Callable[[Any], None] | None = None) -> Any:
-        """Call and write the answer down; ``mask`` blanks what may differ from run to run."""
+        """Send a request and record the response. ``mask`` clears the fields that can differ between runs."""
         call = self.channel.unary_unary(f"/etcdserverpb.{method}")
         try:
             body = call(request.SerializeToString(), timeout=PATIENCE)
@@ -163,7 +164,7 @@ class Transcript:
         return answer
 
     def put(self, key: bytes, value: bytes = b"v", **fields: Any) -> int:
-        """The revision of the put."""
+        """Put a key, and return the new revision."""
         answer = self.unary("KV/Put", rpc.PutRequest(key=key, value=value, **fields))
         return int(answer.header.revision) if answer is not None else 0
 
@@ -205,7 +206,7 @@ def readable(message: Any) -> str:
 
 
 def differences(ours: Transcript, official: Transcript) -> Iterator[str]:
-    """Where the transcripts part, each side readable."""
+    """Yield a human-readable description of each difference between the transcripts."""
     for number in range(max(len(ours.lines), len(official.lines))):
         mine = ours.lines[number] if number < len(ours.lines) else ("", "-", "-")
         theirs = official.lines[number] if number < len(official.lines) else ("", "-", "-")

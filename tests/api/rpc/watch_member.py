@@ -16,7 +16,7 @@ from tests.member.stepped import World
 
 
 class Served:
-    """World plus the two services; ``watch`` and ``keep_alive`` open streams."""
+    """A stepped member with the Watch and Lease services. ``watch`` and ``keep_alive`` open streams."""
 
     def __init__(self, backend: Backend | None = None, now: Callable[[], float] | None = None, **options: Any) -> None:
         self.world = World(backend, WatchHub, now)
@@ -41,7 +41,7 @@ class Served:
         self.world.settle()
 
     def unary(self, start: Any, request: Any, kind: Any) -> Any:
-        """The answer to a unary call, or its (code, text)."""
+        """Send a unary request. Return the response, or the (code, message) status if the request failed."""
         call: Any = RecordedCall(kind)
         start(call, request.SerializeToString())
         self.world.settle()
@@ -58,7 +58,7 @@ class Served:
         return self.leases.keep_alive(call), call
 
     def elapse(self, seconds: float) -> None:
-        """Time passes and the disk keeps up with it."""
+        """Advance the clock in steps, and complete all disk writes after each step."""
         steps = max(1, round(seconds / 0.1))
         for _ in range(steps):
             self.world.loop.advance(seconds / steps)

@@ -1,9 +1,9 @@
-"""What an entry costs in the engines, without a disk or a state; not part of the default run.
+"""Benchmarks the CPU time per entry in the Raft engines, without a disk or a state machine. Not run by default.
 
-python -m pytest tests/consensus/raft/bench_engines.py --benchmark-only --benchmark-timer=time.process_time
+    python -m pytest tests/consensus/raft/bench_engines.py --benchmark-only --benchmark-timer=time.process_time
 
-Proposals of 256 bytes, one voter, at best, in microseconds per entry: SoloEngine 4.4 one by one, 0.5 in batches of 64;
-ClusterEngine 6.9 and 1.2.
+The best times for proposals of 256 bytes with one voter are in microseconds per entry. SoloEngine takes 4.4 for single
+proposals and 0.5 in batches of 64. ClusterEngine takes 6.9 and 1.2.
 """
 
 from __future__ import annotations

@@ -1,6 +1,6 @@
-"""Engines in one loop, each with a disk that keeps what was written, and a network in the test's hands.
+"""A simulated cluster of Raft engines, with simulated disks and a network that the test controls.
 
-Everything a member does is cut into steps, and a crash may come between any two of them.
+The work of each member is divided into steps. A member can crash between any two steps.
 """
 
 from __future__ import annotations
@@ -29,7 +29,7 @@ ROUNDS = 10_000
 
 
 class State(NamedTuple):
-    """What entries were carried into: a checksum, and the members."""
+    """The state machine, which consists of a checksum of the applied entries and the membership."""
 
     index: int = 0  # type: ignore[assignment]  # shadows tuple.index
     term: int = 0
@@ -38,7 +38,7 @@ class State(NamedTuple):
 
 
 class Disk:
-    """What a crash leaves."""
+    """The data that survives a crash."""
 
     def __init__(self) -> None:
         self.state = State()
@@ -51,7 +51,7 @@ class Disk:
 
 
 class Member:
-    """One engine; ``write`` and ``apply`` hold what is under way."""
+    """One Raft engine. ``write`` and ``apply`` each run one step of its pending work."""
 
     def __init__(self, id: int, cluster: Cluster, random: Random) -> None:
         self.id = id
@@ -59,12 +59,12 @@ class Member:
         self.random = random
         self.disk = Disk()
         self.reads: list[tuple[object, int]] = []
-        self.answered: list[object] = []  # requests of applied entries
-        self.lost: list[object] = []  # and of those that will never be
+        self.answered: list[object] = []  # the requests whose entries were applied
+        self.lost: list[object] = []  # the requests whose entries will never be applied
         self.start()
 
     def start(self, bootstrap: list[Entry] | None = None) -> None:
-        """From what the disk has; everything else is gone."""
+        """Start the member from its disk, and discard everything that was in memory."""
         state, self.writes, self.unapplied = self.disk.state, deque[Iterator[None]](), deque[Entry]()
         self.state = state
         if bootstrap:
@@ -79,7 +79,7 @@ class Member:
     # -- steps ----------------------------------------------------------------------------------------------------
 
     def turn(self) -> bool:
-        """Begin the next batch; False when there is none."""
+        """Start the next Ready batch. Return False if there is no batch."""
         ready = self.engine.ready()
         if ready is None:
             return False
@@ -94,7 +94,7 @@ class Member:
         return True
 
     def write(self) -> None:
-        """One step of the oldest write."""
+        """Run one step of the oldest pending write."""
         if self.writes and next(self.writes[0], self) is self:
             self.writes.popleft()
 
@@ -102,7 +102,7 @@ class Member:
         if ready.snapshot is not None:
             self.unapplied.clear()
             self.disk.state = state = received(ready.snapshot)
-            self.disk.log = []  # WAL recovery discards the log as soon as the state is replaced
+            self.disk.log = []  # WAL recovery discards the log as soon as the database is replaced
             yield
         self.disk.append(ready.entries)
         yield
@@ -116,7 +116,7 @@ class Member:
         self.send(ready.messages_after_persist)
 
     def apply(self) -> None:
-        """Carry one entry into the state."""
+        """Apply one entry to the state machine."""
         if not self.unapplied:
             return
         entry = self.unapplied.popleft()
@@ -130,7 +130,7 @@ class Member:
         self.cluster.applied(self.state)
 
     def send(self, messages: list[tuple[int, bytes]]) -> None:
-        """A snapshot takes the state with it."""
+        """Send the messages. A snapshot message includes the current state."""
         for to, data in messages:
             message = raftpb.Message.FromString(data)
             if message.type == raftpb.MsgSnap:
@@ -142,16 +142,16 @@ class Member:
             self.cluster.sent.append((self.id, to, data))
 
     def checkpoint(self, keep: int = 3) -> None:
-        """The state is on disk; the log begins anew a little before it."""
+        """Persist the state, and compact the Raft log so that ``keep`` applied entries remain."""
         if self.writes:
-            return  # a snapshot may be among them
+            return  # one of the pending writes may be a snapshot
         self.disk.state = self.state
         self.disk.log = [entry for entry in self.disk.log if entry.index > self.state.index - keep]
         self.engine.compact(self.state.index - keep)
 
 
 def behind(state: State, entry: Entry) -> State:
-    """The state with one more entry in it."""
+    """Return the state after ``entry`` has been applied."""
     members = state.members
     if entry.type == EntryType.CONF_CHANGE:
         members = changed(members, decode_conf_change(entry.data))
@@ -178,13 +178,13 @@ def received(data: bytes) -> State:
 
 
 class Cluster:
-    """Members 1 to ``size``, and those who join.  Held against raft's promises at every step."""
+    """Members 1 to ``size``, and any members that join later. Raft's invariants are checked at every step."""
 
     def __init__(self, size: int, seed: int = 0) -> None:
         self.random = Random(seed)
-        self.sent: list[tuple[int, int, bytes]] = []  # from, to, message
-        self.cut_off: set[int] = set()  # members
-        self.lost: set[int] = set()  # types of messages
+        self.sent: list[tuple[int, int, bytes]] = []  # (sender, receiver, message)
+        self.cut_off: set[int] = set()  # the IDs of partitioned members
+        self.lost: set[int] = set()  # the message types that the network drops
         self.leaders: dict[int, int] = {}  # by term
         self.written: dict[tuple[int, int], bytes] = {}  # by term and index
         self.states: dict[int, State] = {}  # by index
@@ -197,10 +197,10 @@ class Cluster:
         self.members[id] = Member(id, self, self.random)
         return self.members[id]
 
-    # -- promises -------------------------------------------------------------------------------------------------
+    # -- invariants -----------------------------------------------------------------------------------------------
 
     def watch(self, member: Member, ready: Ready) -> None:
-        """One leader a term; one entry a position."""
+        """Check that each term has at most one leader, and that each term and index identify one entry."""
         engine = member.engine
         if engine.role is Role.LEADER:
             assert self.leaders.setdefault(engine.term, member.id) == member.id
@@ -208,7 +208,7 @@ class Cluster:
             assert self.written.setdefault((entry.term, entry.index), entry.data) == entry.data
 
     def applied(self, state: State) -> None:
-        """The same entries lead to the same state, everywhere and for ever."""
+        """Check that the same entries always produce the same state on every member."""
         assert self.states.setdefault(state.index, state) == state
 
     # -- network --------------------------------------------------------------------------------------------------
@@ -221,10 +221,10 @@ class Cluster:
         if data.startswith(b"\x08\x07"):
             self.members[sender].engine.report_snapshot(to, arrives)
 
-    # -- all at once ----------------------------------------------------------------------------------------------
+    # -- operations that run to completion ------------------------------------------------------------------------
 
     def settle(self) -> None:
-        """Everything under way ends."""
+        """Run until no member has pending work and no message is in flight."""
         members = self.members.values()
         for _ in range(ROUNDS):
             if not self.sent and not any(member.turn() or member.writes or member.unapplied for member in members):
@@ -236,7 +236,7 @@ class Cluster:
                     member.apply()
             for _ in range(len(self.sent)):
                 self.deliver()
-        raise AssertionError(f"the members do not come to rest: {self.sent}")
+        raise AssertionError(f"the cluster did not become idle. Messages in flight: {self.sent}")
 
     def tick(self, count: int) -> None:
         for _ in range(count):
@@ -245,7 +245,7 @@ class Cluster:
             self.settle()
 
     def elect(self, id: int) -> Member:
-        """Member ``id`` leads; whoever did hands over."""
+        """Make member ``id`` the leader. The current leader, if there is one, transfers leadership."""
         self.settle()
         leader = self.members[id].engine.leader
         if leader:
@@ -257,6 +257,6 @@ class Cluster:
         return self.members[id]
 
     def change(self, at: int, kind: ConfChangeType, node_id: int) -> None:
-        """A membership change proposed to member ``at``, and everywhere applied."""
+        """Propose a membership change on member ``at``, and wait until all members have applied the change."""
         self.members[at].engine.propose_conf_change(encode_conf_change(ConfChange(kind, node_id, b"{}", 7)), "change")
         self.settle()

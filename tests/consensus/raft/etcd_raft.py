@@ -1,4 +1,4 @@
-"""etcd's own raft library, in a process of its own: one member by itself, or among ours."""
+"""Runs etcd's Raft library in a separate process, for members that run alone or in a cluster with pyetcd members."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ SOURCE = Path(__file__).parent / "oracle"
 
 
 class Outcome(NamedTuple):
-    """All that a member wants done after one call."""
+    """The work that a member requests after one call to the library."""
 
     messages: list[bytes]
     committed: list[Entry]
@@ -32,7 +32,7 @@ class Outcome(NamedTuple):
 
 
 class Library:
-    """Any number of members, told apart by their ids."""
+    """The library process, which runs any number of members and identifies them by ID."""
 
     def __init__(self, program: Path) -> None:
         self.process = subprocess.Popen([program], stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True)
@@ -63,9 +63,9 @@ class Library:
 
 @pytest.fixture(scope="module")
 def library(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Library]:
-    need("etcd")  # where that is built there is a Go that builds its library
+    need("etcd")  # if etcd was built, a Go toolchain is available to build its Raft library
     program = tmp_path_factory.mktemp("oracle") / "oracle"
-    like_the_peers = os.environ | {"CGO_ENABLED": "0"}  # so Go has compiled most of it already
+    like_the_peers = os.environ | {"CGO_ENABLED": "0"}  # matches the etcd build, so that Go can reuse its build cache
     subprocess.run(["go", "build", "-trimpath", "-o", program, "."], cwd=SOURCE, env=like_the_peers, check=True)
     running = Library(program)
     yield running

@@ -1,4 +1,4 @@
-"""A member of etcd's own raft library in a cluster of ours."""
+"""A member that runs etcd's Raft library in a simulated cluster of pyetcd members."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from tests.consensus.raft.extension import raftpb, snapshot
 
 
 class OfficialMember(Member):
-    """It is its own engine, and carries out at once what it is told to: it never crashes."""
+    """A member that is also its own engine. The member completes all work immediately and never crashes."""
 
     engine: Any
 
@@ -38,7 +38,7 @@ class OfficialMember(Member):
             assert self.cluster.leaders.setdefault(outcome.hard_state[0], self.id) == self.id
         for data in outcome.messages:
             message = raftpb.Message.FromString(data)
-            if message.type == raftpb.MsgSnap:  # as etcd does: the state of now, whatever the library has kept
+            if message.type == raftpb.MsgSnap:  # as in etcd, send the current state instead of the library's snapshot
                 message.snapshot.CopyFrom(self._snapshot())
                 data = message.SerializeToString()
             self.cluster.sent.append((self.id, message.to, data))
@@ -66,7 +66,7 @@ class OfficialMember(Member):
         self._call("transfer_leader", number=member)
 
     def process_ended(self, member: int) -> None:
-        """It waits for silence."""
+        """Do nothing, because etcd's library waits for the election timeout."""
 
     def report_unreachable(self, member: int) -> None:
         self._call("report_unreachable", number=member)

@@ -1,4 +1,4 @@
-"""What the tests of the compiled engine share: whether it is there, and raftpb messages in a few words."""
+"""Helpers for tests of the Raft extension, which check that the extension is installed and build raftpb messages."""
 
 # ruff: noqa: E402
 from __future__ import annotations
@@ -21,7 +21,7 @@ def entry(term: int, index: int, data: bytes = b"", type: raftpb.EntryType = raf
 
 
 def message(type: raftpb.MessageType, sender: int = 2, to: int = 1, **fields: Any) -> bytes:
-    """A raftpb.Message; its field ``from`` is a keyword of Python's."""
+    """Return an encoded raftpb.Message. ``sender`` sets the field ``from``, whose name is a Python keyword."""
     fields["from"] = sender
     return raftpb.Message(type=type, to=to, **fields).SerializeToString()
 

@@ -14,7 +14,7 @@ from pyetcd.consensus.raft.conf_change import ConfChange, ConfChangeType, encode
 from tests.consensus.raft.etcd_raft import Library, Outcome, library
 from tests.consensus.raft.extension import Core, raftpb
 
-__all__ = ["library"]  # the fixture
+__all__ = ["library"]  # re-exports the fixture
 
 ELECTED = (raftpb.MsgVote, raftpb.MsgPreVote)
 NEVER = 1 << 30
@@ -22,7 +22,7 @@ CONTEXT_IS_ITS_OWN = (raftpb.MsgHeartbeat, raftpb.MsgHeartbeatResp)
 
 
 class Twin:
-    """Member ``id`` in both libraries."""
+    """Runs member ``id`` in both Raft implementations."""
 
     def __init__(self, id: int, voters: tuple[int, ...], library: Library) -> None:
         self.id = id
@@ -36,9 +36,12 @@ class Twin:
         self.compare(library.call(id, "bootstrap", voters=voters))
 
     def call(self, name: str, data: bytes = b"", number: int = 0, theirs: bytes = b"") -> list[tuple[bytes, bytes]]:
-        """``theirs``: the same message as their twin sent it."""
+        """Call both implementations and compare the results.
+
+        ``theirs`` is etcd's version of the message in ``data``.
+        """
         official = self.library.call(self.id, name, theirs or data, number)
-        if name == "tick":  # they draw the moment of an election by themselves
+        if name == "tick":  # etcd's library chooses its own random election timeout
             self.core.tick(1 if any(message[1] in ELECTED for message in official.messages) else NEVER)
         elif name == "campaign":
             self.core.campaign()
@@ -49,7 +52,7 @@ class Twin:
         return self.compare(official)
 
     def compare(self, official: Outcome) -> list[tuple[bytes, bytes]]:
-        """Messages by pairs, those to one member in the order in which they were sent."""
+        """Return the messages of both implementations in pairs. Messages to the same member keep their order."""
         sent, reads = self.drain()
         ours, theirs = without_notices(sent, official.messages), without_notices(official.messages, sent)
         theirs = self.without_repeated(theirs, len(theirs) - len(ours))
@@ -58,7 +61,7 @@ class Twin:
         return list(zip(ours, theirs, strict=True))
 
     def without_repeated(self, messages: list[bytes], surplus: int) -> list[bytes]:
-        """Leave out ``surplus`` acknowledgements of what was acknowledged before: ours say nothing twice."""
+        """Remove up to ``surplus`` repeated acknowledgments, which the Raft extension does not send."""
         kept = []
         for message in messages:
             decoded = raftpb.Message.FromString(message)
@@ -93,8 +96,9 @@ class Twin:
 
 
 def without_notices(messages: list[bytes], others: list[bytes]) -> list[bytes]:
-    """By receiver.  Either side sometimes tells at once, in an append of nothing, what the next heartbeat would tell:
-    such a message that its twin did not send gets lost.
+    """Sort the messages by receiver, and drop the empty appends that the other implementation did not send.
+
+    Either implementation sometimes sends an empty append with information that the next heartbeat would also carry.
     """
     known = set(map(meaning, others))
     kept = [
@@ -114,7 +118,7 @@ def receiver(message: bytes) -> int:
 
 
 def meaning(data: bytes) -> str:
-    """Without what either side writes for its own use, or leaves out because it is zero."""
+    """Describe a message without its implementation-specific fields and its zero fields."""
     message = raftpb.Message.FromString(data)
     if message.type in CONTEXT_IS_ITS_OWN and message.context:
         message.context = b"its own"
@@ -132,7 +136,7 @@ class Twins:
         self.library = library
 
     def __call__(self, id: int, name: str, data: bytes = b"", number: int = 0, lost: int = 0) -> None:
-        """One call, and all that follows from it; member ``lost`` hears nothing."""
+        """Make one call and deliver all resulting messages, except the messages to member ``lost``."""
         sent = deque(self.members[id].call(name, data, number))
         while sent:
             ours, theirs = sent.popleft()
@@ -170,7 +174,7 @@ def test_overwriting_uncommitted_entries_matches_etcd_raft(library: Library) -> 
     twins(1, "campaign")
     for number in range(4):
         twins.members[1].call("propose", b"lost %d" % number)
-    for _ in range(40):  # without its heartbeats
+    for _ in range(40):  # no heartbeats arrive from the leader
         for id in (2, 3):
             twins(id, "tick", lost=1)
     leader = next(id for id in (2, 3) if twins.members[id].core.status()[0] == 2)

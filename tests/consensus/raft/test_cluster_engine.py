@@ -18,7 +18,7 @@ NEW = HardState()
 
 
 def engine(*entries: Entry, hard_state: HardState = NEW, applied: int = 0, applied_term: int = 0) -> Engine:
-    """Member 1 of 1, 2 and 3, from a disk."""
+    """Return the engine of member 1 in a cluster of members 1, 2 and 3, restarted from the given persisted data."""
     return ClusterEngine(
         1, hard_state, entries, applied,
         applied_term=applied_term, members=ConfState((1, 2, 3)), chance=lambda below: 0,
@@ -26,7 +26,7 @@ def engine(*entries: Entry, hard_state: HardState = NEW, applied: int = 0, appli
 
 
 def sent(cluster: Cluster) -> Counter[tuple[int, int]]:
-    """How many messages are on their way, by receiver and type."""
+    """Count the in-flight messages by receiver and type."""
     return Counter((to, data[1]) for _, to, data in cluster.sent)
 
 
@@ -101,7 +101,7 @@ def test_commit_index_is_sent_with_the_next_append() -> None:
     assert committed == leader.last_index - 1
     assert [(len(one.entries), one.commit) for one in appends] == [(1, committed)] * 2
     leader.tell_commit()
-    assert persist(leader) == []  # they know
+    assert persist(leader) == []  # the followers already have the commit index
 
 
 def test_follower_read_triggers_a_pending_commit_notification() -> None:
@@ -129,7 +129,7 @@ def test_follower_does_not_acknowledge_a_commit_update_but_responds_to_a_probe()
 
 
 def persist(engine: Engine) -> list[Ready]:
-    """Return all that is to be done now; it is on disk."""
+    """Persist all pending Ready batches, and return them."""
     batches = []
     while (ready := engine.ready()) is not None:
         engine.persisted(ready)
@@ -266,13 +266,13 @@ def test_sole_voter_campaigns_only_after_its_log_is_persisted() -> None:
     lone.step(message(raftpb.MsgTimeoutNow, term=2))
     for _ in range(30):
         lone.tick()
-    assert lone.leader == 2  # whose entry it was
+    assert lone.leader == 2  # the member that sent the entry is still the leader
     lone.persisted(ready)
     lone.tick()
     assert lone.leader == 1
 
 
-# -- starts -----------------------------------------------------------------------------------------------------------
+# -- startup ----------------------------------------------------------------------------------------------------------
 
 
 def test_engine_starts_when_the_hard_state_is_behind_the_applied_index() -> None:
@@ -291,7 +291,7 @@ def test_log_inconsistent_with_the_applied_or_commit_index_is_rejected() -> None
 
 
 def lagging() -> tuple[Cluster, Member]:
-    """A follower that needs the whole state."""
+    """Return a cluster and a follower that needs a snapshot."""
     cluster = Cluster(3)
     leader = cluster.elect(1)
     cluster.cut_off = {3}
@@ -321,7 +321,7 @@ def test_a_leader_sends_a_snapshot_unless_it_steps_down_before_the_next_batch(st
 
 
 def taking_a_state() -> tuple[Cluster, Member]:
-    """A follower that has begun to write it."""
+    """Return a cluster and a follower that has started to write a snapshot."""
     cluster, follower = lagging()
     cluster.lost = {raftpb.MsgSnap}
     cluster.tick(3)
@@ -354,7 +354,7 @@ def test_follower_does_not_campaign_while_installing_a_snapshot() -> None:
     assert follower.state == cluster.members[1].state
 
 
-# -- members ----------------------------------------------------------------------------------------------------------
+# -- membership -------------------------------------------------------------------------------------------------------
 
 
 def test_transfer_leader_makes_the_target_the_leader() -> None:

@@ -18,7 +18,7 @@ from tests.consensus.raft.cluster import Cluster, Member
 from tests.consensus.raft.etcd_raft import Library, library
 from tests.consensus.raft.etcd_raft_member import OfficialMember
 
-__all__ = ["library"]  # the fixture
+__all__ = ["library"]  # re-exports the fixture
 
 SEEDS = range(int(os.environ.get("PYETCD_RAFT_SEEDS", "12")))
 STEPS = 6000
@@ -31,7 +31,7 @@ def propose(cluster: Cluster, member: Member) -> None:
 
 
 def deliver(cluster: Cluster, _: Member) -> None:
-    """Mostly in order."""
+    """Deliver one message, which is usually the oldest."""
     if cluster.sent:
         cluster.deliver(cluster.random.choice((0, 0, 0, cluster.random.randrange(len(cluster.sent)))))
 
@@ -45,7 +45,7 @@ def lose(cluster: Cluster, _: Member) -> None:
 
 
 def cut_off(cluster: Cluster, member: Member) -> None:
-    """Or nobody any more."""
+    """Partition the member, or heal the existing partition."""
     cluster.cut_off = set() if cluster.cut_off else {member.id}
 
 
@@ -54,12 +54,12 @@ def transfer(cluster: Cluster, member: Member) -> None:
 
 
 def rumour(cluster: Cluster, member: Member) -> None:
-    """Of a process that has ended, true or not."""
+    """Report that the process of a random member has exited, which may or may not be true."""
     member.engine.process_ended(cluster.random.randrange(len(cluster.members)) + 1)
 
 
 def change(cluster: Cluster, member: Member) -> None:
-    """The last member comes as a learner or voter, goes, or comes back."""
+    """Propose to add the last member as a learner or a voter, or to remove that member."""
     kind = cluster.random.choice(list(ConfChangeType))
     data = encode_conf_change(ConfChange(kind, max(cluster.members), b"{}", len(cluster.written)))
     with suppress(NoLeader):

@@ -12,7 +12,7 @@ from tests.servers import free_ports
 from tests.upstream_tools import ROOT
 
 VERSION_AND_SOURCES = (2, "d1404734a126052b")
-"""The version of the extension, and the checksum of the sources from which that version is compiled."""
+"""The version of the extension, and the checksum of the sources of that version."""
 
 
 def sources_checksum():

@@ -10,11 +10,11 @@ from tests.consensus.raft.extension import raftpb
 ENTRY = 100_000
 BACKLOG = 200
 WINDOW = 2 << 20
-"""Bytes on their way to one member; see raftcore/src/flow.rs."""
+"""The maximum number of bytes in flight to one member. See raftcore/src/flow.rs."""
 
 
 def lagging(cluster: Cluster) -> Member:
-    """The leader of three members, of which the third has missed the whole backlog."""
+    """Return the leader of three members. Member 3 has missed the entire backlog."""
     leader = cluster.elect(1)
     cluster.cut_off = {3}
     for number in range(BACKLOG):

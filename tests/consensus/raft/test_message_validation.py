@@ -14,7 +14,7 @@ CHANGE, JOINT_CHANGE = raftpb.EntryConfChange, raftpb.EntryConfChangeV2
 
 
 def follower() -> Core:
-    """Member 1 of three in term 2, with everything up to index 3 applied."""
+    """Return member 1 of three in term 2, with all entries up to index 3 applied."""
     return Core(1, ([1, 2, 3], []), (2, 0, 3), (3, 2), [], 10)
 
 
@@ -76,7 +76,7 @@ def test_leader_rejects_invalid_messages_and_stays_leader() -> None:
 
 
 def leader() -> Core:
-    """Member 1, elected in term 3 by member 2; its first entry is on disk."""
+    """Return member 1 after member 2 has elected it in term 3. The first entry of the term is on disk."""
     core = follower()
     core.campaign()
     drain(core)

@@ -26,7 +26,7 @@ Members = tuple[int, ...]
 members = st.lists(numbers, max_size=4).map(tuple)
 MEMBER = 0x8E9E05C52164694D
 
-# Bytes of a log written by etcd 3.7.1 on its first start with default flags.
+# These bytes are from the WAL that etcd 3.7.1 wrote at its first startup with default flags.
 RECORDED_CONTEXT = b'{"id":10276657743932975437,"peerURLs":["http://localhost:2380"],"name":"default"}'
 RECORDED_BOOTSTRAP = bytes.fromhex("0801100118012260100018cdd2918bd2b881cf8e012251") + RECORDED_CONTEXT
 RECORDED_VOTE = bytes.fromhex("080210cdd2918bd2b881cf8e011801")

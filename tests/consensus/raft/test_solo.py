@@ -20,7 +20,7 @@ def next_ready(engine: Engine) -> Ready:
 
 
 def settle(engine: Engine) -> list[str]:
-    """Write and apply until there is nothing left to do; what was handed out, as text."""
+    """Persist and apply entries until the engine is idle. Return a description of each Ready batch."""
     seen = []
     while ready := engine.ready():
         seen.append(repr(ready))
@@ -50,7 +50,7 @@ def leader() -> SoloEngine:
     return engine
 
 
-# -- stories -------------------------------------------------------------------------------------------------------
+# -- scenarios -----------------------------------------------------------------------------------------------------
 
 
 def test_a_fresh_member_is_in_term_2_at_index_2() -> None:
@@ -158,7 +158,7 @@ def test_log_inconsistent_with_the_applied_or_commit_index_is_rejected() -> None
         SoloEngine(ME, HardState(2, ME, 9), [Entry(2, 3)], 2)
 
 
-# -- the table -----------------------------------------------------------------------------------------------------
+# -- the state table -----------------------------------------------------------------------------------------------
 
 STATES: dict[str, Callable[[], SoloEngine]] = {
     "bootstrapped": bootstrapped,
@@ -181,7 +181,8 @@ INPUTS: dict[str, Callable[[SoloEngine], object]] = {
     "step": lambda engine: engine.step(b""),
 }
 
-# state -> input -> (role, term, last index, commit index) after it, or the error it raises; the same everywhere else.
+# Maps each state and input to the resulting (role, term, last index, commit index), or to the expected exception. An
+# input that is not listed leaves the state unchanged.
 TABLE: dict[str, dict[str, tuple[Role, int, int, int] | type[Exception]]] = {
     "bootstrapped": {
         "propose": NoLeader,

@@ -13,7 +13,7 @@ ME = 7
 
 
 class SoloTwin(RuleBasedStateMachine):
-    """A disk that keeps what was persisted, a state that is a list of applied entries, and crashes."""
+    """Runs a SoloEngine with a simulated disk and crashes. The state machine is a list of applied entries."""
 
     def __init__(self) -> None:
         super().__init__()
@@ -56,7 +56,7 @@ class SoloTwin(RuleBasedStateMachine):
     @precondition(lambda self: self.disk)
     @rule(kept=st.integers(0, 3))
     def crash(self, kept: int) -> None:
-        """Everything in memory is lost; of the state, a few of the newest entries too (it is not synced)."""
+        """Lose everything in memory. The database is not synced, so it also loses a few of its newest entries."""
         self.state = self.state[: max(0, len(self.state) - kept)]
         self.engine = SoloEngine(ME, self.hard_state, self.disk[len(self.state) :], len(self.state))
         self.engine.campaign()
@@ -76,7 +76,7 @@ class SoloTwin(RuleBasedStateMachine):
         assert terms == sorted(terms) and self.hard_state.term <= self.engine.term
 
     def teardown(self) -> None:
-        """Left alone, everything proposed and still known is on disk and applied."""
+        """Check that every proposal that was not lost is eventually persisted and applied."""
         while self.in_flight or self.pending or (ready := self.engine.ready()):
             if not self.in_flight and not self.pending:
                 assert ready is not None

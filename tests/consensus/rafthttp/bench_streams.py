@@ -1,4 +1,4 @@
-"""What a message on a stream costs, without the sockets; not part of the default run.
+"""Benchmarks the CPU time per message on a peer stream, without sockets. Not run by default.
 
 python -m pytest tests/consensus/rafthttp/bench_streams.py --benchmark-only --benchmark-timer=time.process_time
 """
@@ -36,13 +36,13 @@ MESSAGE = raft_pb2.Message(
 ).SerializeToString()
 CONTINUED = chunk(b"\x01" + (1).to_bytes(8) + len(ENTRY).to_bytes(8) + ENTRY + (8).to_bytes(8))
 TIMES = 1000
-"""Messages of a round."""
+"""The number of messages in one benchmark round."""
 
-Benchmark = Callable[..., Any]  # the fixture of pytest-benchmark
+Benchmark = Callable[..., Any]  # the pytest-benchmark fixture
 
 
 class Nowhere(StringTransport):
-    """Forgets what is written."""
+    """A transport that discards all writes."""
 
     def write(self, data: bytes) -> None: ...
 
@@ -63,7 +63,7 @@ def test_reading(benchmark: Benchmark, status: PeerStatus) -> None:
 
 
 def test_reading_by_twisted(benchmark: Benchmark) -> None:
-    """The parser behind its Agent, in place of ours."""
+    """For comparison, this benchmark uses the HTTP parser of Twisted's Agent instead of pyetcd's parser."""
     parser = HTTPClientParser(Request(b"GET", b"/", Headers({b"host": [b"a"]}), None), lambda _: None)
     parser.makeConnection(Nowhere())
     parser.dataReceived(HEAD)

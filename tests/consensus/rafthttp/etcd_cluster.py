@@ -1,4 +1,4 @@
-"""An official cluster with a place for a follower of ours."""
+"""An etcd cluster that a pyetcd follower can join."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ async def until(fact: Callable[[], object]) -> None:
 
 
 class Cluster:
-    """An official member of its own, and the follower's place in the cluster."""
+    """A single-node etcd cluster, and the peer URL that is reserved for the follower."""
 
     def __init__(self, folder: Path, scheme: str = "http") -> None:
         self.folder = folder
@@ -50,7 +50,7 @@ class Cluster:
         await asyncio.to_thread(put_all, self.server.endpoint, pairs)
 
     async def join(self) -> MemberIdentity:
-        """The follower as a learner."""
+        """Add the follower as a learner, and return its identity."""
         answer = await self.ctl("member", "add", "ours", "--learner", f"--peer-urls={self.follower_url}")
         header, member = answer["header"], answer["member"]
         assert isinstance(header, dict)
@@ -59,7 +59,7 @@ class Cluster:
         return MemberIdentity(member["ID"], header["cluster_id"], "3.7.1", (self.follower_url,))
 
     async def samples(self, prefix: str) -> dict[str, float]:
-        """Of its metrics, by name and labels."""
+        """Return the values of etcd's metrics that begin with ``prefix``, by name and labels."""
 
         def ask() -> bytes:
             with urllib.request.urlopen(f"http://{self.server.endpoint}/metrics", timeout=PATIENCE) as answer:
@@ -83,6 +83,6 @@ async def following(cluster: Cluster) -> AsyncIterator[Follower]:
 
 
 def keys(follower: Follower) -> list[int]:
-    """Of the puts in its log."""
+    """Return the key numbers of the puts in the follower's Raft log."""
     found = [entry.Data.partition(b"key")[2][:4] for entry in follower.entries.values() if b"key" in entry.Data]
     return [int(name) for name in found]

@@ -1,4 +1,7 @@
-"""The smallest follower: the transport, and the rules of raft that keep a leader content; no disk, no elections."""
+"""A minimal follower, which has the peer transport and enough Raft logic to follow a leader.
+
+The follower has no disk and does not start elections.
+"""
 
 from __future__ import annotations
 
@@ -34,7 +37,7 @@ from tests.plugins.cleanup import after_test
 
 
 class Lines:
-    """A log that keeps what it is told."""
+    """A logger that records its messages."""
 
     def __init__(self) -> None:
         self.lines: list[tuple[str, dict[str, Any]]] = []
@@ -49,7 +52,7 @@ class Lines:
 
 
 class Status:
-    """What ``/version`` tells; the rest of a StatusSource is not asked for."""
+    """A partial StatusSource that provides only the values for ``/version``."""
 
     cluster_version = storage_version = "3.7.0"
 
@@ -58,7 +61,7 @@ class Status:
 
 
 class Follower:
-    """Member ``own`` of a cluster of ``others``, by id their peer URL."""
+    """The member ``own``. ``others`` maps the IDs of the other members to their peer URLs."""
 
     def __init__(
         self, own: MemberIdentity, others: Mapping[int, str], folder: Path | None = None, tls: TLSInfo | None = None
@@ -79,7 +82,7 @@ class Follower:
         self.reactor = LoopReactor(asyncio.get_running_loop())
         after_test.callback(self.reactor.close)
         self.refused = 0
-        """Appends, since the first one that was taken."""
+        """The number of rejected appends since the first accepted append."""
         self.patient = False
         self._early = EarlyAppends(lambda: self.last, self._step, self._later)
         dialer = Dialer(self.reactor, 60, None if tls is None else ClientContexts(tls))
@@ -106,13 +109,13 @@ class Follower:
         self.port.close_listener()
         self.port.abort()
 
-    # -- rafthttp.local.Raft ----------------------------------------------------------------------------------------
+    # -- the Raft interface of the transport ------------------------------------------------------------------------
 
     def received(self, sender: int, data: bytes) -> None:
         self._early.take(data)
 
     def _later(self, seconds: float, call: Callable[[], None]) -> None:
-        """Who is ``patient`` waits for a busy machine, once the leader knows where to begin."""
+        """Schedule a call. A ``patient`` follower that has accepted entries waits 60 s, to tolerate a busy machine."""
         asyncio.get_running_loop().call_later(60 if self.patient and self.last else seconds, call)
 
     def _step(self, data: bytes) -> None:
@@ -149,10 +152,10 @@ class Follower:
     def removed(self) -> None:
         self.was_removed = True
 
-    # -- raft ------------------------------------------------------------------------------------------------------
+    # -- Raft logic ------------------------------------------------------------------------------------------------
 
     def _restore(self, sender: int, snapshot: raft_pb2.Snapshot) -> None:
-        """The log begins behind it."""
+        """Install a snapshot. The Raft log then begins after the snapshot's index."""
         index = snapshot.metadata.index
         self.entries.clear()
         self.last, self.terms = index, {index: snapshot.metadata.term}

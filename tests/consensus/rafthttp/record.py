@@ -1,8 +1,7 @@
-"""Records what official members say to each other.
+"""Records the peer traffic between etcd members.
 
-``python -m tests.consensus.rafthttp.record`` writes ``testdata/*.gz``.
-
-Each member advertises a proxy in front of its peer port, which keeps both directions of every connection as they are.
+``python -m tests.consensus.rafthttp.record`` writes ``testdata/*.gz``. Each member advertises a proxy in front of its
+peer port. The proxy records both directions of every connection.
 """
 
 from __future__ import annotations
@@ -54,7 +53,7 @@ async def _copy(source: asyncio.StreamReader, sink: asyncio.StreamWriter, kept: 
 
 
 def members(folder: Path) -> tuple[list[Server], list[Recorder]]:
-    """Three members behind recorders; the third joins later."""
+    """Return three members and their recording proxies. The third member joins later."""
     servers = [Server((str(need("etcd")),), folder / name) for name in "abc"]
     recorders = [Recorder(server.peer_port) for server in servers]
     urls = [f"http://127.0.0.1:{recorder.port}" for recorder in recorders]
@@ -73,22 +72,25 @@ def members(folder: Path) -> tuple[list[Server], list[Recorder]]:
 
 
 def live(servers: list[Server], joiner_url: str) -> None:
-    """What is recorded: a first election, some writes, a learner that needs a snapshot, more writes."""
+    """Run the recorded scenario: an election, some writes, a learner that needs a snapshot, and more writes."""
     a, b, c = servers
     a.launch()
     b.start()
-    for number in range(110):  # the log in memory is cut after every hundredth entry
+    for number in range(110):  # the in-memory Raft log is compacted every 100 entries
         etcdctl(a.endpoint, "put", f"key{number}", "x" * number)
     while etcdctl(a.endpoint, "member", "add", "c", "--learner", f"--peer-urls={joiner_url}").returncode:
-        pass  # refused until the members have known each other for five seconds
+        pass  # etcd rejects the request until the members have been connected for five seconds
     c.start()
     etcdctl(b.endpoint, "put", "last", "one")
 
 
 def chosen(recorders: list[Recorder]) -> Iterator[tuple[str, bytes]]:
-    """(file, bytes): of each stream the connection that says the most, request and answer; one of each single request.
+    """Yield the name and contents of each file to record.
 
-    A connection is used for many single requests; what follows the last of the wanted kind stays with it."""
+    For each stream type, the request and response of the busiest connection are recorded. For each other request type,
+    one request is recorded. Connections are reused, so that recording also includes any later requests on the
+    connection.
+    """
     everything = [connection for recorder in recorders for connection in recorder.connections]
     for start in STREAMS:
         asked, answered = max((c for c in everything if c[0].startswith(start)), key=lambda c: len(c[1]))

@@ -1,4 +1,4 @@
-"""What official members were recorded to say (record.py), taken apart."""
+"""Parses the peer traffic that record.py recorded from etcd members."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ TESTDATA = Path(__file__).parent / "testdata"
 
 
 def recorded(name: str) -> tuple[dict[str, str], bytes]:
-    """Headers and body of ``msgapp.answer`` and so on; the first line is header ``""``."""
+    """Return the headers and body of a recording, such as ``msgapp.answer``. The header ``""`` has the first line."""
     data = gzip.decompress((TESTDATA / f"{name}.gz").read_bytes())
     head, _, body = data.partition(b"\r\n\r\n")
     first, *lines = head.decode().split("\r\n")

@@ -19,7 +19,7 @@ def append(index: int, count: int = 1) -> bytes:
 
 
 class Log:
-    """Takes an append that fits, and refuses any other."""
+    """A Raft log that accepts an append only if the append follows its last entry."""
 
     def __init__(self) -> None:
         self.last = 0
@@ -74,8 +74,8 @@ def test_held_appends_are_passed_to_raft_when_the_gap_persists() -> None:
     log.early.take(append(5))
     log.early.take(append(3))
     log.pass_time()
-    assert not log.refused  # it has become smaller
-    log.early.take(append(3))  # a leader that only asks where to begin says the same again
+    assert not log.refused  # the gap has become smaller
+    log.early.take(append(3))  # a leader that probes for the follower's position repeats the same append
     log.pass_time()
     assert (log.refused, log.timers) == ([3, 3, 5], [])
     log.early.take(append(9))

@@ -18,7 +18,7 @@ from pyetcd.pb import raft_pb2
 from tests.consensus.rafthttp.recorded import TESTDATA, recorded
 
 APPEND, SNAPSHOT, HEARTBEAT = raft_pb2.MsgApp, raft_pb2.MsgSnap, raft_pb2.MsgHeartbeat
-HEAD = 1000  # enough for all kinds of frames, and little enough to be cut at every place
+HEAD = 1000  # covers all frame types, and is short enough to be split at every offset
 
 
 def decoded(make: Callable[[Callable[[bytes], object]], Decoder], pieces: Iterable[bytes]) -> list[bytes]:

@@ -65,7 +65,7 @@ def test_peer_metrics_have_the_same_names_and_labels_as_in_etcd(cluster: Cluster
             collector = PeerCollector(own, lambda: [status], dict)
             await until(lambda: status.round_trips.count)
             while not await cluster.samples("etcd_network_peer_round_trip"):
-                pass  # it probes in its own time
+                pass  # etcd has not probed the follower yet
             text = render(collector.collect()).decode().replace(f"{own:x}", "A").replace(f"{other:x}", "B")
             theirs = await cluster.samples("etcd_network_")
             swapped = {name.replace(f"{own:x}", "B").replace(f"{other:x}", "A") for name in theirs}
@@ -81,7 +81,7 @@ def test_follower_receives_a_snapshot_from_etcd_and_then_later_entries(cluster: 
         cluster.server.stop()
         cluster.server.flags += ("--snapshot-count=10", "--snapshot-catchup-entries=1")
         cluster.server.start()
-        # The log in memory is cut after every hundredth entry.
+        # The in-memory Raft log is compacted every 100 entries.
         await cluster.put_all((f"key{number:04}", "x" * 1000) for number in range(110))
         async with following(cluster) as follower:
             received = follower.transport.peers[cluster.id].status.received_snapshots

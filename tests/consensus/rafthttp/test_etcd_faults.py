@@ -18,7 +18,7 @@ from tests.upstream_tools import need
 
 
 class Three(Cluster):
-    """Three members; commands go to the first."""
+    """A three-member etcd cluster. Commands are sent to the first member."""
 
     def __init__(self, folder: Path) -> None:
         super().__init__(folder)
@@ -30,7 +30,7 @@ class Three(Cluster):
                 f"--name=m{at}",
                 f"--initial-advertise-peer-urls={url_of(server)}",
                 f"--initial-cluster={known}",
-                "--strict-reconfig-check=false",  # else the members have to know each other for five seconds
+                "--strict-reconfig-check=false",  # otherwise the members must be connected for five seconds first
             )
 
     async def start(self) -> None:
@@ -39,7 +39,7 @@ class Three(Cluster):
         await self.put("ready")
 
     async def put(self, key: str) -> None:
-        """Again while there is no leader: then a put may fail, and count all the same."""
+        """Put a key, and retry while there is no leader. A put that fails may still be applied."""
         async with asyncio.timeout(PATIENCE):
             while (await asyncio.to_thread(etcdctl, self.server.endpoint, "put", key, "x")).returncode:
                 pass
@@ -58,7 +58,7 @@ class Three(Cluster):
 
 
 def different(found: list[int]) -> list[int]:
-    """In their order."""
+    """Return the distinct values in their original order."""
     return list(dict.fromkeys(found))
 
 

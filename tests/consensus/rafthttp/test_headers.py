@@ -28,7 +28,7 @@ HUNG_UP = Refusal(0, "the connection was closed")
 
 
 class Row(NamedTuple):
-    """A stream request that differs in ``headers`` (None: left out) from one that is granted."""
+    """A stream request that differs from a valid request by ``headers``. A value of None omits the header."""
 
     path: str
     headers: dict[str, str | None]
@@ -78,7 +78,7 @@ def names(row: Row) -> str:
 
 
 class Members:
-    """The cluster of the table."""
+    """The cluster membership that the table assumes."""
 
     def is_removed(self, id: int) -> bool:
         return id == REMOVED
@@ -106,7 +106,7 @@ def test_pyetcd_accepts_or_rejects_stream_requests_as_in_the_table(row: Row) -> 
 
 
 class Official(NamedTuple):
-    """An official member that has a peer and has removed one."""
+    """An etcd member that has one peer and has removed another peer."""
 
     port: int
     ids: dict[str, int]

@@ -42,7 +42,7 @@ BROKEN = {
 
 
 class Raft:
-    """Stores by a disk that works when told, and keeps what it hears."""
+    """A fake Raft that records what it receives. Its disk writes run only when the test steps them."""
 
     def __init__(self, folder: Path) -> None:
         self.folder = folder
@@ -71,7 +71,7 @@ class Raft:
 
 
 class Arrival:
-    """One snapshot on its way to ``Raft``."""
+    """One incoming snapshot, and the fake ``Raft`` that receives the snapshot."""
 
     def __init__(self, folder: Path, refusal: Refusal | None = None) -> None:
         self.raft = Raft(folder)
@@ -143,7 +143,7 @@ def test_full_disk_fails_the_snapshot_with_status_500(tmp_path: Path, monkeypatc
     written: list[bytes] = []
 
     def write(descriptor: int, data: bytes, offset: int) -> int:
-        """Room comes back, which must not leave a gap."""
+        """Fail only the second write. Later writes would succeed, but must not leave a gap in the file."""
         written.append(data)
         if len(written) == 2:
             raise OSError(28, "no space left on device")

@@ -14,7 +14,7 @@ from pyetcd.consensus.rafthttp.task_group import together
 
 @pytest.fixture(autouse=True)
 def nothing_is_logged() -> Iterator[None]:
-    """Twisted logs the error of a Deferred when that is collected."""
+    """Check that no error is logged. Twisted logs an unhandled error when its Deferred is garbage collected."""
     events = []
     gc.collect()
     globalLogPublisher.addObserver(events.append)

@@ -23,7 +23,7 @@ from tests.servers import free_ports
 
 
 class Certificates:
-    """Of members 1 and 2, by the common names they have."""
+    """The certificates of members 1 and 2, with the given common names."""
 
     def __init__(self, folder: Path) -> None:
         self.authority = Authority(folder)

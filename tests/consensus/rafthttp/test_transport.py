@@ -36,7 +36,7 @@ def heartbeat(to: int, size: int = 0) -> tuple[int, int, bytes]:
 
 
 class Recording(Follower):
-    """Keeps what it receives."""
+    """A follower that records the messages that it receives."""
 
     def __init__(self, *arguments: Any) -> None:
         self.seen: list[tuple[int, bytes]] = []
@@ -48,7 +48,7 @@ class Recording(Follower):
 
 @asynccontextmanager
 async def members(*clusters: int) -> AsyncIterator[list[Recording]]:
-    """Members 1, 2, … that know each other, each of the cluster it says."""
+    """Yield members 1, 2, … as peers of each other. Each member has the cluster ID that is given for it."""
     urls = {number: url() for number in range(1, len(clusters) + 1)}
     found = [
         Recording(
@@ -72,7 +72,7 @@ Run = Callable[[Coroutine[Any, Any, None]], object]
 
 @pytest.fixture(params=[asyncio.run, uvloop.run], ids=["asyncio", "uvloop"])
 def run(request: pytest.FixtureRequest) -> Run:
-    """On either loop."""
+    """Return a function that runs a coroutine. The fixture is parametrized with both event loops."""
     chosen: Run = request.param
     return chosen
 
@@ -100,7 +100,7 @@ def test_without_streams_messages_are_posted(run: Run) -> None:
             one.transport.send([(2, message.type, message.SerializeToString())] * 60)
             await until(lambda: len(two.seen) == 60)
             one.transport.send([(2, 8, b"\x08\x08\x10\x07")])
-            await until(lambda: one.lost == [2])  # it is for another member
+            await until(lambda: one.lost == [2])  # the message is addressed to another member
             assert len(two.seen) == 60
 
     run(main())
@@ -145,7 +145,7 @@ def test_members_of_different_clusters_reject_each_other(run: Run) -> None:
             await until(lambda: one.log.count(TOLD) == 2 and two.log.count(TOLD) == 2)
             one.transport.send([heartbeat(2)])
             await until(lambda: one.lost == [2])
-            await until(lambda: two.port.opened > 10)  # and it goes on trying
+            await until(lambda: two.port.opened > 10)  # the member keeps retrying
             assert one.log.count(TOLD) == 2 and one.log.count("request cluster ID mismatch") == 1
             for text, fields in one.log.lines:
                 if "cluster ID mismatch" in text:
@@ -254,7 +254,7 @@ def test_peer_with_several_urls_fails_over_to_a_working_url(run: Run) -> None:
 
 
 class Deaf:
-    """A peer that takes connections and reads nothing, or answers streams and says nothing."""
+    """A peer that accepts connections but reads nothing, or accepts stream requests but sends no messages."""
 
     def __init__(self, answer: bytes = b"") -> None:
         self.url = url()
@@ -275,13 +275,13 @@ class Deaf:
 
 
 async def ask_for_stream(own: MemberIdentity, kind: str, to: Follower) -> asyncio.StreamReader:
-    """As peer ``own``, without reading on."""
+    """Open a stream as peer ``own``, and read nothing after the response headers."""
     address = to.transport.own.peer_urls[0].rpartition(":")[2]
     reader, writer = await asyncio.open_connection("127.0.0.1", int(address), limit=1024)
     headers = own.request_headers(to.transport.own.id)
     writer.write(http_client.request_head("GET", "http://a:1", f"/raft/stream/{kind}/{own.id:x}", headers))
     await reader.readuntil(b"\r\n\r\n")
-    reader._keep = writer  # type: ignore[attr-defined]  # its end would be that of the connection
+    reader._keep = writer  # type: ignore[attr-defined]  # collecting the writer would close the connection
     return reader
 
 
@@ -298,9 +298,9 @@ def test_peer_that_stops_reading_does_not_delay_other_peers(run: Run, monkeypatc
                 one.transport.send([heartbeat(3, 1 << 20), heartbeat(2, 10)])
             await until(lambda: len(two.seen) == 40)
             await until(lambda: one.lost)
-            assert one.lost == [3]  # told once for many
+            assert one.lost == [3]  # many lost messages are reported once
             assert one.transport.peers[3].status.sent_failures > 10
-            await until(lambda: streams(one, 3) == 0)  # cut off after three heartbeats without progress
+            await until(lambda: streams(one, 3) == 0)  # closed after three heartbeats without progress
 
     run(main())
 
@@ -322,7 +322,7 @@ def test_silent_stream_is_redialed(run: Run, monkeypatch: pytest.MonkeyPatch) ->
     "answer",
     [
         b"junk\r\n\r\n",
-        b"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n",  # no version
+        b"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n",  # the version header is missing
         b"HTTP/1.1 200 OK\r\nX-Server-Version: junk\r\n\r\n",
         b"HTTP/1.1 200 OK\r\nX-Server-Version: 3.7.1\r\nTransfer-Encoding: chunked\r\n\r\nzz\r\n",
         b"HTTP/1.1 200 OK\r\nX-Server-Version: 3.7.1\r\n\r\n\xff\xff\xff\xff\xff\xff\xff\xff\xff",
@@ -419,7 +419,7 @@ def test_a_snapshot_for_an_unknown_or_absent_member_fails(run: Run) -> None:
 
 @asynccontextmanager
 async def slow_disk(pause: float) -> AsyncIterator[str]:
-    """URL of a peer that takes a state, reading nothing at first, and answers late."""
+    """Yield the URL of a peer that accepts a snapshot, but is slow to start reading and slow to respond."""
 
     async def serve(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         await reader.readuntil(b"\r\n\r\n")

@@ -1,6 +1,6 @@
-"""Command lines, variables and files, and what official etcd 3.7.1 made of them (recorded in testdata).
+"""Command lines, environment variables and configuration files, with the results recorded from etcd 3.7.1.
 
-``python -m tests.operations.config.cases`` records again with the official binary.
+To record the results in testdata again, run ``python -m tests.operations.config.cases``.
 """
 
 from __future__ import annotations
@@ -20,12 +20,12 @@ RECORDED = FOLDER / "refused.json"
 STARTED = FOLDER / "started.json"
 OFFICIAL_FLAGS = FOLDER / "official_flags.json"
 MASKED = ("ts", "caller", "stacktrace")
-# What the program says about itself, and what depends on the machine.
+# These fields describe the binary or depend on the machine.
 OWN_FIELDS = ("git-sha", "go-version", "go-os", "go-arch", "max-cpu-set", "max-cpu-available")
 
 
 class Case(NamedTuple):
-    """``file`` is the content of the configuration file, given by flag when it is not None."""
+    """One test case. If ``file`` is not None, it is the content of a configuration file that is passed by flag."""
 
     arguments: tuple[str, ...] = ()
     environ: tuple[tuple[str, str], ...] = ()
@@ -36,7 +36,7 @@ def _lines(*texts: str) -> list[Case]:
     return [Case(tuple(text.split("|"))) for text in texts]
 
 
-# Every one of these ends by itself, before a server is started.
+# In each of these cases, the process exits before it starts a server.
 REFUSED = [
     *_lines("foo", "--|foo", "-", "--name|a|foo", "-nope", "--nope=1", "--name", "-=x", "---name=x", "--=x"),
     *_lines("--pre-vote=maybe", "--pre-vote|false", "--pre-vote=", "--heartbeat-interval=x", "--heartbeat-interval="),
@@ -133,7 +133,7 @@ REFUSED = [
             "tls-min-version: TLS1.9\n",
             "heartbeat-interval: 1e3\nelection-timeout: 2e3\n",
             "listen-client-urls: http://foo.bar:1\nadvertise-client-urls: http://127.0.0.1:1\n",
-            # As editors, programs and other systems save them
+            # Files as they are saved by various editors, programs and operating systems.
             '{\n\t"name": "x",\n\t"election-timeout": 3\n}\n',
             '{\n\t"name": "x",  # not quite JSON\n\t"election-timeout": 3,\n}\n',
             "election-timeout: 3\n---\n",
@@ -154,7 +154,7 @@ _HERE = ("--listen-client-urls=http://127.0.0.1:23080", "--listen-peer-urls=http
 _ADVERTISED = ("--advertise-client-urls=http://127.0.0.1:23080", "--initial-advertise-peer-urls=http://127.0.0.1:23081")
 _ALONE = (*_HERE, *_ADVERTISED)
 
-# These start a server; what counts is the line that shows its configuration.
+# These cases start a server. The log line with the server's configuration is compared.
 STARTING = [
     Case((*_ALONE, "--name=m1")),
     Case(
@@ -187,7 +187,7 @@ STARTING = [
 
 
 def masked(lines: str) -> list[Any]:
-    """Log lines without what differs between two programs; other lines as they are."""
+    """Remove the fields that differ between etcd and pyetcd from log lines. Other lines are unchanged."""
     found: list[Any] = []
     for line in lines.splitlines():
         try:
@@ -204,7 +204,10 @@ def masked(lines: str) -> list[Any]:
 
 
 def outcome(code: int, out: str, err: str, path: str) -> dict[str, Any]:
-    """Exit status and output.  Usage and panics count by their first line, console lines without time and place."""
+    """Return the exit status and the output.
+
+    Usage text and panics are reduced to their first line. Console log lines lose their time and source location.
+    """
     err = err.replace(path, "FILE") if path else err
     if "\nUsage:\n" in err or err.startswith("panic:"):
         err = err.partition("\n")[0]
@@ -242,7 +245,7 @@ def ask_official(case: Case) -> dict[str, Any]:
 
 
 def official_start(case: Case) -> dict[str, Any]:
-    """Fields of the official start-up line."""
+    """Start etcd, and return the fields of its startup log line."""
     _, _, err, _ = _run(case, 1)
     line = next(record for record in masked(err) if record["msg"] == "starting an etcd server")
     for key in (*OWN_FIELDS, "level", "msg"):
@@ -263,7 +266,7 @@ def main() -> None:
         (OFFICIAL_FLAGS, _official_flags()),
     ):
         path.write_text(json.dumps(found, indent=1, ensure_ascii=False) + "\n")
-        print(f"{len(found)} recorded in {path.name}")
+        print(f"{len(found)} cases recorded in {path.name}")
 
 
 if __name__ == "__main__":

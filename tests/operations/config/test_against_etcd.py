@@ -37,7 +37,7 @@ def label(row: Any) -> str:
 
 @pytest.fixture
 def alone(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> Path:
-    """An empty working directory and no ETCD_* variables."""
+    """Use an empty working directory, and remove all ETCD_* environment variables."""
     for key in os.environ:
         if key.startswith("ETCD_"):
             monkeypatch.delenv(key)
@@ -79,11 +79,11 @@ def test_effective_configuration_matches_etcd(row: Any, alone: Path, monkeypatch
     assert list(shown.items()) == list(row["fields"].items())
 
 
-# Shown differently by the official help: as Go constants, without quotes' meaning, or not at all.
+# etcd's help shows these defaults differently: as Go constants, with literal quotes, or not at all.
 SHOWN_OTHERWISE = {
-    "compact-hash-check-time",  # 1m, ours 1m0s
+    "compact-hash-check-time",  # 1m in etcd, 1m0s in pyetcd
     "compaction-batch-limit",
-    "grpc-keepalive-interval",  # 2h, ours 2h0m0s
+    "grpc-keepalive-interval",  # 2h in etcd, 2h0m0s in pyetcd
     "max-concurrent-streams",  # math.MaxUint32
     "watch-progress-notify-interval",  # 10m, which is what 0 means
 }
@@ -91,7 +91,7 @@ SHOWN_OTHERWISE = {
 
 def test_every_etcd_flag_is_known_and_has_the_same_default() -> None:
     official = json.loads(cases.OFFICIAL_FLAGS.read_text())
-    # Only in the help text: the official binary itself does not know them.
+    # These flags appear in etcd's help text, but the etcd binary does not accept them.
     for removed in ("discovery", "discovery-proxy"):
         del official[removed]
     assert {name for name, flag in FLAGS.items() if flag.group} == set(official)

@@ -20,7 +20,7 @@ def ns(seconds: float) -> int:
 
 
 def run(compactor: PeriodicCompactor, step: float, ticks: int, *, fails: tuple[int, ...] = ()) -> dict[int, int]:
-    """Compactions by tick when revision 100 + n is current at tick n."""
+    """Return the compacted revisions by tick. The current revision at tick n is 100 + n."""
     found = {}
     for tick in range(1, ticks + 1):
         target = compactor.tick(tick * step, 100 + tick)
@@ -32,7 +32,7 @@ def run(compactor: PeriodicCompactor, step: float, ticks: int, *, fails: tuple[i
 
 
 def test_one_hour_retention_samples_every_six_minutes() -> None:
-    # The first time after a whole hour, then every hour; the window holds eleven samples.
+    # The first compaction runs after a full hour, and later compactions run hourly. The window has eleven samples.
     assert run(PeriodicCompactor(ns(HOUR), 0.0, 100), 6 * MINUTE, 35) == {10: 100, 20: 109, 30: 119}
 
 
@@ -75,9 +75,9 @@ def test_revision_mode_checks_every_five_minutes() -> None:
     assert compactor.tick(299.0, 6000) is None
     assert compactor.tick(300.0, 6000) == 5000
     compactor.done(300.0, 5000)
-    assert compactor.tick(600.0, 6000) is None  # the same again
+    assert compactor.tick(600.0, 6000) is None  # the revision has not changed
     assert compactor.tick(900.0, 6001) == 5001
-    assert compactor.tick(1200.0, 6001) == 5001  # it failed: tried again
+    assert compactor.tick(1200.0, 6001) == 5001  # the failed compaction is retried
     assert compactor.tick(1500.0, 1000) is None
 
 
@@ -98,7 +98,7 @@ def test_auto_compaction_is_disabled_without_a_positive_retention() -> None:
         ("periodic", "1h30m0.5s", ns(5400.5)),
         ("periodic", "0", 0),
         ("revision", "1000", 1000),
-        ("revision", "1us", 1000),  # a duration counts its nanoseconds, as in etcd
+        ("revision", "1us", 1000),  # as in etcd, a duration is converted to its number of nanoseconds
     ],
 )
 def test_valid_retention_is_parsed(mode: str, text: str, expected: int) -> None:

@@ -59,7 +59,7 @@ def given_settings(**values: str) -> Settings:
 
 
 def fields_read() -> Iterator[str]:
-    """The fields of Config that the server reads: ``config.name``, or ``self.name`` in a property of Config."""
+    """Yield the Config fields that the server reads, as ``config.name`` or as ``self.name`` in a Config property."""
     for path in Path(pyetcd.__file__).parent.rglob("*.py"):
         for node in ast.walk(ast.parse(path.read_text())):
             if isinstance(node, ast.Attribute):

@@ -9,7 +9,7 @@ from pyetcd.operations.debug.heap_profile import HeapProfiler
 
 
 class Marked:
-    """Something to be found by its name."""
+    """A class whose name the test searches for in the profile."""
 
 
 def test_heap_profile_counts_objects_by_type() -> None:

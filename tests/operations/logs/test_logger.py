@@ -21,7 +21,7 @@ pytestmark = pytest.mark.usefixtures("process_exit")
 
 
 class Log:
-    """A Logger that writes into a file, at a time of the test's choosing."""
+    """A Logger that writes to a file and uses a clock that the test controls."""
 
     def __init__(self, path: Path, level: Level = Level.INFO, console: bool = False) -> None:
         self.now = 1_700_000_000.25

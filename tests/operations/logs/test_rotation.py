@@ -29,7 +29,7 @@ MEGABYTE = 1 << 20
 
 
 def settle() -> None:
-    """Until the threads that tidy have ended."""
+    """Wait until the log cleanup threads have finished."""
     for thread in threading.enumerate():
         if thread.name == "log rotation":
             thread.join()
@@ -41,7 +41,7 @@ def test_full_log_file_is_rotated(tmp_path: Path) -> None:
     first, second = b"a" * (MEGABYTE - 10) + b"\n", b"b" * 10 + b"\n"
     file.write(first)
     assert path.read_bytes() == first and path.stat().st_mode & 0o777 == 0o600
-    assert path.parent.stat().st_mode & 0o777 == 0o755  # as official makes it
+    assert path.parent.stat().st_mode & 0o777 == 0o755  # the same mode as in etcd
     file.write(second)
     settle()
     assert path.read_bytes() == second
@@ -99,7 +99,7 @@ def test_log_write_error_does_not_raise(tmp_path: Path, monkeypatch: pytest.Monk
     assert (tmp_path / "etcd.log").read_bytes() == b""
 
 
-# Texts of official etcd 3.7.1.
+# The expected messages are from etcd 3.7.1.
 @pytest.mark.parametrize(
     "text, complaint",
     [

@@ -1,4 +1,7 @@
-"""Reads Prometheus' protobuf format: the part of io.prometheus.client.MetricFamily that etcd uses."""
+"""Decodes the Prometheus protobuf format.
+
+Only the fields of io.prometheus.client.MetricFamily that etcd uses are defined.
+"""
 
 from __future__ import annotations
 
@@ -47,7 +50,7 @@ MetricFamily = _metric_family()
 
 
 def families(body: bytes) -> Iterator[Any]:
-    """The messages of an answer, each behind its length."""
+    """Yield the length-prefixed messages of a response."""
     at = 0
     while at < len(body):
         size = shift = 0

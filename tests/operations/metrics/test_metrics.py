@@ -58,7 +58,7 @@ def official() -> dict[str, Family]:
 
 
 def durations() -> RequestTimings:
-    """One of everything."""
+    """Return timings with one observation of every kind."""
     found = RequestTimings()
     found.quick["put"] = 3
     found.applied("put", None, LeaseNotFound(), 0.0003)
@@ -79,7 +79,7 @@ def called(path: bytes, kind: Kind) -> Method:
 
 
 def peer() -> PeerStatus:
-    """Once there, and gone since."""
+    """Return the status of a peer that was connected and has since disconnected."""
     found = PeerStatus(7, Silent(), lambda: 1.0)
     found.activate()
     found.deactivate("post", ConnectionError("refused"))
@@ -235,7 +235,7 @@ PROTOBUF = "application/vnd.google.protobuf;proto=io.prometheus.client.MetricFam
 
 @pytest.mark.parametrize(
     ("accept", "given"),
-    [  # as official etcd answers
+    [  # the expected values are etcd's responses
         ("", "text/plain; version=0.0.4; charset=utf-8; escaping=underscores"),
         ("application/json", "text/plain; version=0.0.4; charset=utf-8; escaping=underscores"),
         ("text/plain;escaping=dots", "text/plain; version=0.0.4; charset=utf-8; escaping=dots"),

@@ -36,7 +36,7 @@ def log(tmp_path: Path) -> Log:
     return Log(tmp_path / "log")
 
 
-# -- texts --------------------------------------------------------------------------------------------------------
+# -- request formatting -------------------------------------------------------------------------------------------
 
 
 def test_values_are_hidden_keys_are_escaped() -> None:
@@ -71,7 +71,7 @@ def test_raft_entries_are_formatted_with_passwords_hidden() -> None:
     assert entry_text("compaction", rpc.CompactionRequest(revision=3)) == "header:{}  compaction:{revision:3}"
 
 
-# -- lines --------------------------------------------------------------------------------------------------------
+# -- log lines ----------------------------------------------------------------------------------------------------
 
 
 def test_slow_and_failed_entries_and_reads_are_logged(log: Log) -> None:

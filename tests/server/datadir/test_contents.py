@@ -25,7 +25,7 @@ from tests.server.history import fingerprint
 
 @pytest.fixture(scope="module")
 def whole(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    """A member of ours that has keys."""
+    """Return the data directory of a pyetcd member that has keys."""
     folder = tmp_path_factory.mktemp("whole")
     (folder / "db").write_bytes(image())
     assert restore(folder / "db", folder / "data", "--skip-hash-check") == 0
@@ -33,7 +33,7 @@ def whole(tmp_path_factory: pytest.TempPathFactory) -> Path:
 
 
 class Maker:
-    """Puts things into ``path`` as the programs do that leave them there."""
+    """Creates the files in ``path`` that the various commands leave behind."""
 
     def __init__(self, path: Path, whole: Path) -> None:
         self.path = path
@@ -114,7 +114,7 @@ CASES: dict[str, tuple[Make, DirKind]] = {
 }
 ALLOWED = {
     DirKind.EMPTY: "start migrate export replace",
-    DirKind.STRANGE: "start",  # as official etcd; nothing is removed
+    DirKind.STRANGE: "start",  # as in etcd, and no file is removed
     DirKind.MEMBER: "start",
     DirKind.OFFICIAL: "start",
     DirKind.MIRROR: "migrate",

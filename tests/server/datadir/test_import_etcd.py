@@ -36,7 +36,7 @@ IDENTITY = (
 
 @pytest.fixture
 def stopped() -> Iterator[list[Server]]:
-    """Whatever a test puts in here is stopped at its end."""
+    """Yield a list of servers that are stopped at the end of the test."""
     servers: list[Server] = []
     yield servers
     for server in servers:
@@ -90,7 +90,7 @@ def test_imported_directory_serves_the_same_data_as_etcd(release: str, tmp_path:
 
 
 def back_to_official(ours: Server, folder: Path, stopped: list[Server]) -> dict[str, object]:
-    """What official 3.7.1 says on a snapshot of ours."""
+    """Restore a pyetcd snapshot on etcd 3.7.1, and return etcd's responses."""
     saved = folder / "saved.db"
     with Client(ours, "root") as call:
         call.save(saved)
@@ -106,12 +106,12 @@ def back_to_official(ours: Server, folder: Path, stopped: list[Server]) -> dict[
     return answers(server)
 
 
-# -- a small directory, made once -----------------------------------------------------------------------------------
+# -- a small data directory that is created once --------------------------------------------------------------------
 
 
 @pytest.fixture(scope="module")
 def small(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    """Of official etcd 3.7.1, killed with a log that goes on behind the state."""
+    """Return the data directory of an etcd 3.7.1 server that was killed while its WAL was ahead of its database."""
     server = Server(official("etcd"), tmp_path_factory.mktemp("small"))
     server.start()
     try:
@@ -211,7 +211,7 @@ def test_import_removes_only_its_own_leftovers(data_dir: Path, tmp_path: Path) -
         assert (place / "file").read_text() == "another's"
         shutil.rmtree(place)
     with pytest.MonkeyPatch.context() as patch, pytest.raises(OSError, match="killed"):
-        patch.setattr(shutil, "rmtree", lambda *_, **__: None)  # a killed process cleans nothing up
+        patch.setattr(shutil, "rmtree", lambda *_, **__: None)  # a killed process does not clean up
         patch.setattr(Files, "rename", killed_in_the_end(data_dir))
         open_directory(str(data_dir), str(log), Logger())
     assert (log / "pyetcd").is_dir() and (data_dir / "pyetcd.partial").is_dir()
@@ -256,7 +256,7 @@ def test_import_of_a_corrupt_file_fails_and_names_the_file(
 
 
 def imported(data_dir: Path) -> WalContents:
-    """The log we would start with."""
+    """Import the directory, and return the contents of the WAL with which pyetcd would start."""
     directory = open_directory(str(data_dir), "", Logger())
     try:
         backend = RocksBackend(directory.state, read_only=True)
@@ -292,7 +292,7 @@ def test_killed_import_restarts_from_scratch(tmp_path: Path, stopped: list[Serve
     killed = 0
     for delay in (0.0, 0.15):
         killed += kill_when(new, old.data_dir / "pyetcd.partial", delay)
-    while not killed:  # the machine stood still while it was copied
+    while not killed:  # retry if the import finished before the process was killed
         shutil.rmtree(old.data_dir / "pyetcd")
         killed += kill_when(new, old.data_dir / "pyetcd.partial", 0.0)
     new.start()
@@ -303,7 +303,7 @@ def test_killed_import_restarts_from_scratch(tmp_path: Path, stopped: list[Serve
 
 
 def kill_when(server: Server, appears: Path, delay: float) -> bool:
-    """Start, and kill -9 a moment after a file has appeared; whether that was before the server ran."""
+    """Start the server, and send SIGKILL shortly after a file appears. Return whether the server was still starting."""
     shutil.rmtree(appears, ignore_errors=True)
     server.folder.mkdir(exist_ok=True)
     with server.log.open("ab") as log:
@@ -317,7 +317,7 @@ def kill_when(server: Server, appears: Path, delay: float) -> bool:
     return in_time
 
 
-# -- members of a cluster --------------------------------------------------------------------------------------------
+# -- members of a multi-node cluster ---------------------------------------------------------------------------------
 
 
 def test_force_new_cluster_on_one_of_three_etcd_members_matches_etcd(tmp_path: Path, stopped: list[Server]) -> None:
@@ -331,7 +331,7 @@ def test_force_new_cluster_on_one_of_three_etcd_members_matches_etcd(tmp_path: P
     stopped += three
     with ThreadPoolExecutor() as pool:
         list(pool.map(Server.start, three))
-    while not all(map(has_version, three)):  # decided when the members know each other, and an entry of the log
+    while not all(map(has_version, three)):  # the version is set by a Raft entry after the members have connected
         time.sleep(0.05)
     for number in range(20):
         put(three[number % 3], str(number))
@@ -344,7 +344,7 @@ def test_force_new_cluster_on_one_of_three_etcd_members_matches_etcd(tmp_path: P
     for server in (theirs, ours):
         server.flags += ("--force-new-cluster",)
         server.start()
-        found = value_of(server)  # the last of the twenty may not have been committed for this member
+        found = value_of(server)  # this member may not have committed the last of the twenty writes
         put(server, "alone")
         with Client(server) as call:
             members = call("Cluster/MemberList", "MemberListRequest")

@@ -32,7 +32,7 @@ def keys(server: Server) -> list[bytes]:
 
 
 def resume(server: Server) -> None:
-    """Let it end, which it has been told already."""
+    """Resume a paused server that has already received SIGTERM, and wait for the server to exit."""
     assert server.process is not None
     server.process.send_signal(signal.SIGCONT)
     assert server.process.wait(120) == -signal.SIGTERM
@@ -49,7 +49,7 @@ def remove(directory: Path) -> None:
 
 
 def empty(directory: Path) -> None:
-    """What is left to do where the directory is a volume."""
+    """Delete only the contents of the directory, as a script must do if the directory is a mounted volume."""
     for path in directory.iterdir():
         shutil.rmtree(path)
 
@@ -100,7 +100,7 @@ def test_stopping_server_does_not_modify_a_replaced_data_directory(
         old.process.send_signal(signal.SIGTERM)
         change(old.data_dir)
         is_refused = old.data_dir.exists() and not old.data_dir.is_symlink()
-        if is_refused:  # what was emptied is still locked
+        if is_refused:  # the emptied directory is still locked
             with pytest.raises(NotReady, match="is in use by"):
                 new.start()
             resume(old)

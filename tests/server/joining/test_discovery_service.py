@@ -17,14 +17,14 @@ REASON = re.compile(r"failed to join discovery cluster \((.*?)\)[\"\\]")
 
 
 class Unlisted(Server):
-    """A member that is not told who the others are."""
+    """A member that is started without --initial-cluster."""
 
     def arguments(self) -> list[str]:
         return [each for each in super().arguments() if not each.startswith("--initial-cluster=")]
 
 
 def refusal(command: Sequence[str], folder: Path, flags: list[str]) -> str:
-    """Why it does not start."""
+    """Return the error with which the member fails to start."""
     member = Unlisted(command, folder, ["--discovery-token=secret", *flags])
     with pytest.raises(NotReady):
         member.start()

@@ -23,7 +23,7 @@ OWN, SILENT = "http://127.0.0.1:1", "http://silent.test:2"
 
 @pytest.fixture
 def names(monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
-    """``silent.test`` is never answered, ``NUMBER.test`` is known."""
+    """Patch DNS so that lookups of ``silent.test`` never return and lookups of ``NUMBER.test`` succeed."""
     over, real = Event(), socket.getaddrinfo
 
     def look_up(host: Any, port: Any, *rest: Any, **named: Any) -> Any:

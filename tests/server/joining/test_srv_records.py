@@ -36,16 +36,16 @@ def refuses(reply: dns.Message, _: str) -> None:
 
 
 def refers(reply: dns.Message, _: str) -> None:
-    """To others, without saying to whom."""
+    """Respond with a referral that names no other server."""
     reply.recAv = False
 
 
 def has_no_record(_reply: dns.Message, _name: str) -> None:
-    """The name is there, with records of other types."""
+    """Respond that the name exists, but has only records of other types."""
 
 
 class NameServer:
-    """Answers as ``answer`` says; ``asked`` has the names."""
+    """A DNS server whose responses are built by ``answer``. ``asked`` lists the queried names."""
 
     def __init__(self, address: str, port: int, answer: Answer) -> None:
         self.asked: list[str] = []
@@ -79,7 +79,10 @@ Serve = Callable[..., list[NameServer]]
 
 @pytest.fixture
 def serve(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Serve]:
-    """Name servers on addresses of this machine, in the order of resolv.conf; ``more`` are its other lines."""
+    """Yield a function that starts name servers on loopback addresses, in the order of resolv.conf.
+
+    ``more`` has additional lines for resolv.conf.
+    """
     with ExitStack() as running:
 
         def begin(*answers: Answer, more: str = "") -> list[NameServer]:

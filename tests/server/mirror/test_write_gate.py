@@ -14,7 +14,7 @@ PUT, RANGE, RENEW = b"/etcdserverpb.KV/Put", b"/etcdserverpb.KV/Range", b"/etcds
 
 
 class World:
-    """Three methods behind a fence; ``passed`` are the messages that got through."""
+    """Three methods that are guarded by a write gate. ``passed`` lists the messages that the gate admitted."""
 
     def __init__(self) -> None:
         self.passed: list[bytes] = []

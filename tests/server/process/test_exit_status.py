@@ -23,7 +23,7 @@ from tests.servers import OFFICIAL, Server, our_command
 from tests.upstream_tools import need
 
 TERM, INT = signal.SIGTERM, signal.SIGINT
-PATIENCE = 120  # seconds; what never ends is told from a slow machine
+PATIENCE = 120  # seconds; long enough to distinguish a hang from a slow machine
 Moment = Callable[[Server, ExitStack], None]
 
 
@@ -35,7 +35,10 @@ def server(tmp_path: Path) -> Iterator[Server]:
 
 
 def ended(server: Server, *signals: signal.Signals) -> int:
-    """The exit status after these signals; those behind the first come when it has been heard."""
+    """Send the signals, and return the exit status.
+
+    Later signals are sent after the server has logged the first signal.
+    """
     assert server.process is not None
     for place, number in enumerate(signals):
         while place and server.process.poll() is None and b"received signal" not in server.log.read_bytes():
@@ -44,11 +47,11 @@ def ended(server: Server, *signals: signal.Signals) -> int:
     return server.process.wait(PATIENCE)
 
 
-# -- while it serves ---------------------------------------------------------------------------------------------------
+# -- while serving -----------------------------------------------------------------------------------------------------
 
 
 def connect(server: Server, opened: ExitStack, *said: bytes) -> socket.socket:
-    """A connection that was accepted and read, as far as anybody can tell from outside."""
+    """Return a connection that the server has accepted and read from, as far as a client can determine."""
     connection = opened.enter_context(socket.create_connection(("127.0.0.1", server.client_port)))
     for piece in said:
         connection.sendall(piece)
@@ -174,13 +177,13 @@ def test_mirror_exits_cleanly_on_sigterm_and_on_the_stop_command(tmp_path: Path)
 
 
 def ends_in_order(server: Server) -> None:
-    """By itself, and not because its time was up."""
+    """Check that the server shuts down cleanly, before its shutdown deadline."""
     last = json.loads(server.log.read_text().splitlines()[-1])
     assert last["msg"] == "closed etcd server"
     assert '"level":"error"' not in server.log.read_text()
 
 
-# -- while it starts ---------------------------------------------------------------------------------------------------
+# -- during startup ----------------------------------------------------------------------------------------------------
 
 
 def a_certificate(server: Server) -> str:
@@ -221,7 +224,7 @@ def test_signal_during_startup_terminates_the_process(
     assert ended(server, number) == -number
 
 
-# -- a start that fails ------------------------------------------------------------------------------------------------
+# -- failed startup ----------------------------------------------------------------------------------------------------
 
 
 @pytest.mark.parametrize(
@@ -252,7 +255,7 @@ def test_failed_startup_has_the_same_exit_status_and_last_log_line_as_etcd(tmp_p
     assert endings[0] == endings[1] and endings[1][0] == 1
 
 
-# -- whatever holds it -------------------------------------------------------------------------------------------------
+# -- blocked shutdown --------------------------------------------------------------------------------------------------
 
 
 @pytest.mark.parametrize("status", [-TERM, -INT, 0, 1])

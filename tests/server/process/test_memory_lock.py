@@ -23,7 +23,7 @@ def test_memory_mlock_flag_locks_the_process_memory(tmp_path: Path) -> None:
     server = Server(our_command(), tmp_path, ("--memory-mlock",))
     limit, _ = resource.getrlimit(resource.RLIMIT_MEMLOCK)
     if limit != resource.RLIM_INFINITY and subprocess.run(["id", "-u"], capture_output=True).stdout != b"0\n":
-        pytest.skip("this user may not lock memory")
+        pytest.skip("this user is not permitted to lock memory")
     try:
         server.start()
         assert locked_kilobytes(server.pid) > 20_000

@@ -32,7 +32,7 @@ def test_idle_connections_cannot_exhaust_the_file_descriptors_for_storage(tmp_pa
             for _ in range(300):
                 with suppress(OSError):
                     open_.enter_context(socket.create_connection(("127.0.0.1", server.client_port)))
-            for number in range(100):  # more than one segment of the log
+            for number in range(100):  # fills more than one WAL segment
                 put(channel, b"%d" % number, bytes(1_000_000))
         with grpc.insecure_channel(server.endpoint) as channel:
             put(channel, b"after", b"")

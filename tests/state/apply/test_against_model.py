@@ -63,7 +63,7 @@ def txns(depth: int) -> st.SearchStrategy[Txn]:
 
 @st.composite
 def guarded_puts(draw: Any) -> Txn:
-    """Draw transactions as Kubernetes sends them: put if the key is at the expected revision, else get."""
+    """Generate Kubernetes-style transactions, which put a key if its revision matches and otherwise get the key."""
     key = draw(KEYS)
     compare = Compare(key, b"", 2, 0, draw(st.integers(0, 6)))
     return Txn((compare,), (Put(key=key, value=draw(VALUES), lease=draw(LEASES)),), (Range(key=key),))
@@ -78,7 +78,7 @@ CHECKS = {
 
 
 class Twins(RuleBasedStateMachine):
-    """The state machine and the model do the same things."""
+    """Applies the same requests to the state machine and to the reference model."""
 
     def __init__(self) -> None:
         super().__init__()
@@ -90,7 +90,7 @@ class Twins(RuleBasedStateMachine):
         self.header = ResponseHeaders(1, 2)
 
     def ours(self, op: Op) -> object:
-        """Return our answer, or the text of our refusal."""
+        """Return the response of the state machine, or its error message."""
         message = request(op)
         if isinstance(op, Txn):
             message = compare_and_put.parse(message.SerializeToString()) or message
@@ -109,7 +109,7 @@ class Twins(RuleBasedStateMachine):
         return answer(op, RESPONSES[type(op)].FromString(body))  # type: ignore[index]
 
     def applied(self, field: str, message: Any) -> Any:
-        """Return the outcome of one log entry."""
+        """Apply one Raft log entry, and return the result."""
         return self.machine.apply(field, message, 0.0)
 
     def theirs(self, op: Op) -> object:
@@ -129,7 +129,7 @@ class Twins(RuleBasedStateMachine):
 
     @rule(op=guarded_puts())
     def guarded_put(self, op: Txn) -> None:
-        """Do the transaction in one step where it has the usual form, and in the general way all the same."""
+        """Apply a transaction that is eligible for the compare-and-put fast path."""
         assert self.ours(op) == self.theirs(op)
 
     @rule(lease=st.sampled_from([7, 8, -9]))

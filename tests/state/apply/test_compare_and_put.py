@@ -98,7 +98,7 @@ def test_overlong_length_varint_is_accepted_only_if_protobuf_accepts_it() -> Non
         try:
             assert put is None or agrees(put, rpc.TxnRequest.FromString(stretched))
         except DecodeError:
-            pytest.fail(f"taken with {padding + 2} bytes of length")
+            pytest.fail(f"the fast path accepted a length of {padding + 2} bytes that protobuf rejects")
 
 
 class World:
@@ -110,7 +110,7 @@ class World:
         self.writes = KVApplier(self.store, self.lessor)
 
     def outcome(self, request: Any) -> object:
-        """Return everything that a transaction gives back and leaves behind."""
+        """Return the response of a transaction and all of its effects."""
         try:
             applied: ApplyResult | None = write(self.writes, request)
         except LeaseNotFound:

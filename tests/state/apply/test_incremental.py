@@ -20,7 +20,7 @@ EVERYTHING = Range(b"\0", b"\0")
 
 
 class SlicedTwins(Twins):
-    """The twins with every request that can be worked on in slices done so, one key at a time."""
+    """Compares the state machine with the model while every eligible request is applied one key at a time."""
 
     def __init__(self) -> None:
         self.small = small_slices(OF_THE_STORE, ONE_KEY_AT_A_TIME)
@@ -43,12 +43,12 @@ class SlicedTwins(Twins):
         except EtcdError as error:
             return error
         self.heard = [event(change) for change in result.changes]
-        if isinstance(result, LongApplyResult):  # to be joined after watchers have heard
+        if isinstance(result, LongApplyResult):  # the response is assembled after the watchers have been notified
             result = ApplyResult(result.revision, result.body + self.joined(result), result.changes)
         for rest in outcome.rest:
             for _ in rest:
                 pass
-        result.changes = [None] * len(self.heard)  # given back
+        result.changes = [None] * len(self.heard)  # the original changes have been released
         return result
 
     @invariant()
@@ -63,7 +63,7 @@ class SlicedTwins(Twins):
         return body
 
     def read_the_state_before(self) -> None:
-        """Compare reads with the model, which has not heard of the request yet."""
+        """Compare reads with the model, which has not applied the request yet."""
         store, model = self.machine.store, self.model
         assert store.revision == model.revision
         oldest = max(model.compacted, 1)

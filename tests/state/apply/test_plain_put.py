@@ -60,5 +60,5 @@ def test_corrupt_bytes_are_declined_or_parsed_as_protobuf_parses_them(r: rpc.Put
     try:
         read = rpc.PutRequest.FromString(broken)
     except DecodeError:
-        raise AssertionError(f"protobuf refuses {broken.hex()}") from None
+        raise AssertionError(f"the fast path accepted a request that protobuf rejects: {broken.hex()}") from None
     assert [getattr(put, name) for name in FIELDS] == [getattr(read, name) for name in FIELDS]

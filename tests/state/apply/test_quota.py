@@ -44,7 +44,7 @@ transactions = st.recursive(
 
 
 def by_recursion(r: Any) -> int:
-    """Return the cost as docs/protocol/kv.md#quota words the rule."""
+    """Compute the cost directly from the rule in docs/protocol/kv.md#quota."""
 
     def branch(ops: Any) -> int:
         total = 0
@@ -81,8 +81,8 @@ def test_puts_and_lease_grants_count_against_quota_but_deletes_and_compactions_d
     ("flag", "size", "cost", "fits"),
     [
         (1000, 743, 256, True),
-        (1000, 744, 256, False),  # size and cost together must stay below the quota
-        (1, 0, 0, True),  # what costs nothing is let in always
+        (1000, 744, 256, False),  # the size plus the cost must stay below the quota
+        (1, 0, 0, True),  # a request with no cost is always accepted
         (1, 20480, 0, True),
         (0, DEFAULT_BYTES - 257, 256, True),
         (0, DEFAULT_BYTES - 256, 256, False),

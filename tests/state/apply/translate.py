@@ -1,4 +1,4 @@
-"""Translation between the dumb twin's values and etcd's messages."""
+"""Converts between the values of the reference model and etcd's protobuf messages."""
 
 from __future__ import annotations
 
@@ -47,7 +47,7 @@ def request(op: Op) -> Any:
 
 
 def request_op(op: Op) -> Any:
-    """Return such a message as an operation of a transaction; None becomes an empty RequestOp."""
+    """Return the request as an operation of a transaction. None becomes an empty RequestOp."""
     names = {Range: "request_range", Put: "request_put", DeleteRange: "request_delete_range", Txn: "request_txn"}
     return rpc.RequestOp() if op is None else rpc.RequestOp(**{names[type(op)]: request(op)})
 
@@ -65,7 +65,7 @@ def kv(message: Any) -> KV:
 
 
 def answer(op: Op, message: Any) -> Answer:
-    """Return a response message as the model's answer."""
+    """Convert a response message to the model's response type."""
     revision = message.header.revision
     if isinstance(op, Range):
         return RangeAnswer(tuple(map(kv, message.kvs)), message.count, message.more, revision)

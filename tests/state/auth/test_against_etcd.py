@@ -34,7 +34,7 @@ def call(server: Server, method: str, request: Any, kind: Any, token: str | None
 
 
 def log_in(server: Server) -> str:
-    """Switch authentication on; return a token for root at the same auth revision on every server."""
+    """Enable authentication, and return a token for root. The auth revision is the same on every server."""
     call(server, "Auth/UserAdd", rpc.AuthUserAddRequest(name="root", password="r"), rpc.AuthUserAddResponse)
     grant = rpc.AuthUserGrantRoleRequest(user="root", role="root")
     call(server, "Auth/UserGrantRole", grant, rpc.AuthUserGrantRoleResponse)

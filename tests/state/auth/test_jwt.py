@@ -75,7 +75,7 @@ def foreign(method: str, claims: dict[str, Any], key: Any = None) -> bytes:
 CLAIMS = {"username": "u", "revision": 5, "exp": int(NOW) + 10}
 
 
-# -- the families -----------------------------------------------------------------------------------------------
+# -- signing methods --------------------------------------------------------------------------------------------
 
 
 @pytest.mark.parametrize("method", sorted(METHODS))
@@ -126,7 +126,7 @@ def test_hmac_secret_can_be_any_bytes_including_a_pem_file() -> None:
     assert mine.find(mine.assign("u", 5, "", 1).encode(), 5) == Caller("u", 5)
 
 
-# -- what must not be believed ----------------------------------------------------------------------------------
+# -- invalid tokens ---------------------------------------------------------------------------------------------
 
 
 def forged(header: Any, claims: Any, sign: Callable[[bytes], bytes]) -> bytes:
@@ -161,7 +161,7 @@ def test_token_signed_with_another_key_is_rejected() -> None:
 def test_token_with_a_changed_byte_is_rejected(method: str) -> None:
     mine = tokens(method)
     token = bytearray(mine.assign("u", 5, "", 1).encode())
-    for at in range(0, len(token) - 1, 3):  # the last letter carries bits that do not count
+    for at in range(0, len(token) - 1, 3):  # the last character has unused bits
         changed = bytearray(token)
         changed[at] = ord("A") if changed[at] != ord("A") else ord("B")
         assert mine.find(bytes(changed), 5) is None, at
@@ -199,7 +199,7 @@ def test_ecdsa_signature_of_the_wrong_size_is_rejected(method: str) -> None:
         assert tokens(method).find(data + b"." + bad, 5) is None
 
 
-# -- time -------------------------------------------------------------------------------------------------------
+# -- expiration -------------------------------------------------------------------------------------------------
 
 
 def test_token_is_valid_from_nbf_until_exp_whether_cached_or_not() -> None:

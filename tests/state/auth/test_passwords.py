@@ -8,7 +8,7 @@ from pyetcd.errors import PasswordTooLong
 from pyetcd.state.auth.passwords import allowed_cost, hash_password, is_password
 
 SALT = bytes(range(16))
-BY_GO = {  # bcrypt.GenerateFromPassword(password, 4) of golang.org/x/crypto v0.53.0
+BY_GO = {  # from bcrypt.GenerateFromPassword(password, 4) in golang.org/x/crypto v0.53.0
     b"secret": b"$2a$04$pJ8xq64sNs2oaMg09zPilOPuOimtVBRHDzMR3fDn012/d.EhfgNLu",
     b"": b"$2a$04$ZNeJkZpHipobpwgeI4Q6N.CWnzSnT4VXiw/EFtoL3ZRBddDk6isGm",
     b"a\0b": b"$2a$04$pckd966X9SnUGAY6Z2kaBu3MqhGciGBm.8HHRlv2swXhigEu6CPeK",

@@ -14,7 +14,10 @@ from pyetcd.state.auth.permissions import READ, READWRITE, WRITE, Permissions, R
 
 LETTERS = b"\0ab"
 WORLD = [bytes(letters) for size in range(1, 4) for letters in product(LETTERS, repeat=size)]
-"""Every key of up to three letters.  Bounds have up to two, so each gap between two of them starts at a key in here."""
+"""All keys of up to three letters.
+
+Bounds have up to two letters, so every gap between bounds contains one of these keys.
+"""
 
 letters = st.sampled_from(LETTERS)
 bounds = st.lists(letters, max_size=2).map(bytes)
@@ -23,7 +26,7 @@ ranges = st.tuples(keys, bounds)
 
 
 def holds(granted: tuple[bytes, bytes], key: bytes) -> bool:
-    """Tell whether one key and range_end, as clients spell them, mean this key."""
+    """Return whether a (key, range_end) pair in the API's notation contains this key."""
     start, end = granted
     if not end:
         return key == start
@@ -31,7 +34,7 @@ def holds(granted: tuple[bytes, bytes], key: bytes) -> bool:
 
 
 def allowed(granted: list[tuple[bytes, bytes]], wanted: tuple[bytes, bytes]) -> bool:
-    """Judge by the rule as words have it: every key of the request has some permission."""
+    """Apply the rule directly: every key of the request must be covered by a permission."""
     asked = [key for key in WORLD if holds(wanted, key)]
     return all(any(holds(each, key) for each in granted) for key in asked)
 
@@ -59,15 +62,15 @@ def test_the_order_of_granting_does_not_matter(granted: list[tuple[bytes, bytes]
 @pytest.mark.parametrize(
     ("granted", "wanted", "verdict"),
     [
-        ((b"a", b"c"), (b"a", b"\0"), False),  # an open end needs an open end, however far the grant reaches
+        ((b"a", b"c"), (b"a", b"\0"), False),  # an open-ended request requires an open-ended permission
         ((b"a", b"\xff\xff"), (b"a", b"\0"), False),
         ((b"a", b"\0"), (b"a", b"\0"), True),
         ((b"a", b"\0"), (b"b", b""), True),
         ((b"\0", b"\0"), (b"\0", b"\0"), True),
-        ((b"a", b""), (b"a", b"a\0"), True),  # the one key, spelled as a range
+        ((b"a", b""), (b"a", b"a\0"), True),  # a single key written as a range
         ((b"a", b""), (b"a", b"b"), False),
         ((b"a", b"c"), (b"c", b""), False),
-        ((b"a", b"c"), (b"c", b"a"), False),  # no keys in it: conformance case auth/inverted_ranges has more
+        ((b"a", b"c"), (b"c", b"a"), False),  # an empty range; see also the conformance case auth/inverted_ranges
         ((b"a", b"c"), (b"b", b"a"), True),
     ],
 )

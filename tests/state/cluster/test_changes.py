@@ -42,7 +42,7 @@ def cluster(*members: MemberInfo, removed: tuple[int, ...] = (), max_learners: i
 
 
 def alone(member: int) -> float:
-    """Member 1 is connected with no other."""
+    """Return the connection time of a member as seen by member 1, which is not connected to any other member."""
     return math.inf if member == 1 else 0.0
 
 
@@ -56,8 +56,8 @@ def reloaded(membership: Membership) -> Membership:
     return again
 
 
-# Read from the log of etcd 3.7.1 after `member add --learner`, `member update`, `member remove`; the promotion from
-# its source, because one member never gets that far.
+# The contexts are from the WAL of etcd 3.7.1 after `member add --learner`, `member update` and `member remove`. The
+# promotion context is from etcd's source, because a single node cannot promote a learner.
 def test_conf_change_contexts_match_etcd() -> None:
     new = MemberInfo(16870200745680760589, ("http://127.0.0.1:9",), is_learner=True)
     context = b'{"id":16870200745680760589,"peerURLs":["http://127.0.0.1:9"],"isLearner":true}'

@@ -12,7 +12,7 @@ from pyetcd.state.cluster.quorum import ActiveFor, check_addition, check_promoti
 from pyetcd.state.mvcc.memory import MemoryBackend
 
 CONNECTED_SECONDS = {"u": 60.0, "y": 1.0, "d": 0.0, "n": 0.0, "l": 60.0}
-"""By the letter of a member: up, young connection, down, never started, learner."""
+"""Seconds connected, by state: u is up, y recently connected, d is down, n never started, and l is a learner."""
 
 
 def cluster(letters: str) -> tuple[Membership, ActiveFor]:

@@ -44,18 +44,18 @@ def job(target: ClusterVersion | None) -> Downgrade:
 @pytest.mark.parametrize(
     ("agreed", "servers", "target", "expected"),
     [
-        (None, V37, None, V37),  # the first time
-        (None, None, None, V30),  # somebody cannot be asked yet
+        (None, V37, None, V37),  # the initial version
+        (None, None, None, V30),  # the version of a member is not known yet
         (V37, V37, None, None),
-        (V36, V37, None, V37),  # the last member was upgraded, or a downgrade was cancelled
+        (V36, V37, None, V37),  # the last member was upgraded, or a downgrade was canceled
         (V35, V37, None, V37),
-        (V38, V37, None, None),  # never down without a job
-        (V37, V40, None, None),  # majors need a job of their own
-        (V36, None, None, None),  # somebody cannot be asked
+        (V38, V37, None, None),  # the version decreases only in a downgrade
+        (V37, V40, None, None),  # the major version does not change automatically
+        (V36, None, None, None),  # the version of a member is unknown
         (V37, V37, V36, V36),
-        (V36, V37, V36, None),  # done
-        (V37, V36, V36, None),  # members have gone down before the cluster did
-        (V37, V37, V35, None),  # no job a healthy member would have set
+        (V36, V37, V36, None),  # the downgrade is complete
+        (V37, V36, V36, None),  # the members were downgraded before the cluster version
+        (V37, V37, V35, None),  # a healthy member would not have set this target
         (V37, None, V36, None),
     ],
 )

@@ -16,7 +16,10 @@ ID, TTL, NOW = 7, 10, 100.0
 
 
 def lessor_in(state: LeaseState) -> Lessor:
-    """Return a lessor whose lease ID is in ``state`` at NOW; it is primary unless the lease is paused."""
+    """Return a lessor in which the lease is in ``state`` at time NOW.
+
+    The lessor is primary unless the lease is paused.
+    """
     lessor = Lessor(MemoryBackend(), min_ttl=2)
     if state is not PAUSED:
         lessor.promote(0.0, 0.0)
@@ -42,7 +45,7 @@ INPUTS: dict[str, Callable[[Lessor], object]] = {
     "leases": lambda lessor: lessor.leases(NOW),
 }
 
-# (state, input) -> (answer or exception, state afterwards); "time" means: look again when the TTL is over
+# Maps (state, input) to (result or exception, next state). The input "time" advances the clock past the TTL.
 TABLE: dict[tuple[LeaseState, str], tuple[object, LeaseState]] = {
     (PAUSED, "grant"): (LeaseExists, PAUSED),
     (PAUSED, "revoke"): ([b"k"], GONE),

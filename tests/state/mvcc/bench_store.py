@@ -1,6 +1,8 @@
-"""Micro benchmarks of the store; not part of the default run.
+"""Microbenchmarks of the store. Not run by default.
 
-python -m pytest tests/state/mvcc/bench_store.py --benchmark-only     (KEYS=1000000 for the large store)
+    python -m pytest tests/state/mvcc/bench_store.py --benchmark-only
+
+Set KEYS=1000000 to benchmark a large store.
 """
 
 from __future__ import annotations
@@ -25,7 +27,10 @@ EVERYTHING = (b"/", b"\0")
 
 
 class Discarding(MemoryBackend):
-    """A backend that keeps nothing after the load, to measure the store alone; nothing old can be read."""
+    """A backend that discards all writes after loading, so that only the store is measured.
+
+    Old revisions cannot be read.
+    """
 
     def put(self, bucket: Bucket, key: bytes, value: bytes) -> None:
         pass
@@ -59,7 +64,7 @@ def store(keys: list[bytes]) -> Store:
 
 @pytest.fixture
 def measure(benchmark: Any) -> Callable[[Callable[[], object]], None]:
-    """Return the CPU time of the best of many runs."""
+    """Return a function that measures the lowest CPU time of many runs."""
     benchmark._timer = time.process_time
 
     def run(action: Callable[[], object]) -> None:
@@ -111,7 +116,7 @@ def test_page_of_500(measure: Any, store: Store) -> None:
 
 
 def test_page_of_500_two_thousand_writes_ago(measure: Any, store: Store, keys: list[bytes]) -> None:
-    """The Kubernetes pattern: a list continued at its first page's revision while writes go on."""
+    """Kubernetes continues a paginated list at the revision of its first page while other writes continue."""
     revision = store.revision
     for key in keys[:2000]:
         store.put(b"/z" + key, VALUE)
@@ -127,7 +132,7 @@ def test_everything(measure: Any, store: Store) -> None:
 
 
 def test_longest_slice_of_a_sorted_range(benchmark: Any, store: Store) -> None:
-    """Prints as a benchmark the longest single step of sorting everything by value."""
+    """The benchmark reports the longest single step of sorting all keys by value."""
     worst = 0.0
     steps = store.range_steps(Query(*EVERYTHING, order=2, target=3, keys_only=True))
     while True:

@@ -1,4 +1,4 @@
-"""Shared by the tests of the store: translation between store and model, HashKV by its definition."""
+"""Helpers for store tests, which convert store results to the model's types and compute HashKV from its definition."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ def kv(framed: bytes) -> KV:
 
 
 def answer(result: RangeResult) -> RangeAnswer:
-    """Return a store's result in the model's words, with the promises of Rope checked on the way."""
+    """Convert a store result to the model's type, and check the invariants of its Rope."""
     entries = result.kvs.entries()
     assert result.kvs.size == len(result.kvs.join()) and result.returned == len(entries)
     pieces = list(result.kvs.pieces())
@@ -32,14 +32,14 @@ def answer(result: RangeResult) -> RangeAnswer:
 
 
 def event(change: Change) -> Event:
-    """Return a change in the model's words; ``created`` is checked on the way."""
+    """Convert a change to the model's event type, and check its ``created`` flag."""
     new = _deleted_kv(change) if change.deleted else kv(change.kv)
     assert change.key == new.key and change.created == (not change.deleted and new.create == new.mod)
     return Event(change.deleted, new, None if change.prev is None else kv(change.prev))
 
 
 def _deleted_kv(change: Change) -> KV:
-    """Return a KeyValue with nothing but key and mod_revision."""
+    """Return a KeyValue that has only a key and a mod revision."""
     message = kv_pb2.KeyValue.FromString(body_of(change.kv))
     assert message == kv_pb2.KeyValue(key=message.key, mod_revision=message.mod_revision)
     return KV(message.key, 0, message.mod_revision, 0, b"")
@@ -49,7 +49,7 @@ Entry = tuple[int, int, bool, bytes, bytes]  # main, sub, tombstone, key, body
 
 
 class SlowHash:
-    """HashKV by the words of docs/protocol/maintenance.md#hashkv-algorithm, over a plain list of all revisions."""
+    """Computes HashKV over a list of all revisions, as defined in docs/protocol/maintenance.md#hashkv-algorithm."""
 
     def __init__(self) -> None:
         self.entries: list[Entry] = []
@@ -86,6 +86,6 @@ class SlowHash:
 
 
 def run_compaction(store: Store) -> None:
-    """Step a compaction until nothing is left."""
+    """Step a compaction until it has finished."""
     while store.compaction is not None:
         store.compaction.step(3)

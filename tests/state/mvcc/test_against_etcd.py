@@ -29,7 +29,7 @@ TEXTS = {
 
 
 class Etcd:
-    """Official etcd, asked over gRPC with our own messages."""
+    """A gRPC client for an etcd server that uses pyetcd's protobuf messages."""
 
     def __init__(self, target: str) -> None:
         self.channel = grpc.insecure_channel(target)
@@ -70,13 +70,13 @@ class Etcd:
 
 
 def _without_header(answer: bytes) -> bytes:
-    """Return the answer as it came over the wire, from field 2 on."""
+    """Return the raw bytes of a response without its header field."""
     assert answer[0] == 0x0A and answer[1] < 0x80
     return answer[2 + answer[1] :]
 
 
 def encoded(result: RangeResult) -> bytes:
-    """Return our answer, from field 2 on."""
+    """Encode the store's result as a response without its header field."""
     count = b"\x20" + varint(result.count) if result.count else b""
     return result.kvs.join() + (b"\x18\x01" if result.more else b"") + count
 
@@ -93,7 +93,7 @@ def etcd(tmp_path: Path) -> Iterator[Etcd]:
 
 
 class Pair:
-    """An official etcd and a Store that do the same and are compared."""
+    """Runs the same operations on an etcd server and a Store, and compares the results."""
 
     def __init__(self, etcd: Etcd, seed: int) -> None:
         self.etcd = etcd
@@ -116,7 +116,7 @@ class Pair:
             self.txn(draw.sample(KEYS, 5))
 
     def txn(self, keys: list[bytes]) -> None:
-        """Do two puts, two deletes and one put, each of another key."""
+        """Run a transaction with two puts, two deletes and another put, each for a different key."""
         txn, ops = self.store.begin(), []
         for n, key in enumerate(keys):
             if n in (2, 3):
@@ -172,7 +172,7 @@ def test_ranges_and_hashes_match_etcd_under_a_random_workload(etcd: Etcd, seed: 
     etcd.grant(77)
     pair.same_hash(0)
     if seed == 2:
-        pair.compact(0)  # the quirk: every later HashKV(0) answers what this one cached
+        pair.compact(0)  # as in etcd, every later HashKV(0) returns the hash that this compaction cached
         pair.same_hash(0)
     for _ in range(4):
         for _ in range(60):

@@ -109,7 +109,7 @@ class Twins(RuleBasedStateMachine):
             self.written(changes)
 
     def in_txn(self, done: list[Put | DeleteRange | Range], op: Range) -> None:
-        """Return the model's answer to a range after the operations done so far, without keeping them."""
+        """Run a range on a copy of the model after the earlier operations of the transaction."""
         from copy import deepcopy
 
         deepcopy(self.model).batch((*done, op))
@@ -133,7 +133,7 @@ class Twins(RuleBasedStateMachine):
 
     @rule(q=st.one_of(ranges, plain_ranges))
     def begin_range(self, q: Range) -> None:
-        """Take the first slice of a range now, the others after other steps."""
+        """Run the first time slice of a range now. Later rules run the remaining slices."""
         try:
             expected = self.model.range(q)
         except Refused:
@@ -147,7 +147,7 @@ class Twins(RuleBasedStateMachine):
     @precondition(lambda self: self.model.revision > 5)
     @rule(back=st.integers(1, 5), limit=st.integers(0, 4), keys_only=st.booleans())
     def begin_page(self, back: int, limit: int, keys_only: bool) -> None:
-        """Begin a request as a client makes it that reads everything page by page."""
+        """Start a request like that of a client that reads all keys page by page."""
         self.begin_range(Range(b"a", b"\0", limit, self.model.revision - back, keys_only=keys_only))
 
     def begin(self, steps: Iterator[Any], check: Callable[[Any], object]) -> None:
@@ -157,7 +157,10 @@ class Twins(RuleBasedStateMachine):
     @precondition(lambda self: self.running)
     @rule(at=st.integers(0, 5), slices=st.integers(1, 4))
     def go_on(self, at: int, slices: int) -> None:
-        """Take more slices of a read that was begun: its answer is that of the moment it began."""
+        """Run more time slices of a started read.
+
+        The result must reflect the store at the time when the read started.
+        """
         steps, check = self.running[at % len(self.running)]
         result = next((r for r in islice(steps, slices) if r is not None), None)
         if result is not None:
@@ -186,7 +189,7 @@ class Twins(RuleBasedStateMachine):
         found = self.store.changes(start, end, limit)
         assert [(r, [event(c) for c in changes]) for r, changes in found] == expected
 
-    # -- reading over a longer time
+    # -- long-running reads
 
     @rule(start=st.sampled_from([b"a", b"aa"]))
     def pin_everything(self, start: bytes) -> None:
@@ -253,7 +256,10 @@ class Twins(RuleBasedStateMachine):
     @precondition(lambda self: self.store.compaction is not None)
     @rule(steps=st.integers(0, 3), lost=st.integers(0, 3))
     def crash_in_compaction(self, steps: int, lost: int) -> None:
-        """Take the last batches away, as a crash does; the pass starts again from the rest."""
+        """Simulate a crash that loses the last compaction batches.
+
+        The compaction then resumes with the remaining rows.
+        """
         self.backend.flush()
         self.step(steps)
         self.backend.crash(max(0, self.backend.unflushed - lost))
@@ -281,13 +287,13 @@ class Twins(RuleBasedStateMachine):
 
     @rule(back=st.integers(0, 10))
     def begin_hash(self, back: int) -> None:
-        """Take the first slice of a hash now, the others after other steps."""
+        """Run the first time slice of a hash now. Later rules run the remaining slices."""
         revision = self.model.revision - back
         if revision >= max(self.model.compacted, 1) and self.store.hashes.find(revision) is None:
             self.begin(self.store.hash_kv_steps(revision), self.hash_check(revision))
 
     def hash_check(self, revision: int) -> Callable[[HashResult], None]:
-        """Return the HashKV of the model, to be compared later."""
+        """Return a function that compares a result with the model's current HashKV."""
         at, compacted = revision or self.model.revision, self.model.compacted
         alive = any(not entry[2] for entry in self.hashes.newest(at).values())
         known = alive or self.store.compaction is None
@@ -299,7 +305,7 @@ class Twins(RuleBasedStateMachine):
 
         return check
 
-    # -- always
+    # -- invariants
 
     @invariant()
     def agree(self) -> None:

@@ -15,7 +15,7 @@ KEYS = [b"k%02d" % n for n in range(40)]
 
 
 def workload(draw: random.Random, store: Store, model: Model) -> None:
-    """Write many keys, then runs of deletes and a few returns, so that dead keys lie side by side."""
+    """Write many keys, delete runs of adjacent keys, and then recreate a few of the deleted keys."""
     for _ in range(80):
         kind, key = draw.random(), draw.choice(KEYS)
         if kind < 0.75:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from pyetcd.state.mvcc import MemoryBackend, Store
 from tests.state.mvcc.helpers import run_compaction
 
-MANY = 3000  # more than Python nests calls
+MANY = 3000  # exceeds Python's recursion limit
 
 
 def test_hash_is_correct_with_thousands_of_queued_compactions() -> None:

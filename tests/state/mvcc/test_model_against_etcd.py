@@ -36,7 +36,7 @@ OPERANDS = ("version", "create_revision", "mod_revision", "value", "lease")
 
 
 class Draw(random.Random):
-    """Draws random requests, most of them valid."""
+    """Generates random requests, most of which are valid."""
 
     def compare(self) -> Compare:
         target = self.randint(0, 4)

@@ -17,7 +17,7 @@ SCRIPTS = sorted((Path(__file__).parents[2] / "testdata" / "mvcc").glob("*.txt")
 
 
 class Story:
-    """A store that takes one command a line; every handler returns the text to print."""
+    """Runs one script command per line on a store. Every handler returns the text to print."""
 
     def __init__(self) -> None:
         self.backend = MemoryBackend()
@@ -38,7 +38,7 @@ class Story:
         return self.written(self.store.delete_range(*_interval(c.words)))
 
     def do_txn(self, c: Command) -> str:
-        """Carry out operations separated by ``/``."""
+        """Run a transaction whose operations are separated by ``/``."""
         txn, printed = self.store.begin(), []
         for op in " ".join(c.words).split(" / "):
             name, *words = op.split()
@@ -75,7 +75,7 @@ class Story:
         return f"compact revision {self.store.compact_revision}"
 
     def do_step(self, c: Command) -> str:
-        """Do steps of the background pass, in batches of two entries."""
+        """Run steps of the background compaction, in batches of two entries."""
         if self.store.compaction is None:
             return "nothing to do"
         done = [self.store.compaction.step(2) for _ in range(int(c.words[0]))]

@@ -1,4 +1,4 @@
-"""The client's end of a watch stream in tests: responses are kept, and read only when the test says so."""
+"""The client side of a watch stream. Responses are recorded, and are read only when the test requests them."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from pyetcd.pb.rpc_pb2 import WatchResponse
 
 
 class RecordedSink:
-    """A sink in the place of a call: it keeps every response; ``pending`` grows while the client is not ``reading``."""
+    """A sink that replaces a call and records every response. ``pending`` grows while ``reading`` is false."""
 
     def __init__(self, kind: Any = WatchResponse) -> None:
         self.kind = kind
@@ -34,7 +34,7 @@ class RecordedSink:
         self.send(b"".join(pieces))
 
     def take(self) -> list[Any]:
-        """Return the responses since the last take."""
+        """Return the responses since the previous call to this method."""
         sent, self.sent = self.sent, []
         self.raw.clear()
         return sent

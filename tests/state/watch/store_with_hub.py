@@ -1,4 +1,4 @@
-"""A store, its hub and one stream, moved by hand."""
+"""A store with a watch hub and one stream, which the test steps manually."""
 
 from __future__ import annotations
 
@@ -12,7 +12,10 @@ from tests.state.watch.recorded_sink import RecordedSink
 
 
 class World:
-    """A store, its hub, one stream; after ``puts`` puts of ``k`` the revision is that + 1."""
+    """A store with a watch hub and one stream.
+
+    The key ``k`` is written ``puts`` times, so the revision is ``puts`` + 1.
+    """
 
     def __init__(self, puts: int = 0, **options: int) -> None:
         self.store = Store(MemoryBackend())
@@ -44,7 +47,7 @@ class World:
         self.hub.check()
 
     def said(self) -> list[tuple[Any, ...]]:
-        """Return watch id, flags or event revisions, and header revision of each response since the last time."""
+        """Return the watch ID, the flags or event revisions, and the header revision of each new response."""
         lines = []
         for r in self.sink.take():
             flags = [name for name in ("created", "canceled", "fragment") if getattr(r, name)]

@@ -55,7 +55,7 @@ class Lookups(RuleBasedStateMachine):
 
 
 class ForgetfulLookups(Lookups):
-    """The lookups with hardly any room for ready answers."""
+    """Tests the lookups with a very small result cache."""
 
     def __init__(self) -> None:
         super().__init__()

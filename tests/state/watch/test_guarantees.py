@@ -35,7 +35,7 @@ BATCH = 3  # revisions in one catch-up response
 
 
 class Past:
-    """The events of every revision in order, and each key's value at every revision."""
+    """The events of every revision in order, and the value of each key at every revision."""
 
     def __init__(self) -> None:
         self.events: dict[int, list[tuple[bool, KeyValue]]] = {}
@@ -65,20 +65,20 @@ class Past:
 
 
 class Ward:
-    """One watcher as its client knows it."""
+    """The client's view of one watcher."""
 
     def __init__(self, world: Guarantees, request: dict[str, object], range: tuple[bytes, bytes], next: int) -> None:
         self.world = world
         self.key, self.end = range[0] or b"\0", range[1]
         self.filters: tuple[int, ...] = request["filters"]  # type: ignore[assignment]
         self.prev_kv = bool(request["prev_kv"])
-        self.next = next  # no event below it is owed any more
+        self.next = next  # all events before this revision have been delivered
         self.bookmark = 0
         self.fragments: list[Event] = []
         self.compacted = False
 
     def owed(self, revision: int) -> list[tuple[bool, KeyValue]]:
-        """Return the events of a revision that concern the watcher."""
+        """Return the events of a revision that match the watcher."""
         return [
             (deleted, kv)
             for deleted, kv in self.world.past.events.get(revision, [])
@@ -87,7 +87,7 @@ class Ward:
         ]
 
     def acceptable(self, revision: int) -> list[list[tuple[bool, KeyValue]]]:
-        """Return the answers that a revision may have: all events; once compacted also without the overwritten ones."""
+        """Return the valid event lists for a revision. After a compaction, overwritten events may be missing."""
         owed = self.owed(revision)
         if revision > self.world.store.compact_revision:
             return [owed]
@@ -101,8 +101,8 @@ class Ward:
             return
         events, self.fragments = self.fragments, []
         revisions = [each.kv.mod_revision for each in events]
-        assert revisions == sorted(revisions), "ordered"
-        assert revisions[0] >= self.next, "unique, and nothing from before the start"
+        assert revisions == sorted(revisions), "the events are out of order"
+        assert revisions[0] >= self.next, "an event was repeated or precedes the start revision"
         assert revisions[0] > self.bookmark, "bookmarkable"
         assert response.header.revision >= revisions[-1]
         assert len(set(revisions)) <= BATCH
@@ -119,7 +119,9 @@ class Ward:
         if event.HasField("prev_kv"):
             assert event.prev_kv == before
         elif before is not None:
-            assert event.kv.mod_revision - 1 < self.world.store.compact_revision, "only compaction takes prev_kv away"
+            assert event.kv.mod_revision - 1 < self.world.store.compact_revision, (
+                "prev_kv is missing but was not compacted"
+            )
 
     def demand_everything(self) -> None:
         assert not self.fragments
@@ -128,7 +130,7 @@ class Ward:
 
 
 class Client:
-    """One stream, its watchers by id, and the responses it was given."""
+    """One stream, its watchers by ID, and the responses that the stream has received."""
 
     def __init__(self, world: Guarantees) -> None:
         self.world = world
@@ -221,7 +223,7 @@ class Guarantees(RuleBasedStateMachine):
     def notify(self, changes: Sequence[Change], in_slices: bool) -> None:
         if in_slices:
             for _ in self.hub.notify_steps(self.store.revision, changes):
-                self.hub.sync_step(self.now)  # goes on meanwhile
+                self.hub.sync_step(self.now)  # catch-up continues during the notification
         else:
             self.hub.notify(self.store.revision, changes)
 
@@ -282,7 +284,7 @@ class Guarantees(RuleBasedStateMachine):
 
     @rule(which=CLIENTS, back=st.lists(st.integers(0, 8), min_size=1, max_size=4))
     def watch_everything(self, which: int, back: list[int]) -> None:
-        """Begin the plainest watchers, from here and there: most faults show in them."""
+        """Create watchers without options at various start revisions. These watchers reveal most bugs."""
         client = self.clients[which]
         client.stream.flush()
         client.read()
@@ -295,7 +297,7 @@ class Guarantees(RuleBasedStateMachine):
     @rule(which=CLIENTS)
     def ask_progress(self, which: int) -> None:
         client = self.clients[which]
-        client.stream.flush()  # a tick's answers may wait behind events
+        client.stream.flush()  # progress notifications may be queued after events
         before = len(client.sink.sent)
         client.stream.report_progress()
         client.stream.flush()
@@ -310,7 +312,7 @@ class Guarantees(RuleBasedStateMachine):
 
     @rule(which=CLIENTS)
     def drain(self, which: int) -> None:
-        """Have a client read all there is; from then on it reads as responses come, or stalls again."""
+        """Make a client read all pending responses. The client then either keeps reading or stalls again."""
         client = self.clients[which]
         reading = client.sink.reading
         client.settle()
@@ -318,7 +320,7 @@ class Guarantees(RuleBasedStateMachine):
 
     @rule(which=CLIENTS)
     def reconnect(self, which: int) -> None:
-        """Go on with a new stream where each watcher was: it gets exactly the rest."""
+        """Resume each watcher on a new stream. The watcher must receive exactly the remaining events."""
         old = self.clients[which]
         old.stream.flush()
         old.read()
@@ -346,9 +348,9 @@ class Guarantees(RuleBasedStateMachine):
             self.settle()
 
     def settle(self) -> None:
-        """Have all clients read and all watchers catch up: nothing may be missing then."""
+        """Make all clients read and all watchers catch up, and then check that no event is missing."""
         self.hub.flush()
-        for _ in range(10_000):  # 85 watchers, two in a pass, have needed 1,045
+        for _ in range(10_000):  # 85 watchers at two watchers per pass can take more than 1,000 passes
             for client in self.clients:
                 client.settle()
             delay = self.hub.sync_step(self.now)
@@ -356,7 +358,7 @@ class Guarantees(RuleBasedStateMachine):
                 break
             self.now += delay or 0.0
         else:
-            raise AssertionError("catching up never ends")
+            raise AssertionError("the watchers did not catch up")
         for client in self.clients:
             client.read()
             for ward in client.wards.values():

@@ -47,7 +47,7 @@ def test_control_responses_match_protobuf(id: int, revision: int) -> None:
 
 @st.composite
 def changes(draw: st.DrawFn) -> tuple[Change, Event, Event]:
-    """Draw a change, with its event without and with prev_kv."""
+    """Generate a change, and its events without and with prev_kv."""
     key, value, lease = draw(KEYS), draw(VALUES), draw(st.integers(-5, 2**63 - 1))
     create, mod, version = draw(st.tuples(st.integers(1, 2**50), st.integers(1, 2**50), st.integers(1, 2**20)))
     kv = KeyValue(key=key, create_revision=create, mod_revision=mod, version=version, value=value, lease=lease)
@@ -78,7 +78,7 @@ def test_event_encoding_matches_protobuf(drawn: tuple[Change, Event, Event]) -> 
 
 
 def official_fragments(response: WatchResponse, limit: int) -> list[WatchResponse]:
-    """Cut whole messages by the rule of docs/protocol/watch.md#fragments, with sizes of the encoded response."""
+    """Split a response by the rule in docs/protocol/watch.md#fragments, using the sizes of the encoded messages."""
     if response.ByteSize() < limit or len(response.events) < 2:
         return [response]
     pieces: list[WatchResponse] = []

@@ -33,4 +33,4 @@ def test_a_snapshot_during_a_large_revision_loses_and_repeats_no_event(
     for watch_id, revisions, _ in world.said():
         heard.setdefault(watch_id, []).extend(revisions.split())
     assert heard == {0: [str(DELETION), str(DELETION + 1)], 1: [str(DELETION)], 2: [str(DELETION)]}
-    assert not world.hub.notifying, "progress requests are answered again"
+    assert not world.hub.notifying, "the hub must respond to progress requests again"

@@ -13,8 +13,16 @@ SCRIPTS = sorted((Path(__file__).parents[2] / "testdata" / "watch").glob("*.txt"
 
 
 class Story:
-    """put KEY VALUE · delete KEY [END] · compact REV · watch KEY [END] [start= id=] [prev] [progress] · cancel ID ·
-    ask (manual progress) · tick (periodic) · sync · stall · drain; a command prints what the client reads after it.
+    """Runs one script command per line. Each command prints the responses that the client then reads.
+
+    - put KEY VALUE
+    - delete KEY [END]
+    - compact REV
+    - watch KEY [END] [start=] [id=] [prev] [progress]
+    - cancel ID
+    - ask, which sends a progress request
+    - tick, which triggers periodic progress notifications
+    - sync, stall and drain
     """
 
     def __init__(self) -> None:

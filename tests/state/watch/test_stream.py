@@ -12,7 +12,7 @@ from pyetcd.state.watch.watcher import HIGH_WATER, NO_DELETE, NO_PUT, WatcherSta
 from tests.state.watch.recorded_sink import RecordedSink
 from tests.state.watch.store_with_hub import World
 
-# -- 3.2 create ---------------------------------------------------------------------------------------------------
+# -- create -------------------------------------------------------------------------------------------------------
 
 
 @pytest.mark.parametrize(
@@ -54,7 +54,7 @@ def test_invalid_create_request_is_rejected_without_using_an_id(request_: dict[s
     assert world.stream.create(**request_) is None
     assert world.said() == [(-1, f"created canceled {reason}", 3)]
     world.stream.create(b"k")
-    assert world.said() == [(0, "created", 3)], "a rejected creation takes no id"
+    assert world.said() == [(0, "created", 3)], "a rejected watch must not use up an ID"
 
 
 def test_cancel_reasons_match_etcd() -> None:
@@ -82,7 +82,7 @@ def test_watch_id_minus_one_can_be_used_once_like_any_id() -> None:
     assert world.said() == [(-1, "created", 1), (-1, f"created canceled {DUPLICATE_ID}", 1)]
 
 
-# -- 3.3 start revision -------------------------------------------------------------------------------------------
+# -- start revision -----------------------------------------------------------------------------------------------
 
 
 @pytest.mark.parametrize(
@@ -129,7 +129,7 @@ def test_watcher_with_a_compacted_start_revision_is_canceled() -> None:
     world.sync()
     assert world.said() == [(0, "canceled compact=4", 0), (1, "4 5 6", 6)]
     world.stream.report_progress()
-    assert world.said() == [], "until it is canceled it counts as not synced"
+    assert world.said() == [], "a compacted watcher must count as unsynced until it is canceled"
     world.stream.create(b"k", watch_id=0)
     world.stream.cancel(0)
     assert world.said() == [(2, "created", 6), (0, "canceled", 6)]
@@ -176,7 +176,7 @@ def test_catch_up_finishes_despite_a_fast_writer() -> None:
     assert seen == list(range(2, world.store.revision + 1))
 
 
-# -- 3.4 events ---------------------------------------------------------------------------------------------------
+# -- events -------------------------------------------------------------------------------------------------------
 
 
 def events(world: World) -> list[tuple[int, bytes, int, bytes | None]]:
@@ -217,7 +217,7 @@ def test_filters_drop_the_matching_event_types(start: int, filters: tuple[int, .
         world.sync()
     responses = world.sink.take()
     assert [event.type for r in responses for event in r.events] == kinds
-    assert all(r.created or r.events for r in responses), "nothing is sent when the filters leave nothing"
+    assert all(r.created or r.events for r in responses), "a response was sent although all events were filtered"
 
 
 def test_all_events_of_a_revision_come_in_one_response() -> None:
@@ -243,7 +243,7 @@ def test_stream_gets_one_write_per_batch() -> None:
     assert world.sink.pieces == [300]
 
 
-# -- 3.6 fragments ------------------------------------------------------------------------------------------------
+# -- fragments ----------------------------------------------------------------------------------------------------
 
 
 @pytest.mark.parametrize("start", [0, 2], ids=["live", "replayed"])
@@ -263,7 +263,7 @@ def test_responses_are_fragmented_only_for_watchers_that_request_it(start: int) 
     assert parts[0] == ["created", *(["fragment 2", "fragment 3", "4"] if start else []), "5 5 5"]
 
 
-# -- 3.7 progress -------------------------------------------------------------------------------------------------
+# -- progress -----------------------------------------------------------------------------------------------------
 
 
 def test_progress_request_is_answered_only_when_watchers_exist_and_all_are_synced() -> None:
@@ -319,7 +319,7 @@ def test_periodic_progress_of_an_unsynced_watcher_is_skipped() -> None:
     assert world.said() == [(0, "", 2)]
 
 
-# -- 3.8 cancel ---------------------------------------------------------------------------------------------------
+# -- cancel -------------------------------------------------------------------------------------------------------
 
 
 def test_cancel_stops_events_and_ignores_unknown_ids() -> None:
@@ -348,11 +348,11 @@ def test_cancel_during_catch_up_does_not_affect_other_watchers() -> None:
     ]
 
 
-# -- 3.9 slow consumers -------------------------------------------------------------------------------------------
+# -- slow consumers -----------------------------------------------------------------------------------------------
 
 
 def stalled(world: World) -> None:
-    """Return a stream whose client has stopped reading, filled up."""
+    """Make the client stop reading, and fill the buffer of its stream."""
     world.stream.create(b"k")
     world.sink.reading = False
     while not world.stream.full:

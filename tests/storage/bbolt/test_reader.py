@@ -31,7 +31,7 @@ Buckets = dict[str, list[Row]]
 
 
 def rows_of(seed: int, count: int) -> list[Row]:
-    """Draw rows, short and long ones; drawn one by one they took most of the time."""
+    """Generate short and long rows from a seed. Generating each row with Hypothesis is too slow."""
     random = Random(seed)
     keys = (random.randbytes(random.randint(*random.choice([(1, 20), (1000, 5000)]))) for _ in range(count))
     lengths = [(0, 0), (0, 40), (900, 1100), (0, 20_000)]
@@ -41,7 +41,10 @@ def rows_of(seed: int, count: int) -> list[Row]:
 rows = st.builds(rows_of, st.integers(0, 2**32), st.integers(0, 60))
 databases = st.dictionaries(st.text("abcxyz_", min_size=1, max_size=8), rows, min_size=1, max_size=6)
 NOT_CHECKED = [*settings().suppress_health_check, HealthCheck.function_scoped_fixture]
-"""What a test lists replaces the list of the profile (tests/conftest.py), so this one has both."""
+"""The health checks to suppress.
+
+A test's list replaces the profile's list (tests/conftest.py), so this list has both.
+"""
 
 
 def image_of(buckets: Buckets) -> bytes:
@@ -83,7 +86,7 @@ def test_written_buckets_are_read_back_in_both_directions(tmp_path: Path, bucket
 
 
 def large() -> Buckets:
-    """Return a file with two levels of branches, inline buckets and a value of many pages."""
+    """Return the buckets of a file with two levels of branches, inline buckets and a value that spans many pages."""
     random = Random(7)
     return {
         "inline": [(b"a", b"1"), (b"b", b"2")],
@@ -117,7 +120,7 @@ def test_meta_page_with_the_higher_transaction_id_is_used(tmp_path: Path) -> Non
     assert read(save(tmp_path / "db", data[:PAGE_SIZE] + later + data[2 * PAGE_SIZE :] + empty_root)) == {}
 
 
-# -- damage ---------------------------------------------------------------------------------------------------------
+# -- corruption -----------------------------------------------------------------------------------------------------
 
 
 def at_page(data: bytes, page: int, offset: int, change: bytes) -> bytes:

@@ -12,12 +12,12 @@ KEY = 17
 
 
 def account_of(sizes: list[int]) -> int:
-    """Return the pages in use beyond those of an empty database."""
+    """Return the estimated size in use, minus the size of an empty database."""
     return (PageAccount(sum(share(KEY + size) for size in sizes)).in_use - PageAccount().in_use) // PAGE
 
 
 def pages_of(sizes: list[int]) -> int:
-    """Return the pages of the tree that has such revisions."""
+    """Return the number of pages in a tree with revisions of these sizes."""
     rows = ((at.to_bytes(KEY, "big"), bytes(size)) for at, size in enumerate(sizes))
     return sum(node.pages for node in Tree(rows, 0))
 

@@ -24,7 +24,10 @@ def used(node: Node) -> int:
 
 
 def walk(nodes: dict[int, Node], page: int) -> tuple[list[Row], int]:
-    """Return all rows below a node, and how many levels that took; a branch names its children by their first keys."""
+    """Return all rows below a node, and the height of the node.
+
+    Check that each branch lists its children's first keys.
+    """
     node = nodes.pop(page)
     if isinstance(node, LeafNode):
         return node.rows, 1

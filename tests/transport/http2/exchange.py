@@ -1,4 +1,4 @@
-"""One gRPC request, described by hand, against a TCP server or an in-memory Connection; and what came back as text."""
+"""Sends one manually built gRPC request to a TCP server or an in-memory Connection, and describes the response."""
 
 from __future__ import annotations
 
@@ -18,7 +18,10 @@ WATCH = b"/etcdserverpb.Watch/Watch"
 
 
 class Request(NamedTuple):
-    """``data`` is cut into one DATA frame; ``end``: "headers", "data", "later" (an empty frame) or "never"."""
+    """A request whose ``data`` is sent in one DATA frame.
+
+    ``end`` selects the frame that ends the stream: "headers", "data", "later" (an empty frame) or "never".
+    """
 
     name: str
     path: bytes = RANGE
@@ -44,7 +47,7 @@ def client_bytes(request: Request) -> bytes:
 
 
 def described(frames: list[tuple[int, int, int, bytes]]) -> list[str]:
-    """What the server said on stream 1, one line per frame; DATA as its length only when it is long."""
+    """Describe the server's frames on stream 1, one line per frame. For a long DATA frame, show only the length."""
     decoder = hpack.Decoder()
     lines: list[str] = []
     for kind, flags, stream, payload in frames:
@@ -64,7 +67,7 @@ def described(frames: list[tuple[int, int, int, bytes]]) -> list[str]:
 
 
 def over_tcp(port: int, request: Request, patience: float = 0.7) -> list[str]:
-    """The answer of a server; silence for ``patience`` seconds ends the waiting."""
+    """Return the response of a TCP server. Stop waiting after ``patience`` seconds without data."""
     received = b""
     with socket.create_connection(("127.0.0.1", port)) as connection:
         connection.sendall(client_bytes(request))
@@ -83,7 +86,7 @@ def over_tcp(port: int, request: Request, patience: float = 0.7) -> list[str]:
 
 
 def _whole(data: bytes) -> int:
-    """Where the last whole frame ends."""
+    """Return the offset at which the last complete frame ends."""
     position = 0
     while position + 9 <= len(data):
         end = position + 9 + (f.FRAME.unpack_from(data, position)[0] >> 8)
@@ -94,7 +97,7 @@ def _whole(data: bytes) -> int:
 
 
 def in_memory(connect: Callable[[], Any], request: Request) -> list[str]:
-    """The answer of a Connection; after it fell silent half a second passes on its clock."""
+    """Return the response of a Connection. After the Connection becomes idle, its clock advances by half a second."""
     connection = connect()
     connection.receive(client_bytes(request), 0.0)
     said = b""

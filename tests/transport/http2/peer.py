@@ -1,4 +1,4 @@
-"""The client's end in memory: a router of small handlers, raw frames, and the h2 package as an honest peer."""
+"""In-memory test helpers for HTTP/2: a router with small handlers, a raw frame client, and a client that uses h2."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ BASE = [
 
 
 def headers(path: bytes = UNARY, *more: tuple[bytes, bytes], **replaced: bytes) -> list[tuple[bytes, bytes]]:
-    """The usual request headers; ``method=b"GET"`` replaces :method, ``content_type`` content-type."""
+    """Return the usual request headers. ``method`` overrides :method, and ``content_type`` overrides content-type."""
     changes = {b":path": path} | {
         (b":" + name.encode() if name in ("method", "scheme", "authority") else name.replace("_", "-").encode()): value
         for name, value in replaced.items()
@@ -46,7 +46,7 @@ def message(body: bytes, flag: int = 0) -> bytes:
 
 
 class Echo:
-    """A bidirectional handler that sends back what it gets."""
+    """A bidirectional handler that echoes every message."""
 
     def __init__(self, call: Call) -> None:
         self.call = call
@@ -59,7 +59,10 @@ class Echo:
 
 
 class EchoRouter:
-    """Unary, waiting, streaming, bidirectional methods; ``waiting`` are the calls nobody answered yet."""
+    """Has unary, waiting, streaming and bidirectional methods.
+
+    ``waiting`` lists the calls that have no response yet.
+    """
 
     def __init__(self) -> None:
         self.waiting: list[Call] = []
@@ -101,14 +104,16 @@ class EchoRouter:
 
 
 def has_output(connection: Connection) -> bool:
-    """Return whether ``take`` would give something now."""
+    """Return whether ``take`` would return any data now."""
     output = connection.output
     return bool(output.frames) or (bool(output.waiting) and output.room > 0)
 
 
 class Raw:
-    """A connection fed with frames cut by hand; ``sent`` is everything the server said, as (type, flags, stream,
-    payload)."""
+    """A connection that receives manually built frames.
+
+    ``sent`` lists all frames from the server as (type, flags, stream, payload).
+    """
 
     def __init__(
         self, settings: ConnectionSettings | None = None, router: Any = None, greet: bool = True, **more: Any
@@ -128,7 +133,7 @@ class Raw:
         self.announced += 1
 
     def feed(self, *data: bytes) -> list[tuple[int, int, int, bytes]]:
-        """What the server answers to these bytes."""
+        """Send these bytes, and return the frames with which the server responds."""
         self.connection.receive(b"".join(data), self.now)
         return self.take()
 
@@ -141,22 +146,22 @@ class Raw:
         return new
 
     def open(self, stream: int, fields: list[tuple[bytes, bytes]] | None = None, end: bool = False) -> bytes:
-        """The HEADERS frame of a request."""
+        """Return the HEADERS frame of a request."""
         return f.header_frames(stream, self.encoder.encode(fields or headers()), end)
 
     def call(self, stream: int, body: bytes = b"", fields: list[tuple[bytes, bytes]] | None = None) -> bytes:
-        """A whole unary request."""
+        """Return the frames of a complete unary request."""
         return self.open(stream, fields) + f.frame(f.DATA, f.END_STREAM, stream, message(body))
 
     def goaway(self) -> tuple[int, bytes] | None:
-        """Code and debug data of the GOAWAY sent, None when there was none."""
+        """Return the code and debug data of the server's GOAWAY frame, or None if the server sent no GOAWAY."""
         for kind, _flags, _stream, payload in self.sent:
             if kind == f.GOAWAY:
                 return int(f.U32.unpack_from(payload, 4)[0]), payload[8:]
         return None
 
     def answers(self, stream: int) -> list[tuple[str, Any]]:
-        """What the server sent on a stream, decoded: headers as lists, data as bytes, resets as codes."""
+        """Decode the server's frames on a stream. Headers become lists, data becomes bytes, and resets become codes."""
         found: list[tuple[str, Any]] = []
         for kind, flags, on, payload in self.sent:
             if on != stream:
@@ -172,7 +177,7 @@ class Raw:
 
 
 def parse_frames(data: bytes) -> list[tuple[int, int, int, bytes]]:
-    """Bytes of a server cut into frames; they must be whole."""
+    """Split the server's output into frames. All frames must be complete."""
     found = []
     position = 0
     while position < len(data):
@@ -185,7 +190,7 @@ def parse_frames(data: bytes) -> list[tuple[int, int, int, bytes]]:
 
 
 class Honest:
-    """The h2 package as a client of a Connection, in memory.  It checks all we send."""
+    """An in-memory client that uses the h2 package, which validates every frame from the server."""
 
     def __init__(self, settings: ConnectionSettings | None = None, router: Any = None, **more: Any) -> None:
         self.router = router or EchoRouter()
@@ -198,7 +203,7 @@ class Honest:
         self.pump()
 
     def pump(self, cut: Callable[[bytes], list[bytes]] = lambda data: [data]) -> None:
-        """Carries bytes both ways until nothing moves."""
+        """Transfer bytes in both directions until neither side has more to send."""
         while True:
             up = self.client.data_to_send()
             for piece in cut(up):
@@ -223,7 +228,7 @@ class Honest:
         return b"".join(part for part in received if part)
 
     def trailers(self, stream: int) -> dict[bytes, bytes]:
-        """The fields that ended the stream."""
+        """Return the header fields that ended the stream."""
         fields: dict[bytes, bytes] = {}
         for event in self.events:
             if isinstance(event, h2.events.TrailersReceived | h2.events.ResponseReceived) and event.stream_id == stream:

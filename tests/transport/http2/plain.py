@@ -1,6 +1,7 @@
-"""A plain HTTP/2 application on the same Connection: answers any request with a body.
+"""A plain HTTP/2 application that runs on a Connection and responds to every request with a body.
 
-h2spec sends bodiless GETs and needs an answer with DATA for some of its cases; a gRPC answer to them has none.
+h2spec sends GET requests without a body, and some of its cases require a DATA frame in the response. A gRPC response to
+such a request has no DATA frame.
 """
 
 from __future__ import annotations
@@ -18,7 +19,7 @@ BODY = b"an answer with a body\n"
 
 
 class RawReader:
-    """DATA as it comes, without gRPC's prefixes."""
+    """Passes on DATA payloads without parsing gRPC's length prefixes."""
 
     held = 0
     cut_off = False
@@ -35,13 +36,13 @@ class RawReader:
 
 
 class Answer:
-    """Answers when the request has ended."""
+    """Responds after the request has ended."""
 
     def __init__(self, call: Call) -> None:
         self._call = call
 
     def message(self, body: bytes) -> None:
-        """Request bodies are read and forgotten."""
+        """Discard the request body."""
 
     def half_close(self) -> None:
         call = self._call
@@ -51,7 +52,7 @@ class Answer:
 
 
 class PlainRouter:
-    """No gRPC method at all."""
+    """A router that has no gRPC methods."""
 
     def __init__(self) -> None:
         self.methods: dict[bytes, Method] = {}
@@ -64,7 +65,7 @@ class PlainRouter:
 
 
 class PlainResolver(RequestResolver):
-    """Every well-formed request is a call of ``Answer``."""
+    """Routes every well-formed request to ``Answer``."""
 
     def __init__(self, settings: ConnectionSettings) -> None:
         super().__init__(PlainRouter(), settings)

@@ -25,13 +25,13 @@ LIMIT = 60_000
 
 
 def flood(raw: Raw, frame: bytes, limit: int = LIMIT, batch: int = 100) -> int:
-    """Sends a frame again and again; how many it took to end the connection."""
+    """Send a frame repeatedly, and return the number of frames after which the connection closed."""
     for count in range(0, limit, batch):
         raw.feed(frame * batch)
         raw.sent = [sent for sent in raw.sent if sent[0] == f.GOAWAY]
         if raw.connection.state.closing:
             return count + batch
-    pytest.fail("the connection did not end")
+    pytest.fail("the connection did not close")
 
 
 def ended_with(raw: Raw, code: f.ErrorCode) -> bool:
@@ -223,7 +223,7 @@ def test_oversized_message_is_refused_by_its_prefix() -> None:
 def test_oversized_frame_is_a_frame_size_error() -> None:
     raw = Raw()
     raw.feed(f.FRAME.pack(16_385 << 8 | f.DATA, 0, 1))
-    assert ended_with(raw, f.ErrorCode.FRAME_SIZE_ERROR), "judged by its head, before the payload arrives"
+    assert ended_with(raw, f.ErrorCode.FRAME_SIZE_ERROR), "the frame must be rejected before its payload arrives"
 
 
 def test_slowly_sent_preface_does_not_extend_the_timeout() -> None:
@@ -298,10 +298,10 @@ def test_initial_window_setting_does_not_iterate_over_open_streams() -> None:
 
 
 class Unseen(dict[int, Any]):
-    """Cannot be walked through."""
+    """A mapping that fails the test if it is iterated over."""
 
     def values(self) -> Any:
-        raise AssertionError("every stream was looked at")
+        raise AssertionError("the server iterated over all streams")
 
 
 def test_setting_that_overflows_one_stream_window_is_a_flow_control_error() -> None:
@@ -324,11 +324,11 @@ def test_repeatedly_toggling_the_window_of_stalled_streams_closes_the_connection
         raw.sent.clear()
         if raw.connection.state.closing:
             return
-    pytest.fail("the connection did not end")
+    pytest.fail("the connection did not close")
 
 
 class CountingZlib:
-    """zlib, and how many bytes it was given."""
+    """A wrapper for zlib that counts the input bytes."""
 
     error = zlib.error
 

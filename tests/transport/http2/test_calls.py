@@ -165,7 +165,7 @@ def test_gzip_request_gets_a_gzip_response() -> None:
         assert (b"grpc-encoding", b"gzip") in kinds[0][1]
         assert kinds[1][1][0] == 1
         assert gzip_file.decompress(kinds[1][1][5:]) == body
-    assert raw.answers(5)[1][1] == message(b""), "an empty message is not compressed"
+    assert raw.answers(5)[1][1] == message(b""), "an empty message must not be compressed"
 
 
 def test_gzip_bomb_is_not_inflated() -> None:

@@ -34,7 +34,7 @@ def test_compressing_a_large_response_does_not_delay_a_small_response() -> None:
         raw.sent += [(0, 0, 3, b"")] if b"small" in (taken if isinstance(taken, bytes) else b"".join(taken)) else []
         turns += 1
         if turns == 1:
-            assert raw.sent, "the small answer did not wait"
+            assert raw.sent, "the small response must not wait for the large response"
     assert turns > len(LARGE) // (64 * 1024)
 
 

@@ -19,7 +19,7 @@ bodies = st.binary(max_size=50)
 
 
 def conversation() -> bytes:
-    """A client's half of a lively connection, with every way to cut messages, blocks and padding."""
+    """Return the client's bytes for a busy connection, with all variants of split messages, headers and padding."""
     encoder = hpack.Encoder()
     parts = [f.PREFACE, f.settings_frame({f.INITIAL_WINDOW_SIZE: 30})]
     for stream, path in zip(range(1, 13, 2), (UNARY, ECHO, DOWN, UNARY, ROPE, b"/no/Such"), strict=True):
@@ -35,8 +35,11 @@ def conversation() -> bytes:
 
 
 def answers_to(pieces: list[bytes]) -> dict[int, list[tuple[int, bytes]]]:
-    """What the server says on each stream, adjacent DATA joined and RST_STREAM(NO_ERROR) left out: whether a
-    refusal needs one depends on how much of the request was there."""
+    """Return the server's frames for each stream, with adjacent DATA frames merged.
+
+    RST_STREAM(NO_ERROR) is omitted, because whether a rejection needs that frame depends on how much of the request had
+    arrived.
+    """
     raw = Raw(greet=False)
     for piece in pieces:
         raw.feed(piece)
@@ -62,7 +65,7 @@ def test_responses_are_identical_when_the_input_is_split_at_any_offset() -> None
 
 @st.composite
 def any_frame(draw: st.DrawFn) -> bytes:
-    """A frame of any type, more often plausible than not."""
+    """Generate a frame of any type. Most generated frames are plausible."""
     stream = draw(streams)
     kind = draw(st.sampled_from(["headers", "data", "settings", "window", "reset", "ping", "priority", "junk", "raw"]))
     if kind == "headers":
@@ -94,7 +97,7 @@ def any_frame(draw: st.DrawFn) -> bytes:
 
 
 def check(raw: Raw) -> None:
-    """What must be true of a connection whatever was sent."""
+    """Check the invariants that a connection must keep for any input."""
     output = raw.connection.output
     if raw.connection.state.closing:
         assert not raw.connection.state.streams

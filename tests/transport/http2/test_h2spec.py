@@ -17,8 +17,9 @@ H2SPEC = ROOT / ".peers" / "bin" / "h2spec"
 pytestmark = pytest.mark.skipif(not H2SPEC.exists(), reason="h2spec is not installed (make peers)")
 
 ANSWERED_EARLY = {
-    # h2spec's GETs are no gRPC requests: as in gRPC-Go they are refused by their HEADERS alone, with RST_STREAM behind,
-    # before the frame the case is about arrives.  The plain application shows that the same Connection passes them.
+    # The GET requests of h2spec are not gRPC requests. As in gRPC-Go, they are rejected after their HEADERS frame and
+    # then reset, before the frame under test arrives. The same Connection passes these cases with the plain
+    # application.
     "Sends a WINDOW_UPDATE frame on half-closed (remote) stream",
     "Sends a PRIORITY frame on half-closed (remote) stream",
     "closed: Sends a DATA frame after sending RST_STREAM frame",
@@ -36,7 +37,7 @@ ANSWERED_EARLY = {
 
 @contextmanager
 def serving(application: str, loop: str) -> Iterator[str]:
-    """The port of a server process."""
+    """Start a server process, and yield its port."""
     command = [sys.executable, "-m", "tests.transport.http2.serving", application, loop]
     with subprocess.Popen(command, cwd=ROOT, stdout=subprocess.PIPE, text=True) as process:
         try:
@@ -47,7 +48,7 @@ def serving(application: str, loop: str) -> Iterator[str]:
 
 
 def h2spec(port: str) -> tuple[str, set[str]]:
-    """The summary line, and the names of the failed cases."""
+    """Run h2spec. Return the summary line and the names of the failed cases."""
     command = [str(H2SPEC), "-h", "127.0.0.1", "-p", port, "-o", "5"]
     report = subprocess.run(command, capture_output=True, text=True, timeout=600).stdout
     failures = report.partition("Failures:")[2]
@@ -62,7 +63,7 @@ def test_every_h2spec_case_passes_and_none_is_skipped(loop: str) -> None:
     assert re.fullmatch(r"(\d+) tests, \1 passed, 0 skipped, 0 failed", summary), summary
 
 
-@pytest.mark.all  # the same cases, with other answers above the connection
+@pytest.mark.all  # runs the same cases with a different application
 def test_grpc_router_fails_only_h2spec_cases_that_it_answers_early() -> None:
     with serving("grpc", "uvloop") as port:
         summary, failed = h2spec(port)

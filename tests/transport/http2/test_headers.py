@@ -19,7 +19,7 @@ blocks = st.lists(st.lists(fields, max_size=8), max_size=12)
 def test_headers_encoded_by_the_hpack_library_are_decoded(
     lists: list[list[tuple[bytes, bytes]]], huffman: bool, sizes: list[int]
 ) -> None:
-    """Indexing, eviction, table size updates and Huffman coding, over many blocks of one connection."""
+    """The test covers indexing, eviction, table size updates and Huffman coding, over many blocks of one connection."""
     encoder = hpack.Encoder()
     decoder = HeaderDecoder()
     for number, block in enumerate(lists):
@@ -83,9 +83,9 @@ def test_header_list_size_adds_32_bytes_per_field() -> None:
         "beyond the table",
         "late update",
         "update too large",
-        "cut name",
-        "cut",
-        "cut value",
+        "truncated name",
+        "truncated field",
+        "truncated value",
     ],
 )
 def test_malformed_header_block_is_a_compression_error(block: bytes) -> None:

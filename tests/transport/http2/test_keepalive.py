@@ -14,7 +14,7 @@ CALM = (f.ErrorCode.ENHANCE_YOUR_CALM, b"too_many_pings")
 
 
 def strikes(raw: Raw, times: list[float]) -> list[bool]:
-    """Whether the connection survives a PING at each of these times."""
+    """Send a PING at each of these times, and return whether the connection survived each PING."""
     alive = []
     for raw.now in times:
         raw.feed(PING)
@@ -47,7 +47,7 @@ def test_data_from_the_server_resets_the_ping_strikes() -> None:
 
 
 def waiting_with_a_ping() -> Raw:
-    """A unary call in flight, and a PING that came with it."""
+    """Return a connection with an in-flight unary request and a PING that arrived with the request."""
     raw = Raw()
     assert raw.feed(PING, raw.call(1, fields=headers(WAIT))) == []
     return raw
@@ -125,7 +125,7 @@ def test_graceful_stop_sends_two_goaways_and_finishes_open_calls() -> None:
     assert goaways(raw) == [(2**31 - 1, 0, b"graceful_stop")]
     ping = next(payload for kind, _, _, payload in raw.sent if kind == f.PING)
     raw.feed(raw.call(3, fields=headers(WAIT)))
-    assert len(raw.router.waiting) == 2, "a stream on its way is still served"
+    assert len(raw.router.waiting) == 2, "a stream that was in flight must still be served"
     raw.feed(f.ping_frame(ping, ack=True))
     assert goaways(raw)[1:] == [(3, 0, b"graceful_stop")]
     raw.feed(raw.call(5, fields=headers(WAIT)))

@@ -21,7 +21,7 @@ BODY = message(b"hello")
 
 
 def opener(raw: Raw, path: bytes) -> Callable[[int], bytes]:
-    """Makes requests that stay open, all from one header block."""
+    """Return a function that builds requests that stay open. All requests use the same header block."""
     raw.encoder.encode(headers(path))
     block = raw.encoder.encode(headers(path))
     raw.connection.state.heads.decoder.decode(hpack.Encoder().encode(headers(path)))
@@ -58,7 +58,7 @@ def test_resets_in_the_read_after_the_stream_opened_count_as_rapid_resets() -> N
 
 
 def literal(name: bytes, value: bytes, size: int, huffman: bool) -> bytes:
-    """A field that stays out of the table."""
+    """Encode a header field that is not added to the dynamic table."""
     length = 0x80 if huffman else 0
     return b"\x00%c%b%c" % (len(name), name, length | 0x7F) + varint(size - 0x7F) + value
 

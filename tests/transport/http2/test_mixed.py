@@ -14,7 +14,7 @@ from tests.transport.http2.peer import UNARY, EchoRouter, message
 
 
 class Site:
-    """Answers with what it was asked, once the body has ended; keeps what it heard."""
+    """Echoes the request after its body has ended, and records the events that it receives."""
 
     def __init__(self, plain: PlainStream) -> None:
         self.plain, self.heard = plain, b""
@@ -46,7 +46,7 @@ class Site:
 
 
 class Pair:
-    """A client by the h2 library and our connection."""
+    """An h2 client that is connected to a pyetcd Connection."""
 
     def __init__(self, settings: ConnectionSettings | None = None) -> None:
         self.sites: list[Site] = []
@@ -87,7 +87,7 @@ class Pair:
                 return
 
     def answer(self, stream: int) -> tuple[int, bytes, bool]:
-        """Status, body, and whether the stream has ended."""
+        """Return the status, the body, and whether the stream has ended."""
         own = [event for event in self.events if getattr(event, "stream_id", None) == stream]
         heads = [dict(event.headers) for event in own if isinstance(event, h2.events.ResponseReceived)]
         body = b"".join(event.data for event in own if isinstance(event, h2.events.DataReceived))

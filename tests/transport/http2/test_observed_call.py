@@ -18,7 +18,7 @@ End = tuple[float, int, int, bytes | None]
 
 
 class Watched:
-    """A connection, its observer, and the ends that were heard."""
+    """A connection with an observer, and the outcomes that the observer has received."""
 
     def __init__(self, *paths: bytes) -> None:
         self.clock = SimpleNamespace(now=10.0)
@@ -35,7 +35,7 @@ class Watched:
         self.ends.append((seconds, code, size, body))
 
     def waiting(self) -> Any:
-        """A call that nothing has answered yet."""
+        """Start a request, and return its call, which has no response yet."""
         self.raw.feed(self.raw.call(1, fields=headers(WAIT)))
         return self.raw.router.waiting[0]
 

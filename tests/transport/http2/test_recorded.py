@@ -115,7 +115,7 @@ REQUESTS = [
 
 class Silent:
     def __init__(self, call: Call) -> None:
-        """Nothing is ever sent."""
+        """Accept the call and never respond."""
 
     def message(self, body: bytes) -> None: ...
 
@@ -123,7 +123,7 @@ class Silent:
 
 
 class StandIn:
-    """A router whose handlers answer these requests as etcd's would."""
+    """A router whose handlers respond to these requests as etcd's handlers do."""
 
     def __init__(self) -> None:
         methods = [
@@ -158,7 +158,7 @@ def recorded() -> dict[str, list[str]]:
 
 @contextmanager
 def official(directory: Path) -> Iterator[int]:
-    """The client port of an official etcd."""
+    """Start an etcd server, and yield its client port."""
     port = 23_971
     urls = [f"http://127.0.0.1:{port + offset}" for offset in (0, 1)]
     command = [str(ROOT / ".peers" / "bin" / "etcd"), "--data-dir", str(directory), "--log-level", "error"]

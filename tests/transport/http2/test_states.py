@@ -11,7 +11,7 @@ from tests.transport.http2.peer import DOWN, ECHO, Raw, headers, message
 
 
 def in_state(state: StreamState) -> tuple[Raw, int]:
-    """A connection with a stream in this state."""
+    """Return a connection and the ID of a stream that is in this state."""
     raw = Raw()
     stream = 5
     if state is StreamState.OPEN:
@@ -32,7 +32,7 @@ def in_state(state: StreamState) -> tuple[Raw, int]:
 
 
 def received(raw: Raw, stream: int, given: StreamInput) -> bytes:
-    """The frame that is this input."""
+    """Return the frame that represents this input."""
     end = f.END_STREAM if given.name.endswith("_END") else 0
     if given in (StreamInput.RECV_HEADERS, StreamInput.RECV_HEADERS_END):
         fields = headers(ECHO) if stream > raw.connection.state.last_stream else [(b"x-trailer", b"1")]
@@ -66,9 +66,9 @@ def test_stream_follows_the_state_transition_table(state: StreamState, given: St
     call = raw.connection.state.streams.get(stream)
     after = call.state if call else state_of(raw.connection.state, stream)
     if given is StreamInput.RECV_DATA_END and state is StreamState.OPEN:
-        assert after is StreamState.CLOSED, "the echo answers the end of the request at once"
+        assert after is StreamState.CLOSED, "the echo handler must finish as soon as the request ends"
     elif given is StreamInput.RECV_HEADERS_END and state is StreamState.OPEN:
-        assert after is StreamState.CLOSED, "trailers end a request like DATA does"
+        assert after is StreamState.CLOSED, "trailers must end a request as END_STREAM on DATA does"
     else:
         assert after is outcome.state
 

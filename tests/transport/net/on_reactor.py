@@ -1,4 +1,4 @@
-"""A coroutine on a reactor of its own, from the first turn to the last."""
+"""Runs a coroutine on a new reactor, from the reactor's start to its stop."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ Kind = Literal["uvloop", "asyncio"]
 
 
 def run(scene: Callable[[LoopReactor], Coroutine[Any, Any, T]], kind: Kind = "uvloop", limit: float = 60) -> T:
-    """Return what ``scene`` returns, or raise what it raises."""
+    """Run ``scene``. Return its result, or raise its exception."""
     reactor = LoopReactor(new_loop(kind))
     results: list[Any] = []
 
@@ -35,7 +35,7 @@ def run(scene: Callable[[LoopReactor], Coroutine[Any, Any, T]], kind: Kind = "uv
 
 
 async def until(reactor: LoopReactor, fact: Callable[[], object]) -> None:
-    """Wait for ``fact``, within the limit of the scene."""
+    """Wait until ``fact`` returns true. The time limit of run() applies."""
     while not fact():
         await turn(reactor)
 

@@ -1,4 +1,4 @@
-"""A site of twisted.web, for ports that speak HTTP/1.1, too."""
+"""A twisted.web site for tests of ports that also serve HTTP/1.1."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ class Page(Resource):
 
 
 class Pushing:
-    """Ten megabytes by a push producer; fails when it is not held back."""
+    """Sends ten megabytes with a push producer, and fails if the transport applies no backpressure."""
 
     def __init__(self, request) -> None:  # type: ignore[no-untyped-def]
         self.request, self.left, self.paused, self.running = request, 160, False, False
@@ -50,5 +50,8 @@ class Pushing:
 
 
 def page_site(reactor: object = None) -> Site:
-    """Its factory wants a reactor, but the port's connections keep time on their own loop."""
+    """Return the site.
+
+    Its factory requires a reactor, although the port's connections use the timers of their own loop.
+    """
     return Site(Page(), reactor=reactor or Clock())

@@ -1,7 +1,8 @@
-"""A server process for the tests of net: ``python -m tests.transport.net.serving LOOP`` prints its port.
+"""A server process for the network tests. ``python -m tests.transport.net.serving LOOP`` prints its port.
 
-It reads commands from standard input: ``stop LIMIT`` stops gracefully, then it says ``stopped`` and ends; ``open``
-says how many gRPC connections there are."""
+The process reads commands from standard input. ``stop LIMIT`` stops the server gracefully, prints ``stopped`` and
+exits. ``open`` prints the number of connections.
+"""
 
 from __future__ import annotations
 

@@ -23,7 +23,7 @@ ROOT = Path(__file__).parents[3]
 
 
 class Server:
-    """A server process and its commands."""
+    """Starts a server process and sends commands to the process."""
 
     def __init__(self, loop: str) -> None:
         command = [sys.executable, "-m", "tests.transport.net.serving", loop]
@@ -42,7 +42,7 @@ class Server:
         self.process.stdin.flush()
 
     def open(self) -> tuple[int, int, int]:
-        """gRPC connections, other connections, and all ever accepted."""
+        """Return the numbers of open gRPC connections, other open connections, and all accepted connections."""
         self.tell("open")
         sessions, others, opened = map(int, self.line().split())
         return sessions, others, opened
@@ -130,7 +130,7 @@ def test_a_large_body_is_streamed_and_does_not_block_others(server: Server, chan
 
 
 def next_ended(frames: BinaryIO) -> int:
-    """The next stream whose last frame has come."""
+    """Read frames until a stream ends, and return the ID of that stream."""
     while True:
         word, flags, stream = f.FRAME.unpack(frames.read(9))
         frames.read(word >> 8)
@@ -157,7 +157,7 @@ def test_a_client_that_never_reads_does_not_fill_memory(server: Server, channel:
         time.sleep(0.3)
         status = Path(f"/proc/{server.process.pid}/status").read_text()
         resident = int(status.split("VmRSS:")[1].split()[0])
-        assert resident < 150_000, "twenty answers of 50 MB wait, and are not in memory"
+        assert resident < 150_000, "the twenty pending responses of 50 MB must not be buffered in memory"
         assert channel.unary_unary(UNARY.decode())(b"others live", timeout=60) == b"others live"
 
 

@@ -36,7 +36,7 @@ class Echo(Protocol):
 
 
 class Hearing(Protocol):
-    """Keeps what it hears."""
+    """A protocol that records the events that it receives."""
 
     def __init__(self) -> None:
         self.heard = bytearray()

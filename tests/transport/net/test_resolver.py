@@ -20,7 +20,7 @@ MANY = 50
 
 
 class SilentServer:
-    """In place of the machine's resolver: names below ``silent`` get no answer until it is released."""
+    """Replaces the system resolver. Lookups of names under ``silent`` block until the test releases them."""
 
     def __init__(self) -> None:
         self.asked: list[str] = []

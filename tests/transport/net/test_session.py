@@ -16,12 +16,12 @@ from tests.transport.http2.peer import EchoRouter
 
 
 class Wire(StringTransport):
-    """Can be ended once, as Twisted's own."""
+    """A transport that can be closed only once, like Twisted's transports."""
 
     ended = 0
 
     def loseWriteConnection(self) -> None:
-        assert self.connected, "the connection is gone"
+        assert self.connected, "the connection is already closed"
         self.ended += 1
 
 
@@ -30,7 +30,7 @@ def test_connection_lost_while_closing_is_not_closed_again() -> None:
         clock, wire = Clock(), Wire()
         session = Session(Connections(Turns(clock)), "me:1", partial(Connection, EchoRouter()))
         session.makeConnection(wire)
-        session.dataReceived(f.PREFACE + f.settings_frame({}) + f.frame(f.PING, 0, 1, bytes(8)))  # an error of its own
+        session.dataReceived(f.PREFACE + f.settings_frame({}) + f.frame(f.PING, 0, 1, bytes(8)))  # a protocol error
         if lost:
             wire.connected = False
             session.connectionLost()

@@ -9,7 +9,7 @@ from pyetcd.transport.net.timer_wheel import GRANULARITY, TimerWheel
 
 
 class Clock:
-    """An event loop with a hand-wound clock."""
+    """An event loop whose clock the test advances manually."""
 
     def __init__(self) -> None:
         self.time = 0.0

@@ -18,7 +18,7 @@ SENT = bytes(range(256)) * 1000
 
 
 class LoopSide:
-    """The loop's transport, which keeps what it is told."""
+    """A fake event loop transport that records the calls that it receives."""
 
     def __init__(self) -> None:
         self.said: list[str] = []
@@ -49,7 +49,7 @@ class Reader(Protocol):
 
 
 class Connection:
-    """A transport between both, whose turns are taken by hand."""
+    """A transport between a fake event loop and a protocol. The test runs each loop iteration manually."""
 
     def __init__(self, reader: Any) -> None:
         self.turns: deque[Callable[[], object]] = deque()
@@ -65,7 +65,7 @@ class Connection:
 
 @pytest.fixture
 def connection(monkeypatch: pytest.MonkeyPatch) -> Iterator[Connection]:
-    """Each look at the clock finds that a millisecond has passed."""
+    """Return a connection on which each clock read advances the time by one millisecond."""
     clock = iter(range(1_000_000))
     monkeypatch.setattr(room, "perf_counter", lambda: next(clock) / 1000)
     return Connection(Reader())  # type: ignore[return-value]
@@ -93,7 +93,7 @@ def test_chunk_size_stays_within_the_maximum_for_a_fast_reader() -> None:
 
 def test_no_data_is_delivered_while_reading_is_paused(connection: Connection) -> None:
     connection.transport.pauseProducing()
-    connection.transport.data_received(b"one")  # uvloop begins to read behind connection_made in any case
+    connection.transport.data_received(b"one")  # uvloop always starts to read after connection_made
     connection.transport.data_received(b"two")
     connection.turn()
     assert not connection.reader.got and set(connection.below.said) == {"pause_reading"}
@@ -104,7 +104,7 @@ def test_no_data_is_delivered_while_reading_is_paused(connection: Connection) ->
 
 def test_eof_is_delivered_after_the_last_byte(connection: Connection) -> None:
     connection.transport.data_received(SENT)
-    assert connection.transport.eof_received(), "the connection stays: there may be something to answer"
+    assert connection.transport.eof_received(), "the connection must stay open for pending responses"
     assert not connection.reader.ended
     while connection.turns:
         connection.turn()

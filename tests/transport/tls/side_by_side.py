@@ -1,4 +1,4 @@
-"""Official etcd and ours with the same TLS flags, asked the same questions, for comparison of every answer."""
+"""Runs etcd and pyetcd with the same TLS flags, so that tests can compare their responses to the same requests."""
 
 from __future__ import annotations
 
@@ -21,8 +21,8 @@ Result = TypeVar("Result")
 SIDES = {"official": OFFICIAL, "ours": our_command()}
 CURL_STREAM_RESET = 92
 REJECTED = "rejected connection on client endpoint"
-KNOCKS = "5s"  # several tries, also where a machine stands still in between
-# What differs between two runs of the same server: ports, dates, identities.
+KNOCKS = "5s"  # allows several connection attempts, even if the machine pauses
+# These patterns match values that differ between two runs of the same server: ports, dates and IDs.
 _MASKS = (
     (re.compile(r"127\.0\.0\.1:\d+"), "ADDRESS"),
     (re.compile(r"(?im)^date: .*$"), "date"),
@@ -39,7 +39,11 @@ def masked(text: str) -> str:
 
 
 class Secure(Server):
-    """A server whose flags are templates: {client}, {http}, {peer}, {metrics} are ports, {folder} its folder."""
+    """A server whose flags are templates.
+
+    {client}, {http}, {peer} and {metrics} are replaced with ports, and {folder} is replaced with the server's
+    directory.
+    """
 
     def __init__(self, side: str, folder: Path, *flags: str) -> None:
         super().__init__(SIDES[side], folder)
@@ -49,9 +53,11 @@ class Secure(Server):
         self.flags = tuple(flag.format(folder=folder, **self.ports) for flag in flags)
 
     def lines(self, message: str, count: int = 1, who: str = "") -> list[dict[str, Any]]:
-        """Log lines with this message, of this client, without what always differs; ``count`` of them are waited for.
+        """Wait for ``count`` log lines with this message about this client.
 
-        A server logs beside its answers, not before them: what a client has seen may not be in the log yet.
+        Return the lines without their varying fields.
+
+        A server may write a log line after the client has already received the response.
         """
         give_up = time.monotonic() + 60
         while True:
@@ -62,23 +68,23 @@ class Secure(Server):
 
     def _lines(self, message: str) -> list[dict[str, Any]]:
         found = []
-        for line in self.log.read_text().split("\n")[:-1]:  # the last one may be half written
+        for line in self.log.read_text().split("\n")[:-1]:  # the last line may be incomplete
             fields = json.loads(line) if line.startswith("{") else {}
             if fields.get("msg") == message:
                 found.append({key: value for key, value in fields.items() if key not in ("ts", "caller", "msg")})
         return found
 
     def etcdctl(self, url: str, *arguments: str, patience: str = "60s") -> subprocess.CompletedProcess[str]:
-        """``patience``: how long it tries; KNOCKS for who is never let in."""
+        """Run etcdctl with the timeout ``patience``. Use KNOCKS for a client that is always rejected."""
         command = [str(FOLDER / "etcdctl"), f"--endpoints={url.format(**self.ports)}", "--dial-timeout=60s"]
         command += [f"--command-timeout={patience}"]
         return subprocess.run([*command, *arguments], capture_output=True, text=True, timeout=120, env={})
 
     def curl(self, url: str, *arguments: str) -> str:
-        """Head and body, or what curl complains about; dates masked.
+        """Return the response headers and body with dates masked, or curl's error message.
 
-        Go answers a request with a body before it has read it, and then resets the stream: official etcd is asked
-        again when curl was still sending and saw nothing but the reset.
+        Go can respond before it has read the request body, and then resets the stream. A request to etcd is therefore
+        repeated if curl was still sending and received only the reset.
         """
         command = ["curl", "-sS", "-i", "--max-time", "60", *arguments, url.format(**self.ports)]
         for _ in range(10):
@@ -88,7 +94,7 @@ class Secure(Server):
         return masked(done.stdout + done.stderr).replace("\r\n", "\n")
 
     def curl_until(self, wanted: str, url: str, *arguments: str) -> str:
-        """The beginning of an answer without end, up to ``wanted``."""
+        """Return the beginning of an endless response, up to ``wanted``."""
         command = ["curl", "-sS", "-i", "-N", "--max-time", "60", *arguments, url.format(**self.ports)]
         text = b""
         with subprocess.Popen(command, stdout=subprocess.PIPE, env={}) as running:
@@ -99,14 +105,14 @@ class Secure(Server):
         return text.decode()
 
     def rejected(self, url: str, *arguments: str) -> tuple[str, dict[str, Any]]:
-        """What curl heard when it was turned away, and the log line about it: of this very connection."""
+        """Return curl's output for a rejected connection, and the server's log line about the same connection."""
         heard = self.curl(url, *arguments, "--write-out", "(port %{local_port})")
         port = re.findall(r"\(port (\d+)\)", heard)[0]
         return heard.replace(port, "N"), self.lines(REJECTED, who=f"127.0.0.1:{port}")[0]
 
 
 def together(sides: Mapping[str, Secure], work: Callable[[Secure], Result]) -> dict[str, Result]:
-    """The same on both sides at the same time."""
+    """Run ``work`` on both servers concurrently."""
     with ThreadPoolExecutor() as pool:
         waiting = {side: pool.submit(work, server) for side, server in sides.items()}
         return {side: future.result() for side, future in waiting.items()}
@@ -114,7 +120,7 @@ def together(sides: Mapping[str, Secure], work: Callable[[Secure], Result]) -> d
 
 @contextmanager
 def both(folder: Path, *flags: str) -> Iterator[Mapping[str, Secure]]:
-    """The two sides, started."""
+    """Start both servers, and yield them."""
     need("etcd")
     servers = {side: Secure(side, folder / side, *flags) for side in SIDES}
     try:

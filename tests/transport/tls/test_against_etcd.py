@@ -18,7 +18,7 @@ Sides = Mapping[str, Secure]
 
 
 class World:
-    """One authority, a client of each kind, and both servers demanding certificates."""
+    """One certificate authority (CA), a client certificate of each kind, and two servers that require mutual TLS."""
 
     def __init__(self, folder: Path) -> None:
         authority = Authority(folder)
@@ -46,7 +46,7 @@ class World:
         ]  # fmt: skip
 
     def shown(self, name: str | None, tool: str) -> list[str]:
-        """The arguments that make etcdctl or curl show a certificate."""
+        """Return the arguments that make etcdctl or curl present a certificate."""
         pair: SignedPair | None = self.clients[name] if name is not None else None
         dash = "--" if tool == "curl" else ""
         if tool == "curl":
@@ -84,7 +84,8 @@ def test_client_with_an_invalid_certificate_is_rejected_and_logged_as_in_etcd(
         done = server.etcdctl(CLIENT_URL, *world.shown(name, "etcdctl"), "put", "a", "b", patience=KNOCKS)
         assert done.returncode == 1
         assert done.stderr.endswith("Error: context deadline exceeded\n")
-        # etcdctl tried again and again: the first line may be late news, the last one of a try that its end cut off
+        # etcdctl retries many times. The first line may belong to an earlier test, and the last line may belong to an
+        # attempt that was interrupted when etcdctl exited.
         line = [line for line in server.lines(REJECTED, before + 1)[before:] if not CUT_OFF.search(line["error"])][-1]
         assert re.fullmatch(r"127\.0\.0\.1:\d+", str(line.pop("remote-addr")))
         line["error"] = re.sub(r": current time .*", "", str(line["error"]))

@@ -34,7 +34,7 @@ class Silent:
 
 
 def hello_of(context: ssl.SSLContext, name: str | None) -> bytes:
-    """The first record OpenSSL's client sends."""
+    """Return the first record that an OpenSSL client sends."""
     incoming, outgoing = ssl.MemoryBIO(), ssl.MemoryBIO()
     client = context.wrap_bio(incoming, outgoing, server_hostname=name)
     with pytest.raises(ssl.SSLWantReadError):

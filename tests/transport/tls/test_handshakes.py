@@ -46,7 +46,7 @@ class Silent:
 
 
 class Listening:
-    """A port on a loop, its certificates, and what it has rejected."""
+    """A listening port with its certificates and a record of the rejected connections."""
 
     def __init__(self, folder: Path) -> None:
         self.authority = Authority(folder)
@@ -81,7 +81,7 @@ class Listening:
         return await asyncio.open_connection(*self.address, ssl=context, server_hostname="localhost")
 
     async def echo(self, *ends: Any) -> None:
-        """One call over a connection that is open."""
+        """Send one request over an open connection."""
         reader, writer = ends
         writer.write(PREFACE + settings_frame({}) + Raw(greet=False).call(1, b"hello"))
         received = b""
@@ -215,7 +215,8 @@ def test_only_a_few_handshake_steps_run_per_loop_iteration(tmp_path: Path) -> No
             next_turn()
             ends = await asyncio.gather(*(at.connect() for _ in range(30)))
             assert len(steps) >= 30
-            assert max(steps.count(number) for number in set(steps)) <= 4  # two turns may share a number
+            # Two loop iterations may have the same number.
+            assert max(steps.count(number) for number in set(steps)) <= 4
             for reader, writer in ends:
                 await at.echo(reader, writer)
         finally:

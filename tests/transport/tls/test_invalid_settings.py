@@ -98,7 +98,7 @@ def arguments(case: str, files: Path, taken: int, data: Path) -> list[str]:
 
 
 def last_words(lines: list[str]) -> tuple[str, str, str]:
-    """Level, message and error of the last line that is worse than a remark."""
+    """Return the level, message and error of the last log line above the info level."""
     found = [json.loads(line) for line in lines if line.startswith("{")]
     last = [line for line in found if line["level"] in ("fatal", "warn")][-1]
     return last["level"], last["msg"], last["error"]
@@ -111,7 +111,7 @@ def official(flags: list[str]) -> tuple[str, str, str]:
 
 
 def ours(flags: list[str], capfd: pytest.CaptureFixture[str]) -> tuple[str, str, str]:
-    """As assembly.Server begins, without the member."""
+    """Open the listeners as the server does at startup, without a member. Return the expected last log line."""
     try:
         config, _ = load_config(["etcd", *flags], parse_command_line(flags), {})
     except FatalExit:

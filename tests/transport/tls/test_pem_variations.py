@@ -39,7 +39,7 @@ WAYS: dict[str, Callable[[str], str]] = {
 
 @pytest.fixture(params=WAYS)
 def pair(request: pytest.FixtureRequest, tmp_path: Path) -> SignedPair:
-    """A certificate that is its own authority, and its key."""
+    """Return a self-signed certificate and its key."""
     authority = Authority(tmp_path)
     pair = SignedPair(authority.file, authority.file.replace(".crt", ".key"))
     for path in map(Path, pair):
@@ -48,7 +48,7 @@ def pair(request: pytest.FixtureRequest, tmp_path: Path) -> SignedPair:
 
 
 def shake_hands(server: ssl.SSLContext, client: ssl.SSLContext) -> tuple[bytes | None, bytes | None]:
-    """What either side has seen of the other."""
+    """Run a handshake, and return the certificate that each side received."""
     up, down = ssl.MemoryBIO(), ssl.MemoryBIO()
     sides = [server.wrap_bio(up, down, server_side=True), client.wrap_bio(down, up)]
     for side in [*reversed(sides)] * 3:

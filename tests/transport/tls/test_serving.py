@@ -20,7 +20,8 @@ from pyetcd.pb import rpc_pb2 as rpc
 from tests.transport.tls.side_by_side import KNOCKS, Secure, both
 
 URL = "https://127.0.0.1:{client}"
-CUT_OFF = re.compile(r"curl: \((18|56)\) .*\n")  # which of the two depends on what arrives first, word or reset
+# The exit code depends on whether the TLS alert or the reset arrives first.
+CUT_OFF = re.compile(r"curl: \((18|56)\) .*\n")
 RANGE, PUT, WATCH = "/etcdserverpb.KV/Range", "/etcdserverpb.KV/Put", "/etcdserverpb.Watch/Watch"
 
 
@@ -39,7 +40,7 @@ def secure(pair: SignedPair, *more: str) -> list[str]:
 
 
 def seen(server: Secure, ca: str, client: SignedPair | None = None, **limits: ssl.TLSVersion) -> ssl.SSLSocket:
-    """A connection on which the server has said something."""
+    """Return a TLS connection to the server after the handshake."""
     context = ssl.create_default_context(cafile=ca)
     context.set_alpn_protocols(["h2"])
     for name, value in limits.items():
@@ -57,7 +58,7 @@ def serial(connection: ssl.SSLSocket) -> int:
 
 
 def let_in(server: Secure, ca: str, client: SignedPair) -> bool:
-    """With TLS 1.3 a client learns only from the first answer that its certificate does not please."""
+    """Return whether the server accepts the client. With TLS 1.3, a client learns of a rejection only when it reads."""
     try:
         with seen(server, ca, client) as connection:
             connection.sendall(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n" + bytes((0, 0, 0, 4, 0, 0, 0, 0, 0)))
@@ -110,7 +111,7 @@ def test_allowed_hostname_is_enforced_and_logged_as_in_etcd(tmp_path: Path) -> N
         for side, server in sides.items():
             assert let_in(server, authority.file, good)
             assert not let_in(server, authority.file, bad)
-            give_up = time.monotonic() + 60  # official etcd hangs up first and writes then
+            give_up = time.monotonic() + 60  # etcd closes the connection before it writes the log line
             while not (lines := server.lines("rejected connection on client endpoint")) and time.monotonic() < give_up:
                 time.sleep(0.05)
             logged[side] = lines
@@ -300,7 +301,8 @@ def test_certificate_common_name_authenticates_a_user_as_in_etcd(tmp_path: Path)
                 shown = ["--cacert", authority.file, "--cert", pair.cert, "--key", pair.key]
                 answer = server.curl(URL + "/v3/kv/range", *shown, *more, "-d", '{"key":"YWJj"}')
                 told[side].append((name, more, answer.splitlines()[0].rstrip(), answer.splitlines()[-1]))
-        # Without Accept official etcd takes the name in its own certificate for that of the caller; ours knows nobody.
+        # Without an Accept header, etcd uses the name in its own certificate as the user. pyetcd treats the request as
+        # anonymous.
         nameless = people["nameless"]
         shown = ["--cacert", authority.file, "--cert", nameless.cert, "--key", nameless.key, "-H", "Accept:"]
         assert "user name is empty" in sides["ours"].curl(URL + "/v3/kv/range", *shown, "-d", '{"key":"YWJj"}')
