@@ -11,11 +11,12 @@ import subprocess
 import urllib.request
 from collections.abc import Iterator
 from pathlib import Path
-from typing import Any, NamedTuple
+from typing import Any
 
 import pytest
 
 from pyetcd.client import Client
+from tests.e2e.metrics_page import Page, scrape
 from tests.servers import OFFICIAL, Server, etcdctl, our_command
 from tests.upstream_tools import FOLDER
 
@@ -65,42 +66,6 @@ MOVED = (
     "etcd_server_leader_changes_seen_total",
     'grpc_server_handling_seconds_bucket{grpc_method="Put",le="+Inf"}',
 )
-
-
-class Page(NamedTuple):
-    """A parsed metrics page, with the comment lines in order and the values by (name, labels)."""
-
-    comments: list[str]
-    samples: dict[tuple[str, frozenset[tuple[str, str]]], str]
-
-    def select(self, selector: str) -> list[str]:
-        """Return the values that match a Prometheus selector. The operators =, != and =~ are supported."""
-        name, _, inside = selector.rstrip("}").partition("{")
-        wanted = re.findall(r'(\w+)(=~|!=|=)"([^"]*)"', inside)
-        return [
-            value
-            for (sample, labels), value in self.samples.items()
-            if sample == name and all(_fits(dict(labels), *matcher) for matcher in wanted)
-        ]
-
-
-def _fits(labels: dict[str, str], name: str, operator: str, value: str) -> bool:
-    found = labels.get(name, "")
-    if operator == "=~":
-        return re.fullmatch(value, found) is not None
-    return (found == value) == (operator == "=")
-
-
-def scrape(server: Server) -> Page:
-    with urllib.request.urlopen(f"http://{server.endpoint}/metrics") as answer:
-        lines = answer.read().decode().splitlines()
-    samples = {}
-    for line in lines:
-        if not line.startswith("#"):
-            series, _, value = line.rpartition(" ")
-            name, _, labels = series.partition("{")
-            samples[name, frozenset(re.findall(r'(\w+)="((?:[^"\\]|\\.)*)"', labels))] = value
-    return Page([line for line in lines if line.startswith("#")], samples)
 
 
 def traffic(server: Server) -> None:

@@ -16,7 +16,7 @@ import grpc
 import pytest
 
 from pyetcd.pb import rpc_pb2 as rpc
-from tests.e2e.test_metrics import Page, scrape
+from tests.e2e.metrics_page import Page, scrape
 from tests.servers import OFFICIAL, Server, our_command
 from tests.upstream_tools import need
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Callable, Iterable
+from collections.abc import Callable
 
 import pytest
 from twisted.internet.error import ConnectionDone
@@ -12,46 +12,12 @@ from twisted.python.failure import Failure
 
 from pyetcd.api.http.health import health_handlers
 from pyetcd.api.http.member_view import HealthCounters
-from pyetcd.api.http.router import HTTPRouter, version_handler
+from pyetcd.api.http.router import HTTPRouter
 from pyetcd.api.http.site import GatewayFactory
-from tests.api.http.exchanges import RECORDED, mask
+from tests.api.http.exchanges import RECORDED
+from tests.api.http.fakes import FakeMember, Silent, talk
 
 EXCHANGES = json.loads(RECORDED.read_text())
-
-
-class FakeMember:
-    has_leader = True
-    is_learner = False
-    cluster_version: str | None = "3.7.0"
-    storage_version: str | None = "3.7.0"
-
-    def __init__(self, *alarms: str, read: str | None = None) -> None:
-        self._alarms = alarms
-        self._read = read
-
-    def alarms(self) -> Iterable[str]:
-        return self._alarms
-
-    def check_read(self, linearizable: bool, done: Callable[[str | None], object]) -> None:
-        done(self._read)
-
-
-class Silent:
-    def debug(self, text: str, fields: object = None, /, **more: object) -> None: ...
-
-    warn = error = debug
-
-
-def talk(member: FakeMember, request: str, **rules: tuple[str, ...]) -> tuple[str, bool]:
-    counters = HealthCounters()
-    handlers = {"/version": version_handler(member, "3.7.1"), **health_handlers(member, counters, Silent())}
-    channel = GatewayFactory(HTTPRouter(handlers, log=Silent(), **rules), timeout=None).buildProtocol(None)
-    transport = StringTransport()
-    channel.makeConnection(transport)
-    channel.dataReceived(request.encode("latin-1"))
-    return mask(transport.value()), not transport.disconnecting
-
-
 MEMBERS = {
     "healthy": FakeMember(),
     "nospace": FakeMember("NOSPACE"),

@@ -13,7 +13,7 @@ from pyetcd.api.http.json_gateway.frames import FrameReader, frame
 from pyetcd.api.http.peer_port import asked_revision
 from pyetcd.api.http.router import HTTPRouter
 from pyetcd.api.http.site import GatewayFactory
-from tests.api.http.test_exchanges import Silent, talk
+from tests.api.http.fakes import Silent, talk
 
 HEAD = "POST /v3/kv/range HTTP/1.1\r\nHost: a\r\n"
 

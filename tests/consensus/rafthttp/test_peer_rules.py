@@ -12,7 +12,7 @@ import pytest
 from pyetcd.consensus.rafthttp import pipeline, prober, transport
 from pyetcd.consensus.rafthttp.headers import Refusal
 from pyetcd.pb import raft_pb2
-from tests.consensus.rafthttp.test_transport import CLUSTER, heartbeat, members, streams, until
+from tests.consensus.rafthttp.local_peers import CLUSTER, heartbeat, members, streams, until
 
 
 def message(sender: int, to: int) -> bytes:

@@ -17,7 +17,7 @@ from pyetcd.transport.net.reactor.reactor import LoopReactor
 from pyetcd.transport.tls.client_contexts import ClientContexts
 from pyetcd.transport.tls.info import TLSInfo
 from tests.consensus.rafthttp.follower import Follower
-from tests.consensus.rafthttp.test_transport import Deaf, heartbeat, until
+from tests.consensus.rafthttp.local_peers import Deaf, heartbeat, until
 from tests.plugins.cleanup import after_test
 from tests.servers import free_ports
 

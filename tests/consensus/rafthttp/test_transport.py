@@ -14,57 +14,9 @@ from pyetcd.consensus.rafthttp import http_client, stream_reader, stream_writer,
 from pyetcd.consensus.rafthttp.headers import MemberIdentity
 from pyetcd.pb import raft_pb2
 from tests.consensus.rafthttp.follower import Follower
-from tests.servers import free_ports
+from tests.consensus.rafthttp.local_peers import CLUSTER, Deaf, Recording, heartbeat, members, streams, until, url
 
-CLUSTER = 0xE
 TOLD = "request sent was ignored by remote peer due to cluster ID mismatch"
-
-
-async def until(fact: Callable[[], object]) -> None:
-    async with asyncio.timeout(60):
-        while not fact():
-            await asyncio.sleep(0.005)
-
-
-def url() -> str:
-    return f"http://127.0.0.1:{next(free_ports)}"
-
-
-def heartbeat(to: int, size: int = 0) -> tuple[int, int, bytes]:
-    message = raft_pb2.Message(type=raft_pb2.MsgHeartbeat, to=to, term=1, context=b"x" * size)
-    return to, message.type, message.SerializeToString()
-
-
-class Recording(Follower):
-    """A follower that records the messages that it receives."""
-
-    def __init__(self, *arguments: Any) -> None:
-        self.seen: list[tuple[int, bytes]] = []
-        super().__init__(*arguments)
-
-    def received(self, sender: int, data: bytes) -> None:
-        self.seen.append((sender, data))
-
-
-@asynccontextmanager
-async def members(*clusters: int) -> AsyncIterator[list[Recording]]:
-    """Yield members 1, 2, … as peers of each other. Each member has the cluster ID that is given for it."""
-    urls = {number: url() for number in range(1, len(clusters) + 1)}
-    found = [
-        Recording(
-            MemberIdentity(id, cluster, "3.7.1", (urls[id],)), {other: urls[other] for other in urls if other != id}
-        )
-        for id, cluster in zip(urls, clusters, strict=True)
-    ]
-    try:
-        yield found
-    finally:
-        for member in found:
-            member.close()
-
-
-def streams(member: Follower, id: int) -> int:
-    return len(member.transport.peers[id]._writers)
 
 
 Run = Callable[[Coroutine[Any, Any, None]], object]
@@ -251,27 +203,6 @@ def test_peer_with_several_urls_fails_over_to_a_working_url(run: Run) -> None:
             await until(lambda: streams(two, 1) == 2)
 
     run(main())
-
-
-class Deaf:
-    """A peer that accepts connections but reads nothing, or accepts stream requests but sends no messages."""
-
-    def __init__(self, answer: bytes = b"") -> None:
-        self.url = url()
-        self._answer = answer
-        self.connections = 0
-
-    async def __aenter__(self) -> Deaf:
-        port = int(self.url.rpartition(":")[2])
-        self._server = await asyncio.start_server(self._serve, "127.0.0.1", port, limit=1)
-        return self
-
-    async def __aexit__(self, *_: object) -> None:
-        self._server.close()
-
-    async def _serve(self, _reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-        self.connections += 1
-        writer.write(self._answer)
 
 
 async def ask_for_stream(own: MemberIdentity, kind: str, to: Follower) -> asyncio.StreamReader:

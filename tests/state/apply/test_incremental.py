@@ -12,7 +12,7 @@ from pyetcd.state.apply.result import ApplyResult, LongApplyResult, SlicedWork
 from pyetcd.state.mvcc.query import Query
 from tests.examples import examples
 from tests.model import Event, Range
-from tests.state.apply.test_against_model import Twins
+from tests.state.apply.model_comparison import Twins
 from tests.state.mvcc.helpers import answer, event, query
 from tests.state.small_slices import OF_THE_STORE, ONE_KEY_AT_A_TIME, small_slices
 

@@ -26,7 +26,7 @@ from tests.model import (
     Txn,
     TxnAnswer,
 )
-from tests.state.mvcc.test_against_etcd import Etcd, etcd
+from tests.state.mvcc.etcd_client import Etcd, etcd
 
 __all__ = ["etcd"]
 
