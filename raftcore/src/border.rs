@@ -1,6 +1,6 @@
-//! What may come in from other members, and how messages leave.
+//! Validates incoming messages and normalizes outgoing messages.
 //!
-//! The raft crate trusts what it is given: a message it does not expect ends the process or, worse, counts.
+//! The raft crate trusts its input. An unexpected message can crash the process or, worse, corrupt the Raft state.
 
 use std::collections::HashSet;
 
@@ -8,13 +8,13 @@ use raft::eraftpb::{ConfState, Entry, Message, MessageType as Type, SnapshotMeta
 
 use crate::log::Position;
 
-/// Whether member `me`, whose log ends at `last`, can take this message.
+/// Returns whether this message is valid for member `me`, whose log ends at index `last`.
 pub fn is_sound(m: &Message, me: u64, last: u64) -> bool {
     let Ok(kind) = Type::try_from(m.msg_type) else { return false };
     if m.to != me || m.from == me || m.from == 0 || has_foreign_fields(m) {
         return false;
     }
-    // What is passed on to the leader has no term.  For anything else, none would mean "from this very member".
+    // Messages that are forwarded to the leader have no term. Raft treats any other message without a term as local.
     if (m.term == 0) != matches!(kind, Type::MsgPropose | Type::MsgReadIndex) {
         return false;
     }
@@ -29,24 +29,24 @@ pub fn is_sound(m: &Message, me: u64, last: u64) -> bool {
     }
 }
 
-/// Fields that etcd's messages lack, and the raft crate would obey.
+/// Returns whether the message sets a field that etcd's messages lack, but that the raft crate would act on.
 fn has_foreign_fields(m: &Message) -> bool {
     m.commit_term != 0 || m.request_snapshot != 0 || m.deprecated_priority != 0 || m.priority != 0
 }
 
-/// Joint changes are none of them: etcd never writes one.
+/// Accepts normal entries and simple membership changes. etcd never writes a joint membership change.
 fn has_known_type(entry: &Entry) -> bool {
     matches!(entry.entry_type, 0 | 1)
 }
 
-/// A missing term reads as 0, and would match where there is no entry.
+/// The term of a missing entry reads as 0, so a log term of 0 would match an index that has no entry.
 fn is_sound_append(m: &Message) -> bool {
     (m.log_term == 0) == (m.index == 0)
         && follow(&m.entries, (m.index, m.log_term))
         && m.entries.iter().all(|entry| entry.term <= m.term && has_known_type(entry))
 }
 
-/// Whether these entries go on behind `before` without a gap, their terms ascending.
+/// Returns whether the entries follow `before` without a gap, and their terms never decrease.
 pub fn follow(entries: &[Entry], mut before: Position) -> bool {
     entries.iter().all(|entry| {
         let follows = before.0.checked_add(1) == Some(entry.index) && entry.term >= before.1.max(1);
@@ -59,7 +59,7 @@ fn is_sound_snapshot(state: &SnapshotMetadata, term: u64) -> bool {
     state.index != 0 && (1..=term).contains(&state.term) && are_sound_members(state.get_conf_state())
 }
 
-/// Each once, at least one voter, and not amid a joint change.
+/// Requires distinct member IDs, at least one voter, and a configuration that is not in joint consensus.
 fn are_sound_members(members: &ConfState) -> bool {
     let ids: HashSet<u64> = members.voters.iter().chain(&members.learners).copied().collect();
     let joint = !members.voters_outgoing.is_empty() || !members.learners_next.is_empty() || members.auto_leave;
@@ -67,14 +67,14 @@ fn are_sound_members(members: &ConfState) -> bool {
     each_once && !joint && !members.voters.is_empty() && !ids.contains(&0)
 }
 
-/// The messages of one batch as etcd's own library would have sent them.
+/// Returns the messages of one batch in the form in which etcd's Raft library would send them.
 pub fn outgoing(mut messages: Vec<Message>) -> Vec<Message> {
     keep_last_acknowledgements(&mut messages);
     messages.iter_mut().for_each(clear_foreign_fields);
     messages
 }
 
-/// An acknowledgement covers those before it.
+/// Keeps only the last append response to each member, because that response covers the earlier ones.
 fn keep_last_acknowledgements(messages: &mut Vec<Message>) {
     let mut acknowledged = HashSet::new();
     messages.reverse();

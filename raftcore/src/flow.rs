@@ -1,5 +1,7 @@
-//! Appends on their way to members that are behind: raft gives out all it has for them at once, tens of megabytes that
-//! the leader would have to copy in a single turn.  Here they wait until what went before them has arrived.
+//! Flow control for appends to lagging members.
+//!
+//! Raft emits the entire backlog of a member at once, which can be tens of megabytes. The leader would have to copy
+//! that data in one event loop iteration. This module holds each append until the earlier appends are acknowledged.
 
 use std::collections::{HashMap, VecDeque};
 
@@ -9,22 +11,22 @@ use raft::{Raft, StateRole};
 
 use crate::log::Log;
 
-/// Bytes on their way to one member, unless a single message is larger.
+/// The maximum number of bytes in flight to one member, unless a single message is larger.
 pub const WINDOW: usize = 2 << 20;
 
 #[derive(Default)]
 struct Way {
-    /// Index of the last entry that raft has given out.
+    /// The index of the last entry that Raft has emitted for this member.
     end: u64,
-    /// Up to where the member has been told that entries are committed.
+    /// The highest commit index that was sent to the member.
     told: u64,
-    /// Handed out, and not acknowledged: last index and size of each message.
+    /// The last index and the size of each message that was sent but is not acknowledged yet.
     sent: VecDeque<(u64, usize)>,
     size: usize,
     held: VecDeque<Message>,
 }
 
-/// The appends of one leader, by member.
+/// The flow control state of a leader for each member.
 #[derive(Default)]
 pub struct Flow {
     term: u64,
@@ -32,7 +34,7 @@ pub struct Flow {
 }
 
 impl Flow {
-    /// What may leave now, of what waits and of ``messages``, in order.
+    /// Adds `messages` to the held messages, and returns all messages that can be sent now, in order.
     pub fn pass(&mut self, messages: Vec<Message>, raft: &Raft<Log>) -> Vec<Message> {
         if raft.term != self.term || raft.state != StateRole::Leader {
             *self = Self { term: raft.term, ..Self::default() };
@@ -59,18 +61,20 @@ impl Flow {
         leaving
     }
 
-    /// Up to where `member` has been told that entries are committed.
+    /// Returns the highest commit index that was sent to `member`.
     pub fn told(&self, member: u64) -> u64 {
         self.ways.get(&member).map_or(0, |way| way.told)
     }
 
-    /// Whether something that waits may leave now.
+    /// Returns whether a held message can be sent now.
     pub fn may_go_on(&self) -> bool {
         self.ways.values().any(Way::has_room)
     }
 
-    /// What a member says is more room for it.  One that answers heartbeats and acknowledges nothing may have lost what
-    /// was sent: a later append makes it say so, as with raft's own window.
+    /// Frees space in a member's window when the member responds.
+    ///
+    /// A member that responds to heartbeats but acknowledges nothing may have lost the appends. As in Raft's own flow
+    /// control, another append is then sent so that the member reports the loss.
     pub fn hear(&mut self, message: &Message) {
         let Some(way) = self.ways.get_mut(&message.from) else { return };
         match message.msg_type() {
@@ -82,7 +86,7 @@ impl Flow {
 }
 
 impl Way {
-    /// Behind what waits, unless raft begins anew elsewhere in the log.
+    /// Queues an append after the held appends. If Raft has restarted from another index, the held appends are dropped.
     fn take(&mut self, message: Message) {
         if message.index != self.end {
             *self = Self::default();

@@ -1,7 +1,7 @@
-//! `Core`, raft for Python: bytes and numbers in, bytes and numbers out.
+//! The Python class `Core`, which exposes Raft through methods that accept and return only bytes and numbers.
 //!
-//! Nothing calls back, and no panic crosses: what the raft crate gives up on becomes one ordinary exception, and from then
-//! on everything is refused, because half of a step may have happened.
+//! The extension never calls back into Python. A panic in the raft crate becomes an ordinary Python exception. All
+//! later calls then fail, because the panic may have interrupted a step.
 
 mod border;
 mod flow;
@@ -33,15 +33,15 @@ type Work<'py> = (
     Option<(u64, u64, u64)>,         // term, vote, commit
     Vec<Row<Bound<'py, PyBytes>>>,   // new tail of the log
     Option<(u64, u64)>,              // first and last index committed
-    Vec<Sent<'py>>,                  // may leave at once
-    Vec<Sent<'py>>,                  // leave once the batch is on disk
-    Vec<(Bound<'py, PyBytes>, u64)>, // reads that are confirmed, each with its index
+    Vec<Sent<'py>>,                  // messages to send immediately
+    Vec<Sent<'py>>,                  // messages to send after the batch is on disk
+    Vec<(Bound<'py, PyBytes>, u64)>, // confirmed reads: context and index
     Option<Bound<'py, PyBytes>>,     // raftpb.Snapshot that replaces state and log
 );
 
 #[pyclass]
 struct Core {
-    /// Or why raft has given up.
+    /// The node, or the message of the panic that stopped the node.
     node: Result<Node, String>,
 }
 
@@ -152,7 +152,7 @@ impl Core {
         self.run(|node| node.raft.mut_store().compact(index))
     }
 
-    /// Role (0 follower, 1 candidate, 2 leader), term, leader, and the indexes: last, committed, applied.
+    /// Returns the role (0 follower, 1 candidate, 2 leader), term, leader, last index, commit index and applied index.
     fn status(&mut self) -> PyResult<(u8, u64, u64, u64, u64, u64)> {
         self.run(|node| {
             let raft = &node.raft.raft;
@@ -166,7 +166,7 @@ impl Core {
         })
     }
 
-    /// Of each member: id, the last index it is known to have, and whether it was heard of lately.
+    /// Returns each member's ID, its last matching index, and whether the member was recently active.
     fn progress(&mut self) -> PyResult<Vec<(u64, u64, bool)>> {
         self.run(|node| {
             let members = node.raft.raft.prs().iter();
@@ -183,7 +183,7 @@ impl Core {
         })
     }
 
-    /// One step.  After a panic there is no node any more.
+    /// Runs one operation on the node. After a panic, the node is discarded.
     fn run<T>(&mut self, step: impl FnOnce(&mut Node) -> raft::Result<T>) -> PyResult<T> {
         let outcome = match &mut self.node {
             Ok(node) => caught(|| step(node)),
@@ -200,7 +200,7 @@ impl Core {
     }
 }
 
-/// The text of a panic instead of the panic.
+/// Runs `step`, and converts a panic to an error with the panic's message.
 fn caught<T>(step: impl FnOnce() -> T) -> Result<T, String> {
     catch_unwind(AssertUnwindSafe(step)).map_err(reason)
 }
@@ -242,7 +242,7 @@ const VERSION: u32 = 2;
 
 #[pymodule]
 fn raftcore(module: &Bound<'_, PyModule>) -> PyResult<()> {
-    set_hook(Box::new(|_| ())); // the reason arrives as an exception
+    set_hook(Box::new(|_| ())); // the panic message is reported as a Python exception
     module.add("VERSION", VERSION)?;
     module.add_class::<Core>()
 }

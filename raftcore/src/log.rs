@@ -1,6 +1,6 @@
-//! The log in memory, as raft reads it: the entries since the last compaction.
+//! The in-memory Raft log, which has the entries since the last compaction.
 //!
-//! The disk is Python's; what is here was handed out for it.
+//! The Python code writes the WAL. Every entry in this log has been passed to the Python code to be written.
 
 use std::collections::VecDeque;
 
@@ -8,21 +8,21 @@ use prost::Message as _;
 use raft::eraftpb::{ConfState, Entry, HardState, Snapshot, SnapshotMetadata};
 use raft::{Error, GetEntriesContext, RaftState, Result, Storage, StorageError};
 
-/// Index and term of an entry.
+/// The index and term of an entry.
 pub type Position = (u64, u64);
 
 pub struct Log {
     start: RaftState,
-    /// The entry before the first one here.
+    /// The position of the entry that precedes the first entry in this log.
     base: Position,
     entries: VecDeque<Entry>,
-    /// Index and members of the state, for snapshots of it.
+    /// The applied index and the membership at that index, which are used for snapshots.
     applied: u64,
     members: ConfState,
 }
 
 impl Log {
-    /// A member's log at its start; `entries` follow `applied`.
+    /// Creates the log of a member at startup. `entries` must follow `applied`.
     pub fn new(hard_state: HardState, members: ConfState, applied: Position, entries: Vec<Entry>) -> Self {
         let start = RaftState::new(hard_state, members.clone());
         Self { start, base: applied, entries: entries.into(), applied: applied.0, members }
@@ -32,20 +32,20 @@ impl Log {
         self.base.0 + self.entries.len() as u64
     }
 
-    /// Replaces what the log holds from the first new entry's index on.
+    /// Appends entries, and replaces any existing entries from the index of the first new entry onward.
     pub fn append(&mut self, new: &[Entry]) {
         let Some(first) = new.first() else { return };
         self.entries.truncate((first.index - self.base.0 - 1) as usize);
         self.entries.extend(new.iter().cloned());
     }
 
-    /// The log goes on behind a snapshot.
+    /// Discards all entries, and continues the log after a snapshot.
     pub fn restart(&mut self, snapshot: &SnapshotMetadata) {
         self.entries.clear();
         self.base = (snapshot.index, snapshot.term);
     }
 
-    /// The state holds everything up to `index`, and these are its members.
+    /// Records that all entries up to `index` are applied, and stores the membership if it has changed.
     pub fn set_applied(&mut self, index: u64, members: Option<ConfState>) {
         self.applied = index;
         if let Some(members) = members {
@@ -53,7 +53,7 @@ impl Log {
         }
     }
 
-    /// Forgets entries up to `index`, as far as they are applied.
+    /// Discards the entries up to `index`. Entries that are not applied yet are kept.
     pub fn compact(&mut self, index: u64) -> Result<()> {
         let index = index.min(self.applied);
         if index > self.base.0 {
@@ -107,7 +107,7 @@ impl Storage for Log {
         Ok(self.last())
     }
 
-    /// Position and members of the state as applied now; who sends the message adds the state itself.
+    /// Returns a snapshot that has only the current position and membership. The sender of the message adds the data.
     fn snapshot(&self, request: u64, _to: u64) -> Result<Snapshot> {
         let unavailable = Error::Store(StorageError::SnapshotTemporarilyUnavailable);
         if self.applied < request.max(1) {

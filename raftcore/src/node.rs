@@ -1,4 +1,7 @@
-//! One member's raft: the crate's node, and what etcd's library does where the crate would lose something or stop.
+//! The Raft node of one member.
+//!
+//! This module wraps the raft crate's node. Where the crate would lose a request or panic, the module follows etcd's
+//! Raft library.
 
 use std::collections::VecDeque;
 use std::mem::take;
@@ -13,16 +16,16 @@ use crate::log::{Log, Position};
 use crate::reads::{self, Serials};
 
 const MAX_MESSAGE: u64 = 128 << 10; // bytes of entries in one message
-const MAX_COMMITTED: u64 = 1 << 20; // and of those that are handed out to be applied, as in etcd
-const MAX_IN_FLIGHT: usize = 512; // messages to one member, as in etcd
+const MAX_COMMITTED: u64 = 1 << 20; // bytes of committed entries in one batch, as in etcd
+const MAX_IN_FLIGHT: usize = 512; // in-flight messages to one member, as in etcd
 
-/// What is to be written, applied and sent.
+/// One batch of work: the data to write, the entries to apply and the messages to send.
 pub struct Batch {
     pub number: u64,
     pub must_sync: bool,
     pub hard_state: Option<HardState>,
     pub entries: Vec<Entry>,
-    /// First and last index; the entries were handed out before.
+    /// The first and last index of the committed entries. This batch or an earlier batch has the entries themselves.
     pub committed: Option<(u64, u64)>,
     pub messages: Vec<Message>,
     pub messages_after_persist: Vec<Message>,
@@ -30,7 +33,7 @@ pub struct Batch {
     pub snapshot: Option<Snapshot>,
 }
 
-/// Of the leader of ``term``: the voters that stay, and up to where each has what is committed.
+/// The remaining voters of a removed leader of `term`, and the last committed index that each voter has.
 struct Farewell {
     term: u64,
     known: Vec<(u64, u64)>,
@@ -38,20 +41,20 @@ struct Farewell {
 
 pub struct Node {
     pub raft: RawNode<Log>,
-    /// Number of the last batch, and of those that are not on disk yet.
+    /// The number of the last batch, and the numbers of the batches that are not on disk yet.
     given: u64,
     unsaved: VecDeque<u64>,
-    /// Members as of the entry applied last, when they have changed.
+    /// The membership as of the last applied entry, if the membership has changed.
     members: Option<ConfState>,
-    /// Passed on by other members since the last batch: one message to each follower is enough for all of them.
+    /// The proposals that other members forwarded since the last batch. They share one message to each follower.
     proposals: Vec<Entry>,
-    /// Asked of a leader that has not committed an entry of its term yet, and cannot know what is committed.
+    /// Reads that arrived before the leader committed an entry of its term, and therefore knew the commit index.
     early_reads: Vec<Message>,
     serials: Serials,
-    /// What is to be said by a leader that was removed.
+    /// The data for the final messages of a leader that was removed.
     farewell: Option<Farewell>,
     flow: Flow,
-    /// Term and index of the last acknowledgement that was handed out.
+    /// The term and index of the last acknowledgment that was returned in a batch.
     acknowledged: Position,
 }
 
@@ -62,14 +65,14 @@ impl Node {
             applied,
             election_tick: election_ticks,
             heartbeat_tick: 1,
-            // One value to draw from: chance comes from outside, see tick().
+            // The range has only one value, because the caller supplies the random timeout. See tick().
             min_election_tick: election_ticks,
             max_election_tick: election_ticks + 1,
             pre_vote,
             check_quorum: true,
-            // It joins messages without looking whether one follows the other.
+            // The crate merges appends without checking that they are contiguous.
             batch_append: false,
-            // Followers hear of a commit with the next append, or by tell_commit().
+            // Followers receive the commit index with the next append, or through tell_commit().
             skip_bcast_commit: true,
             max_size_per_msg: MAX_MESSAGE,
             max_committed_size_per_ready: MAX_COMMITTED,
@@ -91,14 +94,15 @@ impl Node {
         })
     }
 
-    /// The log of a cluster that never ran: committed by decree, in term 1.
+    /// Adds the first entries of a new cluster. The entries have term 1 and are committed without a vote.
     pub fn bootstrap(&mut self, entries: &[Entry]) {
         let raft = &mut self.raft.raft;
         raft.become_follower(1, 0);
         raft.raft_log.committed = raft.raft_log.append(entries);
     }
 
-    /// The only voter has led in this term without this engine, and goes on: the crate's own way costs a term.
+    /// Continues as the leader of the current term, which the only voter won without this engine. An election through
+    /// the crate would increase the term.
     pub fn go_on_leading(&mut self) {
         let raft = &mut self.raft.raft;
         let (id, term, last) = (raft.id, raft.term, raft.raft_log.last_index());
@@ -119,20 +123,25 @@ impl Node {
         self.raft.raft.raft_log.last_index()
     }
 
-    /// A lone voter wins in the moment it stands, and raft insists that its whole log is on disk by then.  Any member
-    /// looks for changes of members behind what it has applied: while it takes a state from another, that is not there.
+    /// Returns whether this member must wait before it campaigns.
+    ///
+    /// A sole voter wins immediately, and Raft requires its entire log to be on disk at that time. Any candidate also
+    /// scans its unapplied entries for membership changes. Those entries do not exist while a snapshot is being
+    /// installed.
     fn must_wait(&self) -> bool {
         let (raft, log) = (&self.raft.raft, &self.raft.raft.raft_log);
         let wins_at_once = raft.prs().is_singleton() && log.persisted < log.last_index();
         !self.leads() && (wins_at_once || log.applied + 1 < log.store.first_index().unwrap_or(0))
     }
 
-    /// Without a vote nobody is elected, though answers may still come from before: raft would stop at that.
+    /// A member that cannot vote must not be elected. Responses to its earlier campaign could still arrive, and would
+    /// make Raft panic.
     fn ignores_votes(&self) -> bool {
         self.must_wait() || !self.raft.raft.promotable()
     }
 
-    /// True: the leader was silent for `timeout` ticks, and this member stands for election.
+    /// Advances the clock by one tick. Returns true if this member campaigns because the leader was silent for
+    /// `timeout` ticks.
     pub fn tick(&mut self, timeout: usize) -> bool {
         self.say_farewell();
         if self.leads() {
@@ -147,7 +156,8 @@ impl Node {
         !self.must_wait() && self.raft.tick()
     }
 
-    /// A leader that left the cluster must not go on: raft stops when it commits anything more.
+    /// Steps down after this leader was removed from the cluster. Raft would panic if the leader committed another
+    /// entry.
     fn step_down(&mut self) {
         let raft = &mut self.raft.raft;
         let (term, committed) = (raft.term, raft.raft_log.committed);
@@ -158,8 +168,10 @@ impl Node {
         raft.become_follower(term, 0);
     }
 
-    /// The others may not know yet that the change is committed, and could need this member's vote without it.  The one
-    /// that has most is elected, as soon as it has applied the change, without waiting for silence.
+    /// Sends the commit index to the remaining voters, and transfers leadership to the voter that has the most entries.
+    ///
+    /// Until the voters learn that the removal is committed, they may need this member's vote. The chosen voter
+    /// campaigns as soon as it has applied the removal, without waiting for an election timeout.
     fn say_farewell(&mut self) {
         let raft = &mut self.raft.raft;
         let Some(Farewell { term, known }) = self.farewell.take().filter(|farewell| farewell.term == raft.term) else {
@@ -182,7 +194,7 @@ impl Node {
         self.raft.campaign().map(|()| true)
     }
 
-    /// False: dropped.
+    /// Processes a message from another member. Returns false if the message is dropped.
     pub fn step(&mut self, mut message: Message) -> Result<bool> {
         if !border::is_sound(&message, self.raft.raft.id, self.last_index()) {
             return Ok(false);
@@ -209,8 +221,9 @@ impl Node {
         Ok(true)
     }
 
-    /// An append of nothing that raises the commit index, behind entries that this leader knows to be here: it need not
-    /// hear of them again.  One that asks whether they are here tells nothing new, and gets its answer.
+    /// Returns whether this empty append only raises the commit index, and follows entries that this member has already
+    /// acknowledged. Such an append needs no response. An append that probes for entries does not raise the commit
+    /// index, and gets a response.
     fn only_tells_of_a_commit(&self, m: &Message) -> bool {
         let raft = &self.raft.raft;
         m.msg_type() == Type::MsgAppend
@@ -220,7 +233,8 @@ impl Node {
             && m.commit.min(m.index) > raft.raft_log.committed
     }
 
-    /// Index of the first new entry, 0 when they were passed on to the leader, None when there is none.
+    /// Returns the index of the first new entry, 0 if the entries were forwarded to the leader, or None if no leader
+    /// accepts them.
     pub fn propose(&mut self, entries: Vec<Entry>) -> Result<Option<u64>> {
         let index = if self.leads() { self.last_index() + 1 + self.proposals.len() as u64 } else { 0 };
         self.proposals.extend(entries);
@@ -254,7 +268,8 @@ impl Node {
         self.raft.raft.step(message)
     }
 
-    /// Raft has accepted a snapshot that is not installed yet.  Entries that are applied meanwhile are older than it.
+    /// Returns whether Raft has accepted a snapshot that is not installed yet. Entries that are applied during that
+    /// time are older than the snapshot.
     fn awaits_snapshot(&self) -> bool {
         let log = &self.raft.raft.raft_log;
         log.applied + 1 < log.first_index()
@@ -273,8 +288,11 @@ impl Node {
         Ok(members)
     }
 
-    /// The process of this leader has ended: votes for another need not wait until it was silent for long enough.
-    /// How many voters should stand for election before this one; None when this one should not at all.
+    /// Records that the leader's process has exited, so that this member can vote without waiting for an election
+    /// timeout.
+    ///
+    /// Returns the number of voters that should campaign before this member, or None if this member should not
+    /// campaign.
     pub fn forget_leader(&mut self, leader: u64) -> Option<usize> {
         let raft = &mut self.raft.raft;
         if raft.state != StateRole::Follower || raft.leader_id != leader {
@@ -286,7 +304,7 @@ impl Node {
         raft.promotable().then(|| voters.filter(|other| *other < id && *other != leader).count())
     }
 
-    /// A leader's followers that have not heard of everything committed hear of it, in appends of nothing.
+    /// On the leader, sends an empty append to each follower that has not received the current commit index.
     pub fn tell_commit(&mut self) {
         if !self.leads() {
             return;
@@ -334,7 +352,7 @@ impl Node {
         Ok(Some(batch))
     }
 
-    /// Snapshots are of the state as it is when they leave, not when raft decided to send them.
+    /// Updates snapshot messages to describe the current state instead of the state when Raft created the message.
     fn up_to_date(&self, mut messages: Vec<Message>) -> Vec<Message> {
         for message in messages.iter_mut().filter(|message| message.snapshot.is_some()) {
             message.snapshot = self.raft.store().snapshot(0, message.to).ok();
@@ -353,7 +371,8 @@ impl Node {
         self.unsaved.push_back(batch.number);
     }
 
-    /// False: there is no such batch.  Raft hears of it once those before are on disk, too.
+    /// Records that a batch is on disk. Raft is notified once all earlier batches are also on disk. Returns false if
+    /// there is no such batch.
     pub fn persisted(&mut self, number: u64) -> bool {
         let Some(at) = self.unsaved.iter().position(|unsaved| *unsaved == number) else { return false };
         self.unsaved.remove(at);
@@ -361,7 +380,7 @@ impl Node {
         true
     }
 
-    /// False: not committed, not on disk, or before what was applied already.
+    /// Records the applied index. Returns false if the index is not committed, is not on disk, or has decreased.
     pub fn applied(&mut self, index: u64) -> bool {
         let log = &self.raft.raft.raft_log;
         if !(log.applied..=log.committed.min(log.persisted)).contains(&index) {
@@ -382,14 +401,14 @@ fn message(kind: Type) -> Message {
     Message { msg_type: kind as i32, ..Default::default() }
 }
 
-/// In the order in which etcd writes them.
+/// Sorts the member IDs in the order in which etcd writes them.
 fn sorted(mut members: ConfState) -> ConfState {
     members.voters.sort_unstable();
     members.learners.sort_unstable();
     members
 }
 
-/// False for what raft has no use for now: a proposal without a leader, an answer of a member that is gone.
+/// Returns false if Raft dropped the message, such as a proposal without a leader or a response from a removed member.
 fn unless_dropped(outcome: Result<()>) -> Result<bool> {
     match outcome {
         Ok(()) => Ok(true),
@@ -398,7 +417,7 @@ fn unless_dropped(outcome: Result<()>) -> Result<bool> {
     }
 }
 
-/// An entry that is to get its term and index from the leader.
+/// Creates an entry without a term and an index. The leader assigns both.
 pub fn proposal(kind: EntryType, data: Bytes) -> Entry {
     Entry { entry_type: kind as i32, data, ..Default::default() }
 }

@@ -1,7 +1,8 @@
-//! Each read that a leader takes gets a context of its own, which its heartbeats carry and their answers repeat.
+//! Gives each read at the leader a unique context, which the heartbeats and their responses carry.
 //!
-//! A member asks again with the same context.  Were that the heartbeats' too, a late answer to the first question would
-//! confirm the second, and with it all reads before that: a leader that was replaced meanwhile would answer them.
+//! A member may retry a ReadIndex request with the same context. If the heartbeats used that context, a late response
+//! to the first request would confirm the second request and all earlier reads. A leader that had been replaced in the
+//! meantime would then serve stale reads.
 
 use prost::bytes::Bytes;
 use raft::ReadState;
@@ -22,7 +23,7 @@ impl Serials {
     }
 }
 
-/// Gives answers to other members the context that they have asked with.
+/// Restores the original context in ReadIndex responses to other members.
 pub fn restore_messages(mut messages: Vec<Message>) -> Vec<Message> {
     let answers = messages.iter_mut().filter(|message| message.msg_type() == Type::MsgReadIndexResp);
     for entry in answers.filter_map(|answer| answer.entries.first_mut()) {
@@ -31,7 +32,7 @@ pub fn restore_messages(mut messages: Vec<Message>) -> Vec<Message> {
     messages
 }
 
-/// The same for this member's own reads; those that another leader has answered have no serial.
+/// Restores the original context of this member's reads. A read that another leader confirmed has no serial number.
 pub fn restore_states(mut states: Vec<ReadState>) -> Vec<ReadState> {
     for state in &mut states {
         state.request_ctx.truncate(as_asked(&state.request_ctx).len());

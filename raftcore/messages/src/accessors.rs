@@ -1,4 +1,4 @@
-//! The getters and setters by which the raft crate reaches fields.
+//! The getters and setters through which the raft crate accesses message fields.
 
 use std::mem::take;
 
@@ -6,7 +6,7 @@ use prost::bytes::Bytes;
 
 use crate::eraftpb::*;
 
-/// For each field: lend it, replace it, take it and leave its default behind.
+/// Defines a getter, a setter, and a method that takes the value and leaves the default, for each field.
 macro_rules! accessors {
     ($message:ty { $($get:ident $set:ident $take:ident $field:ident: $kind:ty,)* }) => {
         impl $message {

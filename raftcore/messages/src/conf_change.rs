@@ -1,10 +1,10 @@
-//! Membership changes as the raft crate asks for them: always in their second form.
+//! Converts membership changes to ConfChangeV2, which is the form that the raft crate uses.
 
 use std::borrow::Cow;
 
 use crate::eraftpb::{ConfChange, ConfChangeSingle, ConfChangeTransition, ConfChangeType, ConfChangeV2, ConfState};
 
-/// A change in either form.
+/// A membership change in either format.
 pub trait ConfChangeI {
     fn into_v2(self) -> ConfChangeV2;
     fn as_v2(&self) -> Cow<'_, ConfChangeV2>;
@@ -12,7 +12,8 @@ pub trait ConfChangeI {
 }
 
 impl ConfChangeI for ConfChange {
-    /// A change of no node where the type is none of raft's: it must be said, and changes nothing.
+    /// A type that Raft does not know becomes a change without a node. Raft must still apply the change, which has no
+    /// effect.
     fn into_v2(self) -> ConfChangeV2 {
         let known = ConfChangeType::try_from(self.change_type);
         let node = if known.is_ok() { self.node_id } else { 0 };
@@ -44,7 +45,8 @@ impl ConfChangeI for ConfChangeV2 {
 }
 
 impl ConfChangeV2 {
-    /// Whether this change goes through joint consensus, and if so, whether raft leaves it by itself.
+    /// Returns None unless this change enters joint consensus. Otherwise returns whether Raft leaves joint consensus
+    /// automatically.
     pub fn enter_joint(&self) -> Option<bool> {
         match self.transition() {
             ConfChangeTransition::Auto if self.changes.len() <= 1 => None,
@@ -52,7 +54,7 @@ impl ConfChangeV2 {
         }
     }
 
-    /// Whether this is the change that ends joint consensus: an empty one.
+    /// Returns whether this is the empty change that leaves joint consensus.
     pub fn leave_joint(&self) -> bool {
         self.transition() == ConfChangeTransition::Auto && self.changes.is_empty()
     }
@@ -62,7 +64,7 @@ pub fn new_conf_change_single(node_id: u64, change_type: ConfChangeType) -> Conf
     ConfChangeSingle { change_type: change_type as i32, node_id }
 }
 
-/// Whether both name the same members, in whatever order.
+/// Returns whether both configurations have the same members, in any order.
 pub fn conf_state_eq(left: &ConfState, right: &ConfState) -> bool {
     sorted(left) == sorted(right)
 }

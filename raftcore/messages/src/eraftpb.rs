@@ -1,4 +1,4 @@
-//! The messages as the wire has them.
+//! The Raft messages in their wire format.
 
 use prost::bytes::Bytes;
 use prost::{Enumeration, Message as Coded};
@@ -11,7 +11,7 @@ pub enum EntryType {
     EntryConfChangeV2 = 2,
 }
 
-/// `context` is the raft crate's own, and never filled.
+/// The `context` field exists only in the raft crate, and is never set.
 #[derive(Clone, PartialEq, Coded)]
 pub struct Entry {
     #[prost(enumeration = "EntryType", tag = "1")]
@@ -68,7 +68,7 @@ pub enum MessageType {
     MsgRequestPreVoteResponse = 18,
 }
 
-/// The last four fields are the raft crate's own.  They never travel: see the border of `raftcore`.
+/// The last four fields exist only in the raft crate, and are never sent. See src/border.rs in `raftcore`.
 #[derive(Clone, PartialEq, Coded)]
 pub struct Message {
     #[prost(enumeration = "MessageType", tag = "1")]
@@ -129,7 +129,7 @@ pub struct ConfState {
     pub auto_leave: bool,
 }
 
-/// Number 2, "update the member's addresses", changes nothing for raft: see `ConfChange::into_v2`.
+/// Type 2 updates a member's addresses, and has no effect on Raft. See `ConfChange::into_v2`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, Enumeration)]
 #[repr(i32)]
 pub enum ConfChangeType {

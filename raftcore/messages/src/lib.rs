@@ -1,7 +1,7 @@
-//! raftpb, the messages of etcd's raft, under the names that the raft crate calls them by.
+//! The messages of etcd's Raft library (raftpb), under the names that the raft crate uses.
 //!
-//! Field numbers, and the numbers of membership changes, are etcd's.  The crate's own messages number "add a learner"
-//! differently; with these it reads etcd's proposals as they are.
+//! The field numbers and the membership change types match etcd. The crate's own messages use a different number for
+//! adding a learner. With these definitions, the crate reads etcd's proposals unchanged.
 
 mod accessors;
 mod conf_change;

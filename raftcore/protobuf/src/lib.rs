@@ -1,8 +1,8 @@
-//! The three calls on messages that the raft crate makes of the protobuf crate, answered by prost.
+//! Uses prost to implement the three message methods that the raft crate requires from the protobuf crate.
 
 pub use prost::DecodeError as ProtobufError;
 
-/// Any message of prost's.
+/// Any prost message.
 pub trait Message: prost::Message + Default {
     fn merge_from_bytes(&mut self, bytes: &[u8]) -> Result<(), ProtobufError> {
         self.merge(bytes)

@@ -1,5 +1,5 @@
-// Oracle is etcd's own raft library behind the calls of pyetcd's core.  A line with a call goes in, a line with all that
-// the member wants done comes out.
+// Oracle exposes etcd's Raft library through the same calls as pyetcd's Raft extension. Each input line is one call.
+// Each output line has the work that the member requests after that call.
 package main
 
 import (
@@ -13,7 +13,7 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// Call is one on member Node; which of the other fields count depends on its name.
+// Call is one call to member Node. The name of the call determines which other fields are used.
 type Call struct {
 	Node   uint64
 	Name   string
@@ -22,7 +22,7 @@ type Call struct {
 	Voters []uint64
 }
 
-// Outcome has messages and entries in their own encoding.
+// Outcome is the result of a call. Its messages and entries are encoded with protobuf.
 type Outcome struct {
 	Messages, Committed [][]byte
 	Reads               [][]byte
@@ -74,7 +74,7 @@ func bootstrap(id uint64, voters []uint64) *member {
 	return &member{node: node, log: log}
 }
 
-// What raft refuses leaves no trace in the outcome.
+// take runs a call. A call that Raft rejects has no effect on the outcome.
 func (m *member) take(call Call) {
 	switch call.Name {
 	case "tick":

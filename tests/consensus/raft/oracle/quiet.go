@@ -2,7 +2,7 @@ package main
 
 import "fmt"
 
-// quiet is a log that only speaks when raft gives up.
+// quiet is a logger that discards everything except fatal errors.
 type quiet struct{}
 
 func (quiet) Debug(...any)              {}
