@@ -163,7 +163,7 @@ class RequestTimings:
     # -- for the metrics ----------------------------------------------------------------------------------------
 
     def applies(self) -> Iterator[tuple[str, bool, Histogram]]:
-        """Yield kind, success and histogram of everything applied since the start."""
+        """Yield the request kind, success flag and histogram for all entries that were applied since startup."""
         known = dict(self._applies.timings)
         for field, count in self.quick.items():
             whole = Histogram(APPLY_BOUNDS)

@@ -1,7 +1,7 @@
-"""Transactions nested deeper than protobuf's C parser takes by default (100 messages, 50 transactions).
+"""Parses transactions that exceed the default nesting limit of protobuf's C parser (100 messages, or 50 transactions).
 
-etcd's parser takes 10,000.  The C parser can be told to, but then recurses as deep as the bytes say and ends the
-process on its own stack, so the depth is measured first, without recursion.
+etcd accepts 10,000 nested messages. The C parser's limit can be disabled, but a deeply nested request could then
+overflow the stack and crash the process. This module therefore measures the depth first, without recursion.
 """
 
 from __future__ import annotations
@@ -16,20 +16,20 @@ from pyetcd.pb.varint import WIRE_BYTES, WIRE_FIXED32, WIRE_FIXED64, WIRE_VARINT
 _allow_deep: Callable[[bool], None] | None
 try:
     from google._upb._message import SetAllowOversizeProtos as _allow_deep
-except ImportError:  # another implementation of protobuf: its own limit stands
+except ImportError:  # other protobuf implementations keep their own limit
     _allow_deep = None
 
 T = TypeVar("T")
 M = TypeVar("M", bound=Message)
 
-DEEPEST: Final = 5000  # nested transactions in etcd's 10,000 nested messages
-MOST_OPS: Final = 50_000  # operations read before giving up
+DEEPEST: Final = 5000  # the number of nested transactions that fit in etcd's limit of 10,000 messages
+MOST_OPS: Final = 50_000  # the maximum number of operations to scan
 _BRANCHES: Final = (2, 3)  # TxnRequest.success, failure
 _NESTED: Final = 4  # RequestOp.request_txn
 
 
 def parse_deep(parse: Callable[[bytes], T], body: bytes, transaction: bytes) -> T:
-    """Run ``parse(body)`` again with a greater limit; ``transaction`` is the TxnRequest in it.  Raises DecodeError."""
+    """Run ``parse(body)`` without the nesting limit. ``transaction`` is the TxnRequest in it. Raises DecodeError."""
     if _allow_deep is None or depth(transaction) > DEEPEST:
         raise DecodeError("the transaction is nested too deeply")
     _allow_deep(True)
@@ -40,9 +40,9 @@ def parse_deep(parse: Callable[[bytes], T], body: bytes, transaction: bytes) -> 
 
 
 def depth(transaction: bytes) -> int:
-    """Return how many transactions are nested in each other, at most; DEEPEST + 1 is as deep as it counts.
+    """Return the nesting depth of a transaction. Counting stops one level above the limit.
 
-    Raises DecodeError for bytes that are no transaction, or have more parts than any transaction etcd would take.
+    Raises DecodeError if the bytes are not a valid transaction, or have more operations than etcd would accept.
     """
     level, deepest, seen = [memoryview(transaction)], 0, 0
     while level and deepest <= DEEPEST:
@@ -56,7 +56,7 @@ def depth(transaction: bytes) -> int:
 
 
 def submessages(message: memoryview, *numbers: int) -> list[memoryview]:
-    """Return the values of the length-delimited fields with these numbers, uncopied; raises DecodeError."""
+    """Return the values of the length-delimited fields with these numbers, without copying. Raises DecodeError."""
     found, at = [], 0
     try:
         while at < len(message):
@@ -83,7 +83,7 @@ def _skip(message: memoryview, at: int, kind: int) -> int:
 
 
 def parse_txn(kind: type[M], body: bytes) -> M:
-    """Return a TxnRequest of any depth that etcd takes; raises DecodeError."""
+    """Parse a TxnRequest of any depth that etcd accepts. Raises DecodeError."""
     try:
         return kind.FromString(body)
     except DecodeError:

@@ -1,4 +1,4 @@
-"""Numbers of more than 64 bits: protobuf-go refuses a message that has one, the library here cuts them off."""
+"""Detects varints of more than 64 bits. Go's protobuf library rejects them, but Python's library truncates them."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from pyetcd.pb.varint import (
 )
 
 _HIGH: Final = bytes(128) + b"\x80" * 128
-_RUN: Final = b"\x80" * 9  # such a number has nine bytes that go on, and a tenth
+_RUN: Final = b"\x80" * 9  # an overflowing varint starts with nine bytes that have the continuation bit
 _LONG: Final = 4096
 _FEW: Final = 300
 
@@ -26,10 +26,10 @@ class _Overflow(Exception):
 
 
 def overflows(body: bytes, kind: Any) -> bool:
-    """Tell whether ``body``, which the library has taken for a message of class ``kind``, has such a number.
+    """Return whether ``body``, which protobuf has parsed as a message of class ``kind``, has an overflowing varint.
 
-    A long message is mostly values: its few fields are read sooner than its bytes.  The transaction of Kubernetes is
-    searched for such a run in 1.7 µs, field by field in 8.3 (`make micro`).
+    A long message consists mostly of values, so walking its few fields is faster than scanning its bytes. For a short
+    message, scanning is faster: 1.7 µs instead of 8.3 µs for a Kubernetes transaction (`make micro`).
     """
     found = _search(body, kind, _FEW) if len(body) > _LONG else None
     if found is None:
@@ -38,7 +38,7 @@ def overflows(body: bytes, kind: Any) -> bool:
 
 
 def _search(body: bytes, kind: Any, most: int) -> bool | None:
-    """Search field by field; return None when there are more than ``most``."""
+    """Search field by field. Return None if the message has more than ``most`` fields."""
     inner = [(memoryview(body), kind.DESCRIPTOR)]
     try:
         while inner:
@@ -52,9 +52,9 @@ def _search(body: bytes, kind: Any, most: int) -> bool | None:
 
 
 def _walk(body: memoryview, descriptor: Any, most: int, inner: list[tuple[memoryview, Any]]) -> int:
-    """Read every number of a message, or a few more than ``most``, and count them.
+    """Check the varints of a message, and return the number of fields. Stop after more than ``most`` fields.
 
-    The messages in it are added to ``inner``.  An unknown group may hold anything.
+    Nested messages are appended to ``inner``. Fields inside an unknown group are not treated as messages.
     """
     at = depth = count = 0
     while at < len(body) and count <= most:

@@ -1,4 +1,4 @@
-"""Protobuf's base-128 integers, and the walk over a message's fields, for messages that are coded by hand."""
+"""Encodes and decodes protobuf varints and fields, for code that bypasses the protobuf library."""
 
 from __future__ import annotations
 
@@ -18,17 +18,17 @@ WIRE_FIXED32: Final = 5
 _MASK64: Final = (1 << 64) - 1
 _SMALL: Final = 1 << 12
 
-_LAST: Final = [bytes((n,)) for n in range(128)]  # the last byte of a varint, and one with more to follow
+_LAST: Final = [bytes((n,)) for n in range(128)]  # final bytes; _MORE has the bytes with the continuation bit
 _MORE: Final = [bytes((n,)) for n in range(128, 256)]
-# Two numbers of usual size cost 0.4 µs with these tables, 1.0 µs bit by bit (`make micro`).
+# Encoding two typical numbers takes 0.4 µs with these tables and 1.0 µs without them (`make micro`).
 VARINTS: Final[tuple[bytes, ...]] = (*_LAST, *[low + high for high in _LAST[1 : _SMALL >> 7] for low in _MORE])
 """The varints of the numbers below 2^12, for hot paths that look them up themselves."""
 LOW14: Final[tuple[bytes, ...]] = tuple([low + high for high in _MORE for low in _MORE])
-"""Two bytes with more to follow, by the fourteen bits in them."""
+"""The two continuation bytes that encode the low 14 bits of a larger number, indexed by those bits."""
 
 
 def varint(number: int) -> bytes:
-    """Return the shortest varint; negative numbers take ten bytes, as int64 does."""
+    """Encode a number as a varint. As for an int64 field, a negative number takes ten bytes."""
     if 0 <= number < _SMALL:
         return VARINTS[number]
     if 0 <= number < 1 << 14:
@@ -39,9 +39,10 @@ def varint(number: int) -> bytes:
 
 
 def read_varint(data: Buffer, at: int) -> tuple[int, int]:
-    """Return an unsigned varint at ``at`` and the index after it; raises IndexError when the bytes end inside it.
+    """Return the unsigned varint at ``at`` and the offset after it. Raises IndexError if the varint is truncated.
 
-    For bytes that this process made or protobuf has parsed: in others a megabyte may be one number, a minute's work.
+    Use this only for bytes that this process created or that protobuf has validated. Untrusted input could contain a
+    varint of one megabyte, which would take a minute to decode.
     """
     byte = data[at]
     if byte < 0x80:
@@ -57,7 +58,7 @@ def read_varint(data: Buffer, at: int) -> tuple[int, int]:
 
 
 def without_header(body: bytes) -> bytes:
-    """Return an answer behind its ResponseHeader, which comes first and names the member that answers."""
+    """Return a response without its leading ResponseHeader, which identifies the responding member."""
     if not body.startswith(b"\x0a"):
         return body
     size, at = read_varint(body, 1)
@@ -65,9 +66,9 @@ def without_header(body: bytes) -> bytes:
 
 
 def checked_varint(data: Buffer, at: int) -> tuple[int, int]:
-    """Return a varint and the index after it, for any bytes.
+    """Return a varint from untrusted bytes, and the offset after it.
 
-    Raises ValueError when there is no varint, or one longer than ten bytes.
+    Raises ValueError if the varint is truncated or is longer than ten bytes.
     """
     value = shift = 0
     for position in range(at, min(at + 10, len(data))):
@@ -80,9 +81,9 @@ def checked_varint(data: Buffer, at: int) -> tuple[int, int]:
 
 
 def fields(data: bytes) -> Iterator[tuple[int, int | bytes]]:
-    """Yield field number and value of a message in wire order: int for varints, bytes for length-delimited fields.
+    """Yield the number and value of each field in wire order. A value is an int (varint) or bytes (length-delimited).
 
-    Raft's records know no other wire types; raises ValueError on one, or on bytes that end inside a field.
+    Raft's records use no other wire types. Raises ValueError for any other wire type, and for a truncated field.
     """
     offset, end = 0, len(data)
     while offset < end:

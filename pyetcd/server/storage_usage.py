@@ -11,7 +11,7 @@ from pyetcd.storage.worker import Worker
 
 
 class StorageUsage:
-    """Implements rpc.maintenance.Space on the database."""
+    """Implements rpc.maintenance.DiskUsage on the database."""
 
     def __init__(self, backend: StateBackend, worker: Worker) -> None:
         self._worker = worker

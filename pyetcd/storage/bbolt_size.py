@@ -18,7 +18,7 @@ from typing import Final
 from pyetcd.state.mvcc.backend import Bucket
 
 PAGE: Final = 4096
-COUNTED: Final = (Bucket.KEY, Bucket.LEASE)  # the buckets whose size is worth counting
+COUNTED: Final = (Bucket.KEY, Bucket.LEASE)  # the only buckets that can become large
 _HEADER: Final = 16
 _FILL: Final = PAGE * 9 // 10  # the bytes used in a leaf page when keys are inserted in ascending order
 _FIXED: Final = 4  # two meta pages, the root, one leaf for all the small buckets

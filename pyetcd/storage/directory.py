@@ -33,8 +33,8 @@ class DataDirectory:
     """An open and locked data directory, which is created if it is missing.
 
     Raises DirectoryInUse, or OSError if the directory cannot be created. The paths ``member``, ``wal``, ``snap`` and
-    ``state`` refer to the locked directory even if it is renamed. held.readable() converts them to human-readable
-    paths.
+    ``state`` refer to the locked directory even if it is renamed. directory_handle.readable() converts them to
+    human-readable paths.
     """
 
     def __init__(self, path: str, wal_dir: str = "", member: str = "") -> None:
@@ -67,7 +67,7 @@ class DataDirectory:
     def new_state(self) -> str:
         """Return the path of an empty directory for a new database.
 
-        state_folder.accept() replaces the old database with the new one.
+        state_directory.accept() replaces the old database with the new one.
         """
         shutil.rmtree(os.path.join(self.snap, PARTIAL), ignore_errors=True)
         return self._hold(os.path.join(self.snap, PARTIAL))

@@ -1,4 +1,4 @@
-"""The settings of RocksDB for the state."""
+"""The RocksDB options for the database."""
 
 from __future__ import annotations
 

@@ -23,7 +23,7 @@ REPLACED: Final = "rocks.replaced"
 
 
 def settle(folder: str, files: Files) -> None:
-    """Finish what a crash has interrupted and remove leftovers, before the state in ``folder`` is opened."""
+    """Finish an interrupted replacement and remove its leftovers. Call this before opening the database."""
     if os.path.isdir(os.path.join(folder, RECEIVED)):
         _replace(folder, files)
     for name in (PARTIAL, REPLACED):

@@ -207,7 +207,7 @@ class LogReplay:
         contents.hard_state = raise_term(contents.hard_state, contents.last_term)
 
     def _precedes_imported_leftovers(self, snapshot: SnapshotRecord) -> bool:
-        """Tell whether all remaining entries are discarded entries that an earlier version imported from etcd.
+        """Return whether all remaining entries are discarded entries that an earlier version imported from etcd.
 
         Such entries are uncommitted and older than the snapshot.  Any other entry may have been acknowledged.
         """

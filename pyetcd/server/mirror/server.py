@@ -20,7 +20,7 @@ HAS_OTHERS = (
 
 
 class MirrorServer:
-    """Starts and stops a Server together with its mirror. Implements process.serve.Running."""
+    """Starts and stops a Server together with its mirror. Implements process.serve.ServerLike."""
 
     def __init__(
         self,

@@ -104,7 +104,7 @@ def _remove(storage: DiskStorage, index: int) -> None:
 
 
 class StateOnDisk:
-    """Implements received_state.NewState with RocksDB."""
+    """Implements snapshot_installer.NewState with RocksDB."""
 
     _backend: RocksBackend
 

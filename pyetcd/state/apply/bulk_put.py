@@ -28,7 +28,7 @@ def plain_puts(operations: Sequence[rpc.RequestOp]) -> list[rpc.PutRequest]:
 
 
 def put_all(writes: KVApplier, txn: WriteTxn, puts: Sequence[rpc.PutRequest]) -> None:
-    """Do for each put what Execution.put does."""
+    """Apply all puts, with the same effect as calling Execution.put for each put."""
     rows = [(put.key, put.value, put.lease) for put in puts]
     txn.put_all(rows)
     operations = writes.operations

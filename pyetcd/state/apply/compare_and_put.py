@@ -18,7 +18,7 @@ from pyetcd.state.apply.result import ApplyResult
 from pyetcd.state.mvcc.record import mod_of
 
 _MOD_OF_KEY: Final = b"\x10\x02\x1a"  # Compare: result EQUAL is left out, target MOD, then the key
-_SHORTEST: Final = 26  # bytes of such a transaction with a key and a value of one byte
+_SHORTEST: Final = 26  # the size of such a transaction with a one-byte key and value
 _LONGEST_KEY: Final = 100  # so that lengths take one byte
 _LONGEST_NUMBER: Final = 9  # the maximum size of a non-negative varint
 _TOO_LONG: Final = 1 << 62

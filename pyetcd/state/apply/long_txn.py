@@ -80,7 +80,7 @@ def _choose_path(store: Store, r: Txn) -> Generator[None, None, Path]:
 
 
 def _check(writes: KVApplier, r: Txn, path: Iterator[bool]) -> Iterator[None]:
-    """Do what txn.check does in slices."""
+    """Run the checks of txn.check in time slices."""
     store = writes.store
     for at, op in enumerate(txn.branch_of(r, path), start=1):
         kind = op.WhichOneof("request")

@@ -49,7 +49,7 @@ class MirrorApplier:
         return self._end(r, changes, different)
 
     def _steps(self, r: MirrorRequest, now: float, work: SlicedWork) -> Iterator[ApplyResult | None]:
-        """Apply a transaction of very many events."""
+        """Apply a transaction that has too many events for one time slice."""
         draft = RevisionDraft(self.store)
         changes: list[Change] = []
         different: list[bytes] = []

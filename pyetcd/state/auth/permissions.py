@@ -97,7 +97,7 @@ class Permissions:
     __slots__ = ("_granted", "_read", "_write", "is_root")
 
     def __init__(self, is_root: bool, permissions: Iterable[authpb.Permission]) -> None:
-        """Take the authpb.Permission of all roles; one of an unknown type allows nothing."""
+        """Combine the permissions of all roles. A permission of an unknown type allows nothing."""
         self._granted = [(each.permType, interval(each.key, each.range_end)) for each in permissions]
         self._read: RangeSet | None = None
         self._write: RangeSet | None = None

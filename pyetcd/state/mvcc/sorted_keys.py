@@ -67,13 +67,15 @@ class SortedKeys:
             i, k = bisect_right(self.firsts, keys[0]) - 1, bisect_right(self.firsts, keys[-1])
             between = self.chunks[i:k]
             if len(keys) * MANY >= sum(map(len, between)):
-                self._replace(i, k, sorted(itertools.chain(keys, *between)))  # ascending runs: sorting is merging
+                self._replace(
+                    i, k, sorted(itertools.chain(keys, *between))
+                )  # both runs are sorted, so the sort only merges them
                 return
         for key in keys:
             self.add(key)
 
     def _replace(self, i: int, k: int, keys: list[bytes]) -> None:
-        """Put ``keys`` in the place of the chunks ``i`` to ``k`` - 1."""
+        """Replace the chunks ``i`` to ``k`` - 1 with ``keys``."""
         starts = range(0, len(keys), FULL // 2)
         self.chunks[i:k] = [keys[s : s + FULL // 2] for s in starts]
         self.firsts[i + 1 : k] = [keys[s] for s in starts[1:]]

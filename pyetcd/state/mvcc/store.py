@@ -257,7 +257,7 @@ class WriteTxn:
         return self.changes
 
     def free_memory(self) -> Iterator[None]:
-        """Free in slices the memory of a transaction of very many changes."""
+        """Free the memory of a very large transaction in time slices."""
         before = self._before
         while before:
             for _ in range(min(len(before), 2000)):

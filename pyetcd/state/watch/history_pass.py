@@ -47,7 +47,7 @@ class _Batch:
 
 
 class HistoryPass:
-    """One walk over the history; ``near`` when its watchers were nearly current at the beginning."""
+    """One scan of the revision history. ``near`` is true if the watchers had nearly caught up when the scan started."""
 
     __slots__ = (
         "_batches",
@@ -121,7 +121,7 @@ class HistoryPass:
         return not self._batches
 
     def _adapt(self, work: int) -> None:
-        """Read fewer revisions in the next slice when values are large or watchers many."""
+        """Read fewer revisions in the next slice if the values are large or there are many watchers."""
         if work > SLICE_WORK:
             self._slice = max(1, self._slice // 2)
         elif work < SLICE_WORK // 4:

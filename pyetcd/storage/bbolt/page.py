@@ -20,7 +20,7 @@ FREELIST: Final = 0x10
 SUB_BUCKET: Final = 0x01  # flag of a leaf element whose value is a bucket
 MAGIC: Final = 0xED0CDAED
 VERSION: Final = 2
-NO_FREELIST: Final = 0xFFFFFFFFFFFFFFFF  # etcd never stores the list of free pages; it is derived by a walk
+NO_FREELIST: Final = 0xFFFFFFFFFFFFFFFF  # etcd stores no freelist, and finds free pages by scanning
 
 HEADER: Final = Struct("<QHHI")  # id, flags, count of elements, overflow pages
 BUCKET: Final = Struct("<QQ")  # root page (0 for an inline bucket), sequence

@@ -76,7 +76,7 @@ def check_size(fields: tuple[Field, ...], max_header_list: int) -> None:
 
 
 def check_trailers(fields: tuple[Field, ...], max_header_list: int) -> None:
-    """Request trailers may hold anything but pseudo-header fields."""
+    """Check request trailers, which must not contain pseudo-header fields."""
     check_size(fields, max_header_list)
     if checked(fields):
         raise Malformed

@@ -23,7 +23,7 @@ class TimerTarget(Protocol):
 
 
 def _bucket(at: float) -> int:
-    """Return the first bucket that begins at or after a moment."""
+    """Return the first bucket that begins at or after the given time."""
     return int(at / GRANULARITY) + 1
 
 

@@ -15,7 +15,7 @@ _UNVERIFIED = {
     25: "too many intermediates for path length constraint",
     47: "a root or intermediate certificate is not authorized to sign for this name",
 }
-"""Go's texts by OpenSSL's X509_V_ERR numbers; all others mean that no chain to a known authority was found."""
+"""Go's messages by OpenSSL X509_V_ERR code. Any other code means that no chain to a trusted CA was found."""
 
 _REASONS = {
     "PEER_DID_NOT_RETURN_A_CERTIFICATE": "tls: client didn't provide a certificate",

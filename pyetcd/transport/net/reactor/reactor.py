@@ -48,7 +48,7 @@ class LoopReactor(AsyncioSelectorReactor):
     def getDelayedCalls(self) -> list[Any]:
         return list(self._timers)
 
-    def callFromThread(  # type: ignore[override]  # Twisted's own signatures disagree
+    def callFromThread(  # type: ignore[override]  # Twisted's signatures are inconsistent
         self, callable: Callable[..., object], *args: object, **kwargs: object
     ) -> None:
         self.loop.call_soon_threadsafe(partial(callable, *args, **kwargs))

@@ -30,7 +30,7 @@ class Names:
         if lookup is None:
             lookup = self._under_way[host] = self._loop.create_future()
             Thread(target=self._look_up, args=(host,), name="lookup", daemon=True).start()
-        found = await asyncio.shield(lookup)  # others wait for it, too
+        found = await asyncio.shield(lookup)  # other callers share this lookup
         if isinstance(found, OSError):
             raise found
         return found
