@@ -86,7 +86,7 @@ def duration_nanoseconds(text: str) -> int:
     while position < len(body):
         part = _PART.match(body, position)
         if part is None or (part[1] is None and not part[2]):
-            raise ValueSyntax(_duration_complaint(text, body[position:]))
+            raise ValueSyntax(_duration_error(text, body[position:]))
         unit = _NANOSECONDS[part[3]]
         total += int(part[1] or 0) * unit
         if part[2]:
@@ -97,7 +97,7 @@ def duration_nanoseconds(text: str) -> int:
     return -total if text.startswith("-") else total
 
 
-def _duration_complaint(text: str, rest: str) -> str:
+def _duration_error(text: str, rest: str) -> str:
     number = re.match(r"[0-9]*\.?[0-9]*", rest)
     assert number is not None
     unit_text = rest[number.end() :]

@@ -114,12 +114,12 @@ def _documents(data: bytes, meaning: Callable[[str], Any]) -> Iterator[Any]:
         while loader.check_data():
             yield loader.get_data()
     except yaml.YAMLError as error:
-        raise YamlSyntax(_complaint(error)) from None
+        raise YamlSyntax(_error_message(error)) from None
     finally:
         loader.dispose()
 
 
-def _complaint(error: yaml.YAMLError) -> str:
+def _error_message(error: yaml.YAMLError) -> str:
     if isinstance(error, yaml.reader.ReaderError):
         return str(error.reason)
     mark = getattr(error, "problem_mark", None)
@@ -128,10 +128,10 @@ def _complaint(error: yaml.YAMLError) -> str:
 
 
 def _parse_json(data: bytes, number: Callable[[str], Any] | None = None) -> Any:
-    found = json.loads(data, parse_constant=_refuse, parse_int=number, parse_float=number)
+    found = json.loads(data, parse_constant=_reject_constant, parse_int=number, parse_float=number)
     go_json(found)  # rejects unpaired surrogates
     return found
 
 
-def _refuse(constant: str) -> Any:
+def _reject_constant(constant: str) -> Any:
     raise ValueError(f"{constant} is not valid JSON")

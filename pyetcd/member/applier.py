@@ -43,7 +43,7 @@ TURN: Final = 0.005
 """Seconds after which the rest of a batch is deferred to the next event loop iteration."""
 SLICES: Final = 4
 """The maximum number of slices per event loop iteration. No further slice starts after half of TURN has passed."""
-YOUNG: Final = 5000
+GC_THRESHOLD: Final = 5000
 """The number of new objects that triggers garbage collection between slices, well before a collection takes 10 ms."""
 
 Outcome = ApplyResult | EtcdError | SlicedWork
@@ -111,7 +111,7 @@ class Applier:
         self._applied_at = 0.0  # the loop time at which the previous entry finished
         self._last_before = consensus.engine.last_index  # the last entry that was in the log at startup
         self._slices: Iterator[None] | None = None  # the remaining slices of the current entry
-        self._behind: list[Entry] = []  # committed entries that wait for the current entry
+        self._queued: list[Entry] = []  # committed entries that wait for the current entry
         self._waiting_revokes: dict[int, int] = {}  # index by lease ID, for the entries up to _scanned_index
         self._scanned_index = 0
         self._sliced_revoke = 0  # the last lease that had enough keys to be revoked in slices
@@ -125,7 +125,7 @@ class Applier:
         """Return whether a committed revocation of this lease is being applied in slices or is still queued."""
         if self.busy and lease == self._sliced_revoke:
             return True
-        behind = self._behind
+        behind = self._queued
         if not behind:
             self._waiting_revokes.clear()
             return False
@@ -140,16 +140,16 @@ class Applier:
     def apply(self, entries: list[Entry]) -> None:
         """Apply committed entries now, or as soon as the earlier entries are applied."""
         if self._slices is not None:
-            self._wait_behind(entries)
+            self._queue_entries(entries)
             return
         self._apply(entries)
-        if self._behind:
-            self._apply_behind()
+        if self._queued:
+            self._apply_queued()
 
     def replaced(self) -> None:
         """Continue after a snapshot has replaced the state. The snapshot already includes the queued entries."""
         self._slices = None
-        self._behind.clear()
+        self._queued.clear()
         self._stored_term = 0
         self._availability.on(Event.CAUGHT_UP)
 
@@ -188,7 +188,7 @@ class Applier:
             if proposal is not None:
                 answers.append((proposal, outcome))  # type: ignore[arg-type]
             if self._applied_at > until and entry is not last:
-                self._go_on_later(entries, entry, iter(()))
+                self._continue_later(entries, entry, iter(()))
                 self._member.next_turn(self._next_slices)
                 last = entry
                 break
@@ -203,7 +203,7 @@ class Applier:
             if outcome.compaction is not None:
                 self._compact(outcome.compaction, index)
             if not outcome.fits:
-                outcome = self._refuse_for_space()
+                outcome = self._reject_for_quota()
         self._applied_at = ended = self._now()
         seconds = ended - began
         durations = self._durations
@@ -216,7 +216,7 @@ class Applier:
             self._sliced_revoke = message.ID
         return outcome
 
-    def _refuse_for_space(self) -> NoSpace:
+    def _reject_for_quota(self) -> NoSpace:
         if not (self.replaying or self._machine.alarms.get(NOSPACE)):
             self._member.raise_no_space()
         return NoSpace()
@@ -245,7 +245,7 @@ class Applier:
         """Commit the state up to the entry ``last``, then notify watchers and callers."""
         self._commit(last)
         self._advance(last.index, last.term)
-        self._tell_watchers()
+        self._notify_watchers()
         self._pending.answer(answers)
 
     def _commit(self, last: Entry) -> None:
@@ -267,7 +267,7 @@ class Applier:
         self._machine.quota.refresh()
         self._committed(last.index, last.term)
 
-    def _tell_watchers(self) -> None:
+    def _notify_watchers(self) -> None:
         began = self._now()
         responses = self._hub.flush()
         if responses:
@@ -277,7 +277,7 @@ class Applier:
 
     def _begin_slices(self, entries: list[Entry], entry: Entry, work: SlicedWork, answers: list[Answer]) -> None:
         """Start an entry that needs slices. Earlier entries are completed first, and later entries wait."""
-        self._go_on_later(entries, entry, self._apply_in_slices(entry, work))
+        self._continue_later(entries, entry, self._apply_in_slices(entry, work))
         if entry is not entries[0]:
             self._conclude(entries[entry.index - entries[0].index - 1], answers)
         if self.replaying:
@@ -287,35 +287,35 @@ class Applier:
         else:
             self._member.next_turn(self._next_slices)
 
-    def _go_on_later(self, entries: list[Entry], entry: Entry, slices: Iterator[None]) -> None:
+    def _continue_later(self, entries: list[Entry], entry: Entry, slices: Iterator[None]) -> None:
         """Queue the entries after ``entry`` until ``slices`` is exhausted."""
-        self._behind = entries[entry.index - entries[0].index + 1 :]
+        self._queued = entries[entry.index - entries[0].index + 1 :]
         self._slices = slices
 
-    def _wait_behind(self, entries: list[Entry]) -> None:
+    def _queue_entries(self, entries: list[Entry]) -> None:
         """Queue entries until the current entry is applied. Reject new requests if the queue grows too long."""
-        self._behind += entries
-        if self._store.drafting and len(self._behind) > MOST_BEHIND:
+        self._queued += entries
+        if self._store.drafting and len(self._queued) > MOST_BEHIND:
             self._availability.on(Event.FELL_BEHIND)
 
-    def _apply_behind(self) -> None:
+    def _apply_queued(self) -> None:
         """Apply the queued entries, up to the next entry that needs slices."""
-        while self._behind and self._slices is None:
-            entries, self._behind = self._behind, []
+        while self._queued and self._slices is None:
+            entries, self._queued = self._queued, []
             self._apply(entries)
 
     def _next_slices(self) -> None:
         """Run a few slices per event loop iteration, so that other work can run in between."""
         if self._slices is None:  # a snapshot has replaced the state
             return
-        if not self._is_through():
+        if not self._run_slices():
             self._member.next_turn(self._next_slices)
             return
         self._slices = None
         self._availability.on(Event.CAUGHT_UP)
-        self._apply_behind()
+        self._apply_queued()
 
-    def _is_through(self) -> bool:
+    def _run_slices(self) -> bool:
         """Run the slices of one event loop iteration. Return True if no slices remain."""
         assert self._slices is not None
         half = self._now() + TURN / 2
@@ -324,7 +324,7 @@ class Applier:
                 return True
             if self._now() > half:
                 break
-        if gc.get_count()[0] > YOUNG:
+        if gc.get_count()[0] > GC_THRESHOLD:
             gc.collect(0)
         return False
 
@@ -351,8 +351,8 @@ class Applier:
             if outcome.changes:
                 yield from self._hub.notify_steps(outcome.revision, outcome.changes)
             if not work.fits:
-                outcome = self._refuse_for_space()
-        self._tell_watchers()
+                outcome = self._reject_for_quota()
+        self._notify_watchers()
         field, message, _ = payload.decode(entry.data)
         self._durations.applied(field, message, outcome, self._now() - began)
         if proposal is not None:

@@ -35,8 +35,8 @@ class CommitBroadcaster:
     def __init__(self, loop: EventLoop, tell_now: Callable[[], object], tell: Callable[[], object]) -> None:
         """Both callbacks notify the followers that lack the commit index. ``tell`` does so after client responses."""
         self._loop = loop
-        self._tell_now = tell_now
-        self._tell = tell
+        self._notify_now = tell_now
+        self._notify = tell
         self._committed_at = -WAIT
         self._is_followed = False  # whether a proposal came within WAIT of the last commit
         self._waits = False
@@ -49,9 +49,9 @@ class CommitBroadcaster:
         """Notify the followers that ``entries`` are committed, without delay if a follower's clients wait for them."""
         self._committed_at = self._loop.now()
         if any(isinstance(entry.request, Proposal) and entry.request.field not in _KEYS for entry in entries):
-            self._tell_now()
+            self._notify_now()
         elif not self._is_followed or len(entries) > _FEW or any(entry.request is None for entry in entries):
-            self._tell()
+            self._notify()
         elif not self._waits:
             self._waits = True
             self._loop.later(WAIT, self._end_wait)
@@ -62,4 +62,4 @@ class CommitBroadcaster:
             self._loop.later(left, self._end_wait)
         else:
             self._waits = False
-            self._tell()
+            self._notify()

@@ -62,7 +62,7 @@ class Compactor:
         """Discard all passes, because their state has been replaced."""
         self._queue.clear()
         self._finished = self._added
-        self._tell()
+        self._notify_waiters()
 
     def stop(self) -> None:
         """Stop compacting. The next startup resumes the remaining work."""
@@ -78,9 +78,9 @@ class Compactor:
             self._finished += 1
             was_in_backend = False
         self.backend.commit()
-        self._tell()
+        self._notify_waiters()
         if self._queue:
-            self._go_on(pause=was_in_backend)
+            self._schedule_step(pause=was_in_backend)
 
     def _is_over(self, compaction: Pass) -> bool:
         """Run one more batch, and return True after the last batch.
@@ -93,7 +93,7 @@ class Compactor:
             self.failure = error
             return True
 
-    def _go_on(self, pause: bool) -> None:
+    def _schedule_step(self, pause: bool) -> None:
         """Schedule the next step.
 
         Only backend batches are separated by pauses. Index steps run in consecutive event loop iterations.
@@ -103,6 +103,6 @@ class Compactor:
         else:
             self.loop.soon(self._step)
 
-    def _tell(self) -> None:
+    def _notify_waiters(self) -> None:
         while self._waiting and self._waiting[0][0] <= self._finished:
             self.loop.soon(self._waiting.popleft()[1])

@@ -18,7 +18,7 @@ from pyetcd.state.lease.lessor import Lessor
 
 PERIOD: Final = 0.5
 """Seconds between two polls for expired leases."""
-BEAT: Final = 0.1
+CLOCK_INTERVAL: Final = 0.1
 """Seconds between updates of the lessor's time. A renewal can be this late and still take effect."""
 
 Propose = Callable[[str, bytes, object, Done], None]
@@ -44,22 +44,22 @@ class LeaseRevoker:
         """Start polling. The lessor must have been promoted."""
         self.lessor.read_until = self.loop.now()
         self._next_poll = self.lessor.read_until + PERIOD
-        self._beat_later()
+        self._schedule_clock_update()
 
     def stop(self) -> None:
         if self._cancel is not None:
             self._cancel()
             self._cancel = None
 
-    def _beat_later(self) -> None:
-        self._cancel = self.loop.later(BEAT, self._beat)
+    def _schedule_clock_update(self) -> None:
+        self._cancel = self.loop.later(CLOCK_INTERVAL, self._update_clock)
 
-    def _beat(self) -> None:
+    def _update_clock(self) -> None:
         """Pass the current time to the lessor after the sockets have been read.
 
         The rest of this event loop iteration may run before the sockets are read, but the end of the next one cannot.
         """
-        self._beat_later()
+        self._schedule_clock_update()
         self.loop.soon(partial(self.loop.soon, partial(self._all_read, self.loop.now())))
 
     def _all_read(self, moment: float) -> None:

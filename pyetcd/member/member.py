@@ -77,8 +77,8 @@ class Member:
         self.refused = Refused()
         self.durations = RequestTimings(limits.warning_apply_duration)
         self.availability = Availability(self._disk_failed)
-        self._lateness = Lateness(self.id, limits.election_timeout)
-        self.pending = Pending(consensus, loop, limits.request_timeout, self.durations, self._why_late)
+        self._timeout_errors = Lateness(self.id, limits.election_timeout)
+        self.pending = Pending(consensus, loop, limits.request_timeout, self.durations, self._timeout_error)
         self.committed = events.committed
         self.applier = Applier(state, consensus, self.pending, self.availability, self.durations, self)
         self.header = self.applier.header
@@ -91,7 +91,7 @@ class Member:
         self._wal = wal
         self._events = events
         self.log = events.log
-        self._commit_news = CommitBroadcaster(
+        self._commit_broadcaster = CommitBroadcaster(
             loop, lambda: self.engine.tell_commit(), lambda: self.next_turn(self.engine.tell_commit)
         )
         self._has_answers = False
@@ -226,12 +226,12 @@ class Member:
 
     def receive(self, message: bytes) -> None:
         """Process a raftpb.Message from another member."""
-        self._tell_raft(self.engine.step, message)
+        self._call_engine(self.engine.step, message)
 
     def tick(self) -> None:
         """Advance time by one heartbeat interval."""
-        self._tell_raft(self.engine.tick)
-        self._follow_at_once()  # also notices a new term under the same leader
+        self._call_engine(self.engine.tick)
+        self._follow_immediately()  # also notices a new term under the same leader
         self.leadership.tick()
         self.pending.try_again()
 
@@ -239,7 +239,7 @@ class Member:
         """Record that another member's process has exited. If that member was the leader, there is now no leader."""
         if id == self.leader:
             self.leadership.leader_refuses_connections()
-        self._tell_raft(self.engine.process_ended, id)
+        self._call_engine(self.engine.process_ended, id)
 
     def members_changed(self) -> None:
         """Update the peer connections to match the new membership."""
@@ -251,9 +251,9 @@ class Member:
 
     def transfer_leader(self, target: int) -> None:
         """Try to transfer leadership to another voter. Works only on the leader, which drops proposals meanwhile."""
-        self._tell_raft(self.engine.transfer_leader, target)
+        self._call_engine(self.engine.transfer_leader, target)
 
-    def _tell_raft(self, step: Callable[..., object], *arguments: Any) -> None:
+    def _call_engine(self, step: Callable[..., object], *arguments: Any) -> None:
         """Call a method of the engine. A RuntimeError means that the engine has failed, and stops the process.
 
         The member could not serve any more requests after such a failure. Every later call raises the error again, so
@@ -265,10 +265,10 @@ class Member:
             self._events.crash(error)
             return
         if self.consensus.engine.leader != self.consensus.leader:
-            self._follow_at_once()
+            self._follow_immediately()
         self.wake()
 
-    def _follow_at_once(self) -> None:
+    def _follow_immediately(self) -> None:
         """Switch to a new leader before the next request is read, without waiting for ``_turn``."""
         if self._closed:
             return
@@ -359,7 +359,7 @@ class Member:
             if consensus.leader and consensus.successor is None and (pending.requests or pending.changes):
                 pending.submit()
                 if not engine.is_alone:
-                    self._commit_news.proposed()
+                    self._commit_broadcaster.proposed()
             ready = engine.ready()
             if ready is None:
                 if consensus.successor is not None and not self.applier.busy:
@@ -395,7 +395,7 @@ class Member:
             self.applier.apply(ready.committed)
             self.pending.give_up(ready.lost)
             if self.consensus.leader == self.id and not self.engine.is_alone:
-                self._commit_news.committed(ready.committed)
+                self._commit_broadcaster.committed(ready.committed)
         self._has_answers |= bool(ready.committed or ready.reads)
 
     def _installed(self, ready: Ready, error: BaseException | None) -> None:
@@ -435,16 +435,16 @@ class Member:
         self.pending.try_again()
         self.leaders_seen += leader != 0
         if leader == self.id:
-            self._lateness.elected(self.now())
+            self._timeout_errors.elected(self.now())
         self.applier.replaying = False
         self.availability.on(Event.LEADER_FOUND if leader else Event.LEADER_LOST)
         if leader and self.reads is not None:
             self.reads.leader_changed()
         self.peers.follow_leader()
 
-    def _why_late(self, began: float) -> EtcdError:
+    def _timeout_error(self, began: float) -> EtcdError:
         members = self.membership.members.keys()
-        return self._lateness.error_of(began, self.now(), self.leader, members, self.peers.active_for)
+        return self._timeout_errors.error_of(began, self.now(), self.leader, members, self.peers.active_for)
 
     def _disk_failed(self, failure: EtcdError) -> None:
         """Stop writing permanently.

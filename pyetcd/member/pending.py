@@ -41,7 +41,7 @@ class Pending:
         self._loop = loop
         self._timeout = timeout
         self._durations = durations
-        self._why = why_late
+        self._choose_timeout_error = why_late
         self._waiting: deque[Proposal] = deque()
         self.add = self._waiting.append
 
@@ -132,13 +132,13 @@ class Pending:
         while waiting and (waiting[0].done is None or waiting[0].deadline <= now):
             proposal = waiting.popleft()
             if proposal.done is not None:
-                self._fail(proposal, self._why_late(proposal, proposal in unsent))
+                self._fail(proposal, self._timeout_error(proposal, proposal in unsent))
         self._loop.later(waiting[0].deadline - now if waiting else self._timeout, self.watch_deadlines)
 
-    def _why_late(self, proposal: Proposal, is_unsent: bool) -> EtcdError:
+    def _timeout_error(self, proposal: Proposal, is_unsent: bool) -> EtcdError:
         if is_unsent:
             return Timeout() if self._consensus.engine.leader else DeadlineExceeded()
-        return self._why(proposal.deadline - self._timeout)
+        return self._choose_timeout_error(proposal.deadline - self._timeout)
 
     def _fail(self, proposal: Proposal, error: EtcdError) -> None:
         self.failed += 1

@@ -20,7 +20,7 @@ QUICK: Final = APPLY_BOUNDS[0]
 
 Slow = Callable[[str, Any, Result, float], object]
 """Receives the field, message, outcome and duration in seconds of an entry that was slow or failed."""
-SlowAnswer = Callable[[Proposal, float], object]
+SlowResponseCallback = Callable[[Proposal, float], object]
 """Receives a proposal that is about to get its response, and its duration in seconds."""
 
 TRACED: Final = 0.1
@@ -100,7 +100,7 @@ class RequestTimings:
         self.defragmenting = False
         self.on_slow_apply: Slow = _ignore
         self.on_failed_apply: Slow = _ignore
-        self.on_slow_answer: SlowAnswer = _ignore_answer
+        self.on_slow_answer: SlowResponseCallback = _ignore_answer
         self.on_slow_read: Slow = _ignore
         self.on_traced_read: Callable[[str, Any, float], object] = lambda kind, message, seconds: None
         self._applies = LabeledHistogram(APPLY_BOUNDS)
@@ -110,7 +110,7 @@ class RequestTimings:
     def applied(self, field: str, message: Any, outcome: Result, seconds: float) -> None:
         """Record an entry that failed or took at least ``fast_below`` seconds."""
         success = not isinstance(outcome, EtcdError) or isinstance(outcome, Compacted)
-        self._applies.add(kind_of(field), success, seconds)
+        self._applies.add(request_kind(field), success, seconds)
         if seconds > self.warning:
             self.slow_applies += 1
             self.on_slow_apply(field, message, outcome, seconds)
@@ -130,7 +130,7 @@ class RequestTimings:
         """Record requests of the same kind that arrived in the same event loop iteration."""
         field = answers[0][0].field
         if field:
-            self.requests.add(kind_of(field), True, seconds, len(answers))
+            self.requests.add(request_kind(field), True, seconds, len(answers))
         if seconds > self.patience:
             for proposal, _ in answers:
                 self.on_slow_answer(proposal, seconds)
@@ -138,7 +138,7 @@ class RequestTimings:
     def failed(self, proposal: Proposal, now: float, timeout: float) -> None:
         """Count a request whose entry was not applied in time, or never will be."""
         if proposal.field:
-            self.requests.add(kind_of(proposal.field), False, now - proposal.deadline + timeout)
+            self.requests.add(request_kind(proposal.field), False, now - proposal.deadline + timeout)
 
     def watched(self, responses: int, seconds: float) -> None:
         """Record the watch responses that one batch has passed to their streams."""
@@ -169,11 +169,11 @@ class RequestTimings:
             whole = Histogram(APPLY_BOUNDS)
             whole.counts[0] = count
             whole.total = self.quick_seconds[field]
-            slower = known.pop((kind_of(field), True), None)
+            slower = known.pop((request_kind(field), True), None)
             if slower is not None:
                 whole.counts = [a + b for a, b in zip(whole.counts, slower.counts, strict=True)]
                 whole.total += slower.total
-            yield kind_of(field), True, whole
+            yield request_kind(field), True, whole
         for (kind, success), timings in known.items():
             yield kind, success, timings
 
@@ -181,7 +181,7 @@ class RequestTimings:
 _kinds: Final[dict[str, str]] = {}
 
 
-def kind_of(field: str) -> str:
+def request_kind(field: str) -> str:
     """Return the kind in etcd's metrics: ``LeaseGrant`` for ``lease_grant`` of an InternalRaftRequest."""
     kind = _kinds.get(field)
     if kind is None:

@@ -47,7 +47,7 @@ class VersionMonitor:
     ) -> None:
         self.member = member
         self.release = release
-        self._ask_peers = ask_peers
+        self._query_peers = ask_peers
         self._downgrade_check = downgrade_check
         self._downgraded = downgraded
         self._logged = member.membership.version  # the cluster version that was last reported in the log
@@ -66,14 +66,14 @@ class VersionMonitor:
 
     def update(self, done: Callable[[EtcdError | None], object]) -> None:
         """Poll now. ``done`` receives None when both versions are up to date, or an error."""
-        self._ask_all(lambda releases: self._decide(done, min(releases, default=None)))
+        self._query_all(lambda releases: self._decide(done, min(releases, default=None)))
 
-    def _ask_all(self, answered: Callable[[Sequence[ClusterVersion]], object]) -> None:
+    def _query_all(self, answered: Callable[[Sequence[ClusterVersion]], object]) -> None:
         """Query the versions of all members. ``answered`` receives an empty list if any member did not respond."""
         if len(self.member.membership.members) == 1:
             answered([self.release])
         else:
-            self._ask_peers(lambda others: answered([] if others is None else [self.release, *others]))
+            self._query_peers(lambda others: answered([] if others is None else [self.release, *others]))
 
     def _decide(self, done: Callable[[EtcdError | None], object], lowest: ClusterVersion | None) -> None:
         known = self.member.membership
@@ -134,7 +134,7 @@ class VersionMonitor:
         """Finish the downgrade if every member runs the target version."""
         self._cancels["downgrade"] = self.member.later(self._downgrade_check, self._poll_downgrade)
         if self.member.is_leader and self.member.membership.downgrade.enabled:
-            self._ask_all(self._end_downgrade)
+            self._query_all(self._end_downgrade)
 
     def _end_downgrade(self, releases: Sequence[ClusterVersion]) -> None:
         job = self.member.membership.downgrade

@@ -55,7 +55,7 @@ class Publisher:
         If a joining member published its name earlier, it might receive no entries before the leader's snapshot.
         """
         if self.member.id not in self.member.membership.members:
-            self._again(NoLeader(), self._attributes)
+            self._retry(NoLeader(), self._attributes)
             return
         request = membership.ClusterMemberAttrSetRequest(
             member_ID=self.member.id,
@@ -68,16 +68,16 @@ class Publisher:
     def _have_attributes(self, result: Result) -> None:
         if isinstance(result, EtcdError):
             text = "failed to publish local member to cluster through raft"
-            self.log.warn(text, self._shown(), error=status(result)[1])
-            self._again(result, self._attributes)
+            self.log.warn(text, self._log_fields(), error=status(result)[1])
+            self._retry(result, self._attributes)
             return
-        self.log.info(messages.PUBLISHED, self._shown({"cluster-id": format_id(self.member.cluster_id)}))
+        self.log.info(messages.PUBLISHED, self._log_fields({"cluster-id": format_id(self.member.cluster_id)}))
         if self.member.engine.is_alone:
             self.versions.update(self._have_version)
         else:  # the leader updates the cluster version
             self._end(None)
 
-    def _shown(self, cluster: dict[str, str] | None = None) -> dict[str, str]:
+    def _log_fields(self, cluster: dict[str, str] | None = None) -> dict[str, str]:
         urls = " ".join(str(url) for url in self.config.advertise_client_urls)
         return {
             "local-member-id": format_id(self.member.id),
@@ -89,11 +89,11 @@ class Publisher:
     def _have_version(self, error: EtcdError | None) -> None:
         if error is not None:
             self.log.error("failed to update cluster version", error=error)
-            self._again(error, lambda: self.versions.update(self._have_version))
+            self._retry(error, lambda: self.versions.update(self._have_version))
             return
         self._end(None)
 
-    def _again(self, error: EtcdError, attempt: Callable[[], object]) -> None:
+    def _retry(self, error: EtcdError, attempt: Callable[[], object]) -> None:
         if isinstance(error, DiskFailure):
             self._end(error)
         elif self._done is not None:

@@ -22,7 +22,7 @@ COUNTED: Final = (Bucket.KEY, Bucket.LEASE)  # the only buckets that can become 
 _HEADER: Final = 16
 _FILL: Final = PAGE * 9 // 10  # the bytes used in a leaf page when keys are inserted in ascending order
 _FIXED: Final = 4  # two meta pages, the root, one leaf for all the small buckets
-_LEAST: Final = 2  # the minimum entries per leaf, even if they need more than one page
+_MIN_ENTRIES: Final = 2  # the minimum entries per leaf, even if they need more than one page
 _LEAVES: Final = (_FILL - _HEADER) // (16 + 17)  # leaves per branch page
 _ENTRY: Final = 16  # a leaf element's header
 SMALL: Final = _FILL - _HEADER - _ENTRY + 1  # SHARES has the precomputed share of smaller entries
@@ -31,7 +31,7 @@ SMALL: Final = _FILL - _HEADER - _ENTRY + 1  # SHARES has the precomputed share 
 def share(size: int) -> int:
     """Return the leaf bytes charged for ``size`` bytes of key and value. A page counts as ``_FILL`` bytes."""
     need = _ENTRY + size
-    entries = max((_FILL - _HEADER) // need, _LEAST)
+    entries = max((_FILL - _HEADER) // need, _MIN_ENTRIES)
     pages = -(-(_HEADER + entries * need) // PAGE)
     return -(-pages * _FILL // entries)
 

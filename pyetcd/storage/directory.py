@@ -20,7 +20,7 @@ from pyetcd.storage.file_ops import Files
 from pyetcd.storage.state_directory import PARTIAL, STATE, settle
 from pyetcd.storage.wal_reader import list_segments
 
-HANDED_ON: Final = "PYETCD_HELD_DIRECTORY"
+INHERITED_LOCK_VARIABLE: Final = "PYETCD_HELD_DIRECTORY"
 """The environment variable that passes the directory's lock descriptor to a process started with execv."""
 LOCK_LOOKUPS: Final = 5
 
@@ -143,7 +143,7 @@ def lock_directory(path: str) -> int:
     subdirectories, and it leaves nothing behind however the process exits. A missing directory is created. Raises
     DirectoryInUse or OSError.
     """
-    fd = _handed_on(path)
+    fd = _inherited_lock(path)
     while fd is None:
         _make(path)
         fd = os.open(path, os.O_RDONLY | os.O_DIRECTORY)
@@ -161,11 +161,11 @@ def lock_directory(path: str) -> int:
 def pass_on_lock(fd: int) -> None:
     """Keep the directory locked across the next execv. ``lock_directory`` in the new program reuses the lock."""
     os.set_inheritable(fd, True)
-    os.environ[HANDED_ON] = str(fd)
+    os.environ[INHERITED_LOCK_VARIABLE] = str(fd)
 
 
-def _handed_on(path: str) -> int | None:
-    number = os.environ.pop(HANDED_ON, "")
+def _inherited_lock(path: str) -> int | None:
+    number = os.environ.pop(INHERITED_LOCK_VARIABLE, "")
     if not number.isdecimal() or not _is_at(int(number), path) or not _locked(int(number)):
         return None
     os.set_inheritable(int(number), False)

@@ -13,7 +13,7 @@ import os
 import re
 from typing import Final
 
-_WAY: Final = re.compile(r"/proc/self/fd/\d+")
+_PROC_FD_PATH: Final = re.compile(r"/proc/self/fd/\d+")
 
 
 class HeldDirectory:
@@ -42,7 +42,7 @@ def leads_to(path: str, descriptor: int) -> bool:
 
 def readable(text: object) -> str:
     """Replace the descriptor paths in ``text`` with current directory names. The descriptors must still be open."""
-    return _WAY.sub(_name, str(text))
+    return _PROC_FD_PATH.sub(_name, str(text))
 
 
 def _name(way: re.Match[str]) -> str:

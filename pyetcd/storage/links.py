@@ -20,14 +20,14 @@ class LinkedFolder:
 
     def __init__(self, original: str, leave_out: str) -> None:
         names = [name for name in os.listdir(original) if name != leave_out]
-        self._folder = TemporaryDirectory(prefix="pyetcd-")
-        self.path = self._folder.name
+        self._directory = TemporaryDirectory(prefix="pyetcd-")
+        self.path = self._directory.name
         for name in names:
             os.symlink(os.path.abspath(os.path.join(original, name)), os.path.join(self.path, name))
 
     def close(self) -> None:
         """Remove the links."""
-        self._folder.cleanup()
+        self._directory.cleanup()
 
 
 def link_tables(source: str, target: str) -> None:

@@ -81,7 +81,7 @@ class ReceivedSnapshot:
         self._worker = worker
         self.size = self._pending = 0
         self._failure: OSError | None = None
-        self._go_on: Callable[[], object] | None = None
+        self._resume: Callable[[], object] | None = None
         self._submit(self._target.open)
 
     def write(self, block: bytes) -> None:
@@ -93,7 +93,7 @@ class ReceivedSnapshot:
         """Return whether more blocks may be written. If not, ``go_on`` is called when writing may resume."""
         if self._pending <= _MOST_PENDING:
             return True
-        self._go_on = go_on
+        self._resume = go_on
         return False
 
     def finish(self, done: Done) -> None:
@@ -109,8 +109,8 @@ class ReceivedSnapshot:
 
     def _wrote(self, size: int, _error: BaseException | None) -> None:
         self._pending -= size
-        if self._go_on is not None and self._pending <= _MOST_PENDING // 2:
-            go_on, self._go_on = self._go_on, None
+        if self._resume is not None and self._pending <= _MOST_PENDING // 2:
+            go_on, self._resume = self._resume, None
             go_on()
 
     # -- on the worker's thread ------------------------------------------------------------------------------------

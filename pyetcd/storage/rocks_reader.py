@@ -52,7 +52,7 @@ class RocksReader:
         items: Any = self._db.items(from_key=low, read_opt=_below(high))
         rows: list[Row] = list(islice(items, limit or None))
         if not limit or len(rows) < limit:
-            self._must_end(rows[-1][0] + b"\0" if rows else low, high)
+            self._check_exhausted(rows[-1][0] + b"\0" if rows else low, high)
         return rows
 
     def columns(self, low: bytes, high: bytes, size: int) -> Iterator[Rows]:
@@ -68,7 +68,7 @@ class RocksReader:
             del rows
             yield keys, values
             low = keys[-1] + b"\0"
-        self._must_end(low, high)
+        self._check_exhausted(low, high)
 
     def opened(self, low: bytes, high: bytes, skip: int) -> Callable[[], Iterator[Row]]:
         """Return a function that iterates over the current rows of ``[low, high)``, without ``skip`` key prefix bytes.
@@ -106,7 +106,7 @@ class RocksReader:
         except Exception as error:
             raise self.failure(error) from error
 
-    def _must_end(self, start: bytes, high: bytes) -> None:
+    def _check_exhausted(self, start: bytes, high: bytes) -> None:
         at = self._db.iter(_below(high))
         at.seek(start)
         follows = at.valid()

@@ -33,7 +33,7 @@ class SentTables:
     """Streams the files of a directory that nothing else modifies. Every method may block and may run on any thread."""
 
     def __init__(self, folder: str) -> None:
-        self._folder = folder
+        self._directory = folder
         names = sorted(name for name in os.listdir(folder) if name not in _UNUSED)
         self._rest = [(name, os.path.getsize(os.path.join(folder, name))) for name in names]
         listed = json.dumps(self._rest).encode()
@@ -53,7 +53,7 @@ class SentTables:
             if self._descriptor >= 0:
                 self._end_file()
             self._rest.clear()
-            shutil.rmtree(self._folder, ignore_errors=True)
+            shutil.rmtree(self._directory, ignore_errors=True)
 
     def _read(self, size: int) -> bytes:
         if self._head:
@@ -61,7 +61,7 @@ class SentTables:
             return head
         while self._rest:
             if self._descriptor < 0:
-                self._descriptor = os.open(os.path.join(self._folder, self._rest[0][0]), os.O_RDONLY)
+                self._descriptor = os.open(os.path.join(self._directory, self._rest[0][0]), os.O_RDONLY)
             if data := os.read(self._descriptor, size):
                 return data
             self._end_file()

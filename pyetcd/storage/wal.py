@@ -133,7 +133,7 @@ class WriteAheadLog:
             return True
         if self._commit_withheld and any(entry.type for entry in ready.entries):
             # A follower must know the set of voters before it acknowledges anything, which requires a second write.
-            self._write_pending(_leave_to_the_next, False)
+            self._write_pending(_ignore_error, False)
             self._note_state(())
         return self._write_pending(done, len(ready.entries) <= _FEW)
 
@@ -259,7 +259,7 @@ class WriteAheadLog:
         """Ignore the error. A full disk is reported when the segment is needed, and space may be free by then."""
 
 
-def _leave_to_the_next(error: BaseException | None) -> None:
+def _ignore_error(error: BaseException | None) -> None:
     """Ignore the error, because the next write also fails and reports it."""
 
 
@@ -287,8 +287,8 @@ def create_wal(
     """
     files = files or Files()
     temporary = directory.rstrip("/") + ".tmp"
-    _make_room(temporary)
-    _make_room(directory)
+    _clear_directory(temporary)
+    _clear_directory(directory)
     os.makedirs(temporary, 0o700, exist_ok=True)
     encoder = RecordEncoder()
     head = encoder.record(RecordType.CRC) + encoder.record(RecordType.METADATA, metadata)
@@ -304,7 +304,7 @@ def create_wal(
     files.sync_directory(os.path.dirname(os.path.abspath(directory)))
 
 
-def _make_room(directory: str) -> None:
+def _clear_directory(directory: str) -> None:
     """Empty the directory of a WAL that is incomplete or has no entries. Raises DiskFailure for any other content."""
     if not os.path.exists(directory):
         return

@@ -26,7 +26,7 @@ LINUX_ONLY = {
     select: ("epoll",),
     resource: ("prlimit",),
 }
-MOST_FILES = 10_240
+MAX_FILES = 10_240
 
 
 def hide_proc() -> None:
@@ -58,7 +58,7 @@ def like_macos() -> None:
         return (min(256, get(which)[0]), resource.RLIM_INFINITY) if which == resource.RLIMIT_NOFILE else get(which)
 
     def setrlimit(which: int, limits: tuple[int, int]) -> None:
-        if which == resource.RLIMIT_NOFILE and not 0 <= limits[0] <= MOST_FILES:
+        if which == resource.RLIMIT_NOFILE and not 0 <= limits[0] <= MAX_FILES:
             raise ValueError("current limit exceeds maximum limit")
         put(which, (min(limits[0], get(which)[1]), get(which)[1]))
 

@@ -57,7 +57,7 @@ def open_files() -> list[str]:
     return sorted(os.readlink(path).split(":")[0] for path in paths if os.path.lexists(path))
 
 
-def left(reactor: LoopReactor) -> dict[str, object]:
+def remaining_resources(reactor: LoopReactor) -> dict[str, object]:
     """Return the resources that a stopped server could leak."""
     gc.collect()
     return {
@@ -79,7 +79,7 @@ async def main(reactor: LoopReactor, folder: str, servers: int, rounds: int) -> 
         await deferToThreadPool(reactor, reactor.getThreadPool(), sys.stdin.readline)
         await gatherResults([server.stop() for server in running])
         del running, server
-        print(json.dumps(left(reactor)), flush=True)
+        print(json.dumps(remaining_resources(reactor)), flush=True)
 
 
 if __name__ == "__main__":

@@ -25,7 +25,7 @@ ME = 7
 SEGMENT = 256 << 10
 
 
-class KillMe:
+class KillableWriter:
     """The part of the writer that runs on the event loop."""
 
     def __init__(self, path: str, random: Random, loop: asyncio.AbstractEventLoop) -> None:
@@ -119,7 +119,7 @@ class KillMe:
 
 def main() -> None:
     loop = asyncio.new_event_loop()
-    KillMe(sys.argv[1], Random(int(sys.argv[2])), loop).start()
+    KillableWriter(sys.argv[1], Random(int(sys.argv[2])), loop).start()
     loop.run_forever()
 
 

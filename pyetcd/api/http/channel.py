@@ -15,13 +15,13 @@ from pyetcd.api.http.router import HTTPRouter
 from pyetcd.api.http.write_buffer import WriteBuffer
 
 _HEADER_LIMIT = (1 << 20) + 4096
-_MOST_FOLDED = 1000
+_MAX_FOLDED_LINES = 1000
 _LINGER = 0.5
 """Seconds between closing the write side and closing the connection, as in Go."""
 _CONTROL = re.compile(rb"[\x00-\x08\x0a-\x1f\x7f]")
 
 
-def refusal(code: int, why: str = "") -> bytes:
+def error_response(code: int, why: str = "") -> bytes:
     """Return Go's response to a request that is rejected before it reaches a handler. The connection then closes."""
     text = f"{code} {REASONS[code]}" + (f": {why}" if why else "")
     body = "Unsupported transfer encoding" if code == 501 else text
@@ -59,7 +59,7 @@ class GatewayChannel(http.HTTPChannel):
         Folded headers are limited, because each continuation line copies the entire header.
         """
         self._folded = self._folded + 1 if line[:1] in (b" ", b"\t") else 0
-        if self._folded > _MOST_FOLDED:
+        if self._folded > _MAX_FOLDED_LINES:
             self.refuse(431)
         if not self.refused:
             super().lineReceived(line.removesuffix(b"\r"))  # type: ignore[no-untyped-call]
@@ -202,7 +202,7 @@ class GatewayChannel(http.HTTPChannel):
         if self.refused:
             return
         self.refused = self._lingers = True
-        self.transport.write(refusal(code, why))  # type: ignore[union-attr,call-arg,misc]
+        self.transport.write(error_response(code, why))  # type: ignore[union-attr,call-arg,misc]
         self.loseConnection()
 
     def _respondToBadRequestAndDisconnect(self) -> None:

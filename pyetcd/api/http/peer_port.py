@@ -93,8 +93,8 @@ def peer_site(
         "/raft/snapshot": peer.snapshot,
     }
     trees: dict[str, PrefixHandler] = {
-        "/members/promote/": _Below(peer.promote),
-        "/raft/stream/": _Below(peer.stream),
+        "/members/promote/": _PrefixRoute(peer.promote),
+        "/raft/stream/": _PrefixRoute(peer.stream),
     }
     if transport is not None:
         handlers |= {"/raft": RaftMessages(transport), "/raft/snapshot": RaftSnapshots(transport)}
@@ -118,7 +118,7 @@ class WithBody:
             self._handler(request, done)
 
 
-class _Below:
+class _PrefixRoute:
     """A handler for everything under a path."""
 
     def __init__(self, handler: Handler) -> None:
@@ -131,7 +131,7 @@ class _Below:
         self._handler(request, writer.answer)
 
 
-def _only(method: str, done: Done, request: Request) -> bool:
+def _check_method(method: str, done: Done, request: Request) -> bool:
     if request.method == method:
         return True
     done(method_not_allowed(method))
@@ -194,12 +194,12 @@ class PeerHandlers:
 
     def promote(self, request: Request, done: Done) -> None:
         """Promote a learner on behalf of a client of another member."""
-        if not _only("POST", done, request):
+        if not _check_method("POST", done, request):
             return
         text = request.path.removeprefix("/members/promote/")
         id = int(text) if text.isascii() and text.isdigit() and len(text) < _LONGEST_ID else None
         if id is None or id >= 1 << 64:
-            done(self._refusal(404, f"member {text} not found in cluster"))
+            done(self._error_response(404, f"member {text} not found in cluster"))
             return
         token = request.headers.get("authorization")
         try:
@@ -221,15 +221,15 @@ class PeerHandlers:
         if isinstance(result, MembershipResult):
             done(self._list(result.members))
         elif isinstance(result, (MemberNotFound, MemberNotLearner, LearnerNotReady)):
-            done(self._refusal(404 if isinstance(result, MemberNotFound) else 412, reason(result)))
+            done(self._error_response(404 if isinstance(result, MemberNotFound) else 412, reason(result)))
         else:
             done(Response(500, _INTERNAL_ERROR, {"Content-Type": _JSON, **self._cluster}))
 
     def downgrade(self, request: Request, done: Done) -> None:
-        if _only("GET", done, request):
-            self._member.linearizable(partial(self._tell_downgrade, done), WaitingRequest(done))
+        if _check_method("GET", done, request):
+            self._member.linearizable(partial(self._send_downgrade_status, done), WaitingRequest(done))
 
-    def _tell_downgrade(self, done: Done, error: EtcdError | None) -> None:
+    def _send_downgrade_status(self, done: Done, error: EtcdError | None) -> None:
         """Respond with the downgrade status after a linearizable read, because joining members rely on it."""
         if error is not None:
             done(http_error(500, "failed linearized read: context deadline exceeded"))
@@ -240,7 +240,7 @@ class PeerHandlers:
     # -- hashes ----------------------------------------------------------------------------------------------------
 
     def hash_kv(self, request: Request, done: Done) -> None:
-        if not _only("GET", done, request):
+        if not _check_method("GET", done, request):
             return
         try:
             revision = asked_revision(request.body or b"")
@@ -326,19 +326,19 @@ class PeerHandlers:
     # -- raft ------------------------------------------------------------------------------------------------------
 
     def pipeline(self, request: Request, done: Done) -> None:
-        if _only("POST", done, request):
-            done(self._refusal(*self._reject_alone(request)))
+        if _check_method("POST", done, request):
+            done(self._error_response(*self._single_node_rejection(request)))
 
     def snapshot(self, request: Request, done: Done) -> None:
         self._member.refused.snapshots[UNKNOWN_SENDER] += 1
         self.pipeline(request, done)
 
     def stream(self, request: Request, done: Done) -> None:
-        if _only("GET", done, request):
-            code, text = self._reject_alone(request)
-            done(self._refusal(code, text, **{"X-Server-Version": self._version}))
+        if _check_method("GET", done, request):
+            code, text = self._single_node_rejection(request)
+            done(self._error_response(code, text, **{"X-Server-Version": self._version}))
 
-    def _reject_alone(self, request: Request) -> Refusal:
+    def _single_node_rejection(self, request: Request) -> Refusal:
         """Return why this member, which has no peers, rejects a Raft request."""
         own = MemberIdentity(self._member.id, self._member.membership.cluster_id, self._version, ())
         with suppress(ValueError):  # an invalid version
@@ -352,5 +352,5 @@ class PeerHandlers:
         now = datetime.now(UTC).isoformat().replace("+00:00", "Z")
         done(Response(200, go_json({"OK": True, "Now": now}) + b"\n", found_type=TEXT))
 
-    def _refusal(self, code: int, text: str, **headers: str) -> Response:
+    def _error_response(self, code: int, text: str, **headers: str) -> Response:
         return http_error(code, text, **self._cluster, **headers)

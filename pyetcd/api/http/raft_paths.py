@@ -111,7 +111,7 @@ class RaftStreams:
         if isinstance(judged, Refusal):
             writer.answer(_refusal(own, judged, **{"X-Server-Version": own.release}))
             return
-        stream = self._transport.open_stream(judged, writer.upgrade(_stream_head(own), _Silence()))
+        stream = self._transport.open_stream(judged, writer.upgrade(_stream_head(own), _DiscardInput()))
         writer.on_lost = partial(self._transport.close_stream, judged, stream)
 
 
@@ -122,7 +122,7 @@ def _stream_head(own: MemberIdentity) -> bytes:
     return f"HTTP/1.1 200 OK\r\n{lines}\r\n".encode()
 
 
-class _Silence:
+class _DiscardInput:
     """An UpgradeReceiver that ignores its input, because the peer that reads a stream sends nothing more."""
 
     def received(self, data: bytes) -> None: ...

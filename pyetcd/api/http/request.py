@@ -55,7 +55,7 @@ class GatewayRequest(http.Request):
         if self._early or self.channel.refused:
             return
         if self._upload is not None:
-            if not self._upload.feed(data, self._go_on):
+            if not self._upload.feed(data, self._resume_reading):
                 self.channel.transport.pauseProducing()  # type: ignore[union-attr]
             return
         self._size += len(data)
@@ -64,7 +64,7 @@ class GatewayRequest(http.Request):
         elif self._size > max(_BODY_LIMIT, self._wanted):
             self._too_large()
 
-    def _go_on(self) -> None:
+    def _resume_reading(self) -> None:
         if not self.lost:
             self.channel.transport.resumeProducing()  # type: ignore[union-attr]
 
@@ -102,7 +102,7 @@ class GatewayRequest(http.Request):
         self.method, self.uri, self.clientproto = command, path, version
         self.responseHeaders = Headers()
         headers = self._headers()
-        complaint = self._host_complaint(headers)
+        complaint = self._host_error(headers)
         if complaint is not None:
             self.channel.refuse(400, complaint)
             return
@@ -130,7 +130,7 @@ class GatewayRequest(http.Request):
             for name, values in self.requestHeaders.getAllRawHeaders()
         }
 
-    def _host_complaint(self, headers: dict[str, str]) -> str | None:
+    def _host_error(self, headers: dict[str, str]) -> str | None:
         hosts = self.requestHeaders.getRawHeaders(b"host", [])
         if len(hosts) > 1:
             return ""

@@ -124,14 +124,14 @@ class HTTPRouter:
     ) -> None:
         """Handle one request. ``target`` has one character per byte. Raises BadTarget if it is invalid."""
         if self._controlled:
-            refusal = self._refusal(target, headers, writer.peer)
+            refusal = self._rejection(target, headers, writer.peer)
             if refusal is not None:
                 writer.answer(refusal)
                 return
             writer.add_headers(self._cors(headers.get("origin", "")))
         self._dispatch(method, target, headers, writer, body)
 
-    def _refusal(self, target: str, headers: dict[str, str], peer: str) -> Response | None:
+    def _rejection(self, target: str, headers: dict[str, str], peer: str) -> Response | None:
         """Reject an unknown host without TLS. With TLS, reject a certificate name that the gateway would ignore."""
         if isinstance(peer, SecurePeer):
             named = peer.common_name and self._certificate_names_used()
@@ -166,9 +166,9 @@ class HTTPRouter:
         elif cleaned != written:
             writer.answer(redirect(request, url_paths.redirect_location(cleaned, query)))
         else:
-            self._pass_on(parts, request, writer)
+            self._call_handler(parts, request, writer)
 
-    def _pass_on(self, parts: tuple[str, ...], request: Request, writer: ResponseWriter) -> None:
+    def _call_handler(self, parts: tuple[str, ...], request: Request, writer: ResponseWriter) -> None:
         handler = self._exact.get(parts)
         tree = None if handler is not None else self._tree(parts)
         if tree is not None:

@@ -18,7 +18,7 @@ _UNREAD = 256 << 10
 
 With a larger body, the response is sent before the body ends.
 """
-_OF_CONNECTION = frozenset(("connection", "keep-alive", "proxy-connection", "transfer-encoding", "upgrade"))
+_CONNECTION_HEADERS = frozenset(("connection", "keep-alive", "proxy-connection", "transfer-encoding", "upgrade"))
 """Connection-specific headers, which HTTP/2 does not allow (RFC 9113 §8.2.2)."""
 
 
@@ -32,7 +32,7 @@ class StreamResponseWriter:
         self._router = router
         self._plain = plain
         self._extra: dict[str, str] = {}
-        self._finished = self._handed_on = False
+        self._finished = self._dispatched = False
         self._read_head()
         self._body = bytearray()  # the body can arrive one byte at a time
         self._size = 0
@@ -53,20 +53,20 @@ class StreamResponseWriter:
     # -- the request's body ----------------------------------------------------------------------------------------
 
     def body(self, piece: bytes) -> None:
-        if self._handed_on:
+        if self._dispatched:
             return
         self._size += len(piece)
         if self._size <= self._wanted:
             self._body += piece
         elif self._size > max(_UNREAD, self._wanted):
-            self._hand_on(None)
+            self._dispatch(None)
 
     def ended(self) -> None:
-        if not self._handed_on:
-            self._hand_on(None if self._size > self._wanted > 0 else bytes(self._body))
+        if not self._dispatched:
+            self._dispatch(None if self._size > self._wanted > 0 else bytes(self._body))
 
-    def _hand_on(self, body: bytes | None) -> None:
-        self._handed_on = True
+    def _dispatch(self, body: bytes | None) -> None:
+        self._dispatched = True
         self._body.clear()
         try:
             self._router.handle(self._method, self._target, self._headers, self, body)
@@ -148,5 +148,5 @@ def _fields(lines: Iterable[tuple[str, str]]) -> list[tuple[bytes, bytes]]:
     return [
         (name.lower().encode(), value.encode("latin-1", "replace"))
         for name, value in lines
-        if name.lower() not in _OF_CONNECTION
+        if name.lower() not in _CONNECTION_HEADERS
     ]

@@ -115,7 +115,7 @@ def merge_nested(r: Txn, puts: set[bytes], deletes: list[Interval]) -> None:
         add_put(key, puts, deletes)
     for key in else_puts:
         if key in then_puts:
-            refuse_deleted(key, deletes)
+            check_not_deleted(key, deletes)
         else:
             add_put(key, puts, deletes)
     deletes += then_deletes
@@ -125,11 +125,11 @@ def merge_nested(r: Txn, puts: set[bytes], deletes: list[Interval]) -> None:
 def add_put(key: bytes, puts: set[bytes], deletes: Iterable[Interval]) -> None:
     if key in puts:
         raise DuplicateKey
-    refuse_deleted(key, deletes)
+    check_not_deleted(key, deletes)
     puts.add(key)
 
 
-def refuse_deleted(key: bytes, deletes: Iterable[Interval]) -> None:
+def check_not_deleted(key: bytes, deletes: Iterable[Interval]) -> None:
     for start, end in deletes:
         if key == start if end is None else start <= key < end:
             raise DuplicateKey

@@ -108,7 +108,7 @@ class ClusterService:
                 check_addition(self.membership, new, self._active_for)
             changes.check(self.membership, change)
         except (SingleVoterOnly, NotEnoughStarted, UnhealthyCluster) as error:
-            self._log_refusal("add", new.id, error)
+            self._log_rejection("add", new.id, error)
             fail(call, error)
             return
         except EtcdError:
@@ -122,12 +122,12 @@ class ClusterService:
         try:
             check_removal(self.membership, r.ID, self._active_for, strict=self.strict)
         except (NotEnoughStarted, UnhealthyCluster) as error:
-            self._log_refusal("remove", r.ID, error)
+            self._log_rejection("remove", r.ID, error)
             fail(call, error)
         else:
             self._propose(call, changes.removal(r.ID))
 
-    def _log_refusal(self, action: str, member: int, error: EtcdError) -> None:
+    def _log_rejection(self, action: str, member: int, error: EtcdError) -> None:
         """Log a change that was refused to protect the quorum, with etcd's message."""
         if isinstance(error, UnhealthyCluster):
             peers = "majority" if action == "add" else "all"

@@ -27,12 +27,12 @@ def wait_for_token(guard: Guard, method: Method, start: Start) -> Start:
 
 def _start(guard: Guard, start: Callable[..., Any], call: Call, message: bytes) -> None:
     if guard.auth.enabled and guard.token_is_early(call):
-        guard.member.linearizable(partial(_go_on, start, call, message), call)
+        guard.member.linearizable(partial(_resume, start, call, message), call)
     else:
         start(call, message)
 
 
-def _go_on(start: Callable[..., Any], call: Call, message: bytes, error: EtcdError | None) -> None:
+def _resume(start: Callable[..., Any], call: Call, message: bytes, error: EtcdError | None) -> None:
     """Start the request, because a valid token is known by now. ``error`` is set if the cluster did not respond."""
     if error is not None:
         fail(call, error)
@@ -51,13 +51,13 @@ def _open(guard: Guard, start: Callable[[Call], Inbound | None], call: Call) -> 
 class WaitingStream:
     """A bidirectional stream that buffers its messages, and starts its handler once the token is known."""
 
-    __slots__ = ("_inbound", "_size", "_start", "_untold", "call")
+    __slots__ = ("_inbound", "_size", "_start", "_buffered", "call")
 
     def __init__(self, start: Callable[[Call], Inbound | None], call: Call) -> None:
         self._start = start
         self.call = call
         self._inbound: Inbound | None = None
-        self._untold: list[Callable[[Inbound], object]] = []
+        self._buffered: list[Callable[[Inbound], object]] = []
         self._size = 0
 
     def open(self, error: EtcdError | None = None) -> None:
@@ -68,7 +68,7 @@ class WaitingStream:
             fail(self.call, error)
             return
         inbound = self._inbound = self._start(self.call)
-        untold, self._untold = self._untold, []
+        untold, self._buffered = self._buffered, []
         if inbound is not None:  # the stream was not rejected
             for tell in untold:
                 tell(inbound)
@@ -76,16 +76,16 @@ class WaitingStream:
     # -- http2.method.Inbound --------------------------------------------------------------------------------------
 
     def message(self, body: bytes) -> None:
-        self._tell(lambda inbound: inbound.message(body), len(body))
+        self._deliver(lambda inbound: inbound.message(body), len(body))
 
     def half_close(self) -> None:
-        self._tell(lambda inbound: inbound.half_close())
+        self._deliver(lambda inbound: inbound.half_close())
 
-    def _tell(self, tell: Callable[[Inbound], object], size: int = 0) -> None:
+    def _deliver(self, tell: Callable[[Inbound], object], size: int = 0) -> None:
         if self._inbound is not None:
             tell(self._inbound)
             return
-        self._untold.append(tell)
+        self._buffered.append(tell)
         self._size += size + 64
         if self._size > MOST_BYTES:
             self.open()

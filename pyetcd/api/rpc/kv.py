@@ -157,10 +157,10 @@ class KVService:
 
     def _work(self, call: Call, caller: Caller, steps: Iterator[Any], answer: Callable[[Any], None]) -> None:
         if caller.revision:
-            answer = partial(self._answer_if_still_let_in, caller, answer)
+            answer = partial(self._answer_if_still_authorized, caller, answer)
         run_in_slices(steps, self.member.soon, answer, call)
 
-    def _answer_if_still_let_in(self, caller: Caller, answer: Callable[[Any], None], result: Any) -> None:
+    def _answer_if_still_authorized(self, caller: Caller, answer: Callable[[Any], None], result: Any) -> None:
         if not isinstance(result, EtcdError):
             try:
                 self.guard.check_still(caller)
@@ -267,10 +267,10 @@ class KVService:
             return
         answer = partial(self._answer, call)
         if r.physical:
-            answer = partial(self._answer_when_gone, call)
+            answer = partial(self._answer_after_physical_compaction, call)
         self.guard.propose(call, "compaction", body, r, answer)
 
-    def _answer_when_gone(self, call: Call, result: Result) -> None:
+    def _answer_after_physical_compaction(self, call: Call, result: Result) -> None:
         """Respond to a physical compaction once the old revisions are removed, even if the result is Compacted."""
         if isinstance(result, EtcdError) and not isinstance(result, Compacted):
             fail(call, result)

@@ -13,18 +13,18 @@ from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.transport.http2.call import Call
 from pyetcd.transport.http2.method import Method, Start
 
-ANSWERED: Final = (b"/etcdserverpb.Maintenance/Status", b"/etcdserverpb.Maintenance/Snapshot")
+LEARNER_METHODS: Final = (b"/etcdserverpb.Maintenance/Status", b"/etcdserverpb.Maintenance/Snapshot")
 RANGE: Final = b"/etcdserverpb.KV/Range"
 
 
 def refuse_as_learner(member: Member, method: Method, start: Start) -> Start:
     """Return the interceptor for a learner. A voter never becomes a learner, so voters do not need it."""
-    if method.path in ANSWERED:
+    if method.path in LEARNER_METHODS:
         return start
-    return partial(_range if method.path == RANGE else _refuse, member, start)
+    return partial(_range if method.path == RANGE else _reject, member, start)
 
 
-def _refuse(member: Member, start: Start, call: Call, *message: bytes) -> Any:
+def _reject(member: Member, start: Start, call: Call, *message: bytes) -> Any:
     if not member.is_learner:
         return start(call, *message)
     fail(call, LearnerRefuses())

@@ -27,7 +27,7 @@ from pyetcd.transport.http2.method import Code, Kind, Method
 
 KNOWN_REQUESTS: Final = 4096
 """The size of the cache of decoded renewals. Clients renew the same leases repeatedly, often on new streams."""
-USUAL_SIZE: Final = 11
+MAX_CACHED_REQUEST_BYTES: Final = 11
 """The maximum size in bytes of a request that contains only an ID. Larger requests are not cached."""
 
 _INT63: Final = (1 << 63) - 1
@@ -163,7 +163,7 @@ class LeaseService:
         if overflows(body, rpc.LeaseKeepAliveRequest):
             raise DecodeError("a varint in the request exceeds 64 bits")
         known = (id, b"\x10" + varint(id) if id else b"")
-        if len(body) <= USUAL_SIZE:
+        if len(body) <= MAX_CACHED_REQUEST_BYTES:
             if len(self.known) >= KNOWN_REQUESTS:
                 self.known.clear()
             self.known[body] = known

@@ -25,9 +25,9 @@ def fits_quota(guard: Guard, call: Call, field: str, r: Any) -> bool:
         return True
     alarm = activation(member.id, NOSPACE)
     # The request fails whether or not the alarm is raised, but only after the alarm's proposal has finished.
-    guard.propose(call, "alarm", alarm.SerializeToString(), alarm, partial(_refuse, call))
+    guard.propose(call, "alarm", alarm.SerializeToString(), alarm, partial(_reject, call))
     return False
 
 
-def _refuse(call: Call, _result: object) -> None:
+def _reject(call: Call, _result: object) -> None:
     fail(call, NoSpace())

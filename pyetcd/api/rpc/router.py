@@ -9,7 +9,7 @@ from pyetcd.api.rpc.errors import status
 from pyetcd.errors import InvalidClientAPIVersion, NoLeader
 from pyetcd.transport.http2.method import Interceptor, Metadata, Method, Start
 
-MOST_VERSIONS: Final = 50
+MAX_API_VERSIONS: Final = 50
 
 
 class ServiceRouter:
@@ -45,11 +45,11 @@ class ServiceRouter:
     def variant(self, metadata: Metadata, method: Method) -> Method:
         """Return the copy of ``method`` for the client's API version, so that each version has its own counters.
 
-        Separate copies add no cost per request. Clients can send any version string, so only ``MOST_VERSIONS`` are
+        Separate copies add no cost per request. Clients can send any version string, so only ``MAX_API_VERSIONS`` are
         tracked, and the rest count as unknown.
         """
         version = metadata.get(b"client-api-version")
-        if version is None or (version not in self._versions and len(self._versions) >= MOST_VERSIONS):
+        if version is None or (version not in self._versions and len(self._versions) >= MAX_API_VERSIONS):
             return method
         known = self._versions.setdefault(version, {})
         if method.path not in known:

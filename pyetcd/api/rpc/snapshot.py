@@ -48,7 +48,7 @@ class SnapshotStream:
         self._ended = ended  # called once, on success or failure
         self._messages: Iterator[bytes | None] | None = messages(Image(Bucket, rows), version)
         self._waiting = False
-        call.on_cancel = self._let_go
+        call.on_cancel = self._release_snapshot
         call.on_drain = self._drained
 
     def step(self) -> None:
@@ -58,11 +58,11 @@ class SnapshotStream:
         try:
             done = self._slice(self._messages)
         except EtcdError as error:
-            self._let_go()
+            self._release_snapshot()
             fail(self.call, error)
             return
         if done:
-            self._let_go()
+            self._release_snapshot()
             self.call.finish()
         elif self.call.pending >= PENDING_BYTES:
             self._waiting = True
@@ -86,7 +86,7 @@ class SnapshotStream:
             self._waiting = False
             self.step()
 
-    def _let_go(self) -> None:
+    def _release_snapshot(self) -> None:
         if self._messages is not None:
             self._messages = None
             self._ended()

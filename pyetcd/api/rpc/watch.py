@@ -19,7 +19,7 @@ from pyetcd.transport.http2.method import Code, Kind, Method
 
 PROGRESS_INTERVAL: Final = 600.0
 """Seconds between periodic progress notifications (--watch-progress-notify-interval)."""
-LEAST_PROGRESS_INTERVAL: Final = 0.1
+MIN_PROGRESS_INTERVAL: Final = 0.1
 RETRY_SECONDS: Final = 1.0
 """Seconds before a retry if a catch-up step fails unexpectedly."""
 UNREAD_REPLIES: Final = 100_000
@@ -49,7 +49,7 @@ class WatchService:
     ) -> None:
         self.member = member
         self.hub = member.hub
-        self.progress_interval = max(progress_interval, LEAST_PROGRESS_INTERVAL)
+        self.progress_interval = max(progress_interval, MIN_PROGRESS_INTERVAL)
         self.jitter = jitter
         self.permit = permit
         self.sessions: dict[WatchSession, None] = {}

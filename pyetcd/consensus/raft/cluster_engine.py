@@ -24,7 +24,7 @@ from pyetcd.pb import raft_pb2
 check_extension()
 
 PROPOSAL: Final = b"\x08\x02"  # the prefix of a raftpb.Message of type MsgProp
-QUESTION: Final = b"\x08\x0f"  # the prefix of MsgReadIndex
+READ_INDEX: Final = b"\x08\x0f"  # the prefix of MsgReadIndex
 SNAPSHOT: Final = b"\x08\x07"  # the prefix of MsgSnap
 ROLES: Final = (Role.FOLLOWER, Role.CANDIDATE, Role.LEADER)
 
@@ -59,7 +59,7 @@ class ClusterEngine:
         self._core = Core(
             node_id,
             (members.voters, members.learners),
-            _at_least(hard_state, applied, applied_term),
+            _advance_hard_state(hard_state, applied, applied_term),
             (applied, applied_term),
             [entry.row() for entry in entries],
             election_ticks,
@@ -68,12 +68,12 @@ class ClusterEngine:
         self._waiting = list(entries)  # returned in a Ready, but not committed yet
         self._requests = Requests()
         self._reads = SharedReads(chance(1 << 64))
-        self._passed_on = ProposalsPassedOn()
+        self._forwarded = ProposalsPassedOn()
         self._transfer_ticks = 0  # ticks until Raft abandons the leadership transfer
         self._early_election = EarlyElection()
         self._chance = chance
         self._election_ticks = election_ticks
-        self._draw_timeout()
+        self._randomize_timeout()
 
     @classmethod
     def bootstrap(
@@ -167,7 +167,7 @@ class ClusterEngine:
     def tick(self) -> None:
         """Start an election if the election timeout has passed, and retry unanswered ReadIndex requests."""
         if self._core.tick(self._timeout):
-            self._draw_timeout()
+            self._randomize_timeout()
             self._early_election = EarlyElection()
         if self._early_election.tick(self.term, self.leader):
             self._core.campaign()
@@ -179,25 +179,25 @@ class ClusterEngine:
     def step(self, message: bytes) -> None:
         """Process a raftpb.Message. Malformed, outdated and misaddressed messages are dropped."""
         if message.startswith(PROPOSAL):
-            self._passed_on.add(message)
+            self._forwarded.add(message)
         else:
             self._core.step(message)
-            if message.startswith(QUESTION):
+            if message.startswith(READ_INDEX):
                 self.tell_commit()  # the sender cannot serve the read until it knows the commit index
 
-    def _has_taker(self) -> bool:
+    def _has_destination(self) -> bool:
         """Return whether the local or remote leader would currently accept a proposal."""
         leader = self.leader
         return leader != 0 and not (self._transfer_ticks and leader == self.node_id)
 
-    def _step_passed_on(self) -> None:
-        if self._passed_on and self._has_taker():
-            for message in self._passed_on.take():
+    def _step_forwarded(self) -> None:
+        if self._forwarded and self._has_destination():
+            for message in self._forwarded.take():
                 self._core.step(message)
 
     def propose(self, batch: Sequence[tuple[bytes, object]]) -> None:
         """Propose entries to the leader. Unless it is lost, each entry appears in ``committed`` with its request."""
-        self._step_passed_on()  # so that all proposals are sent in one message
+        self._step_forwarded()  # so that all proposals are sent in one message
         if batch and self._core.propose([data for data, _ in batch]) is None:
             raise NoLeader
         self._requests.add(batch)
@@ -265,7 +265,7 @@ class ClusterEngine:
     # -- outputs --------------------------------------------------------------------------------------------------
 
     def ready(self) -> Ready | None:
-        self._step_passed_on()  # immediately before use, so that no other message intervenes
+        self._step_forwarded()  # immediately before use, so that no other message intervenes
         if self._reads and (context := self._reads.ask(self.term)) is not None:
             self._core.read_index(context)
         batch = self._core.ready()
@@ -306,11 +306,11 @@ class ClusterEngine:
         del self._waiting[:count]
         return taken
 
-    def _draw_timeout(self) -> None:
+    def _randomize_timeout(self) -> None:
         self._timeout = self._election_ticks + self._chance(self._election_ticks)
 
 
-def _at_least(state: HardState, applied: int, applied_term: int) -> HardState:
+def _advance_hard_state(state: HardState, applied: int, applied_term: int) -> HardState:
     """Advance a hard state that lags behind the applied state after a crash. No vote was cast in the meantime."""
     term, vote, commit = raise_term(state, applied_term)
     return HardState(term, vote, max(commit, applied))

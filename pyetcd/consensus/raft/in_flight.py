@@ -5,12 +5,12 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import Final
 
-LOST_AFTER: Final = 1000
+LOST_AFTER_TICKS: Final = 1000
 """Ticks after which an in-flight request is discarded. Its caller has timed out long before."""
-ASK_AGAIN_AFTER: Final = 5
+READ_RETRY_TICKS: Final = 5
 """Ticks after which a ReadIndex request is retried, as in etcd."""
 
-MOST_STRAY: Final = 64 << 20
+MAX_FORWARDED_BYTES: Final = 64 << 20
 """The maximum bytes of forwarded proposals that may wait for a leader."""
 
 
@@ -21,11 +21,11 @@ class Requests:
     request ID.
     """
 
-    __slots__ = ("_doubtful", "_now", "_requests", "_term")
+    __slots__ = ("_possibly_lost", "_now", "_requests", "_term")
 
     def __init__(self) -> None:
         self._now = self._term = 0
-        self._doubtful: set[bytes] = set()  # forwarded to the leader of _term, whose process has exited
+        self._possibly_lost: set[bytes] = set()  # forwarded to the leader of _term, whose process has exited
         self._requests: dict[bytes, tuple[int, object]] = {}
 
     def add(self, batch: Iterable[tuple[bytes, object]]) -> None:
@@ -39,12 +39,12 @@ class Requests:
 
     def take_back(self, data: bytes) -> object:
         """Remove and return the request of a proposal that never reached the leader and will be proposed again."""
-        self._doubtful.discard(data)
+        self._possibly_lost.discard(data)
         return self.take(data)
 
     def doubt(self, term: int) -> None:
         """Mark all requests as possibly lost, because the process of this term's leader has exited."""
-        self._doubtful, self._term = set(self._requests), term
+        self._possibly_lost, self._term = set(self._requests), term
 
     def lost(self, term: int) -> list[object]:
         """Return the requests that were lost with a leader, given that an entry of ``term`` is committed.
@@ -53,14 +53,14 @@ class Requests:
         """
         if term <= self._term:
             return []
-        doubtful, self._doubtful = self._doubtful, set()
+        doubtful, self._possibly_lost = self._possibly_lost, set()
         return [request for data in doubtful if (request := self.take(data)) is not None]
 
     def tick(self) -> None:
         """Count a tick, and discard the requests that are older than LOST_AFTER."""
         self._now += 1
         for data, (since, _) in list(self._requests.items()):
-            if since > self._now - LOST_AFTER:
+            if since > self._now - LOST_AFTER_TICKS:
                 break
             del self._requests[data]
 
@@ -144,9 +144,9 @@ class SharedReads:
         retries: list[bytes] = []
         for batch in dict.fromkeys(self._batches.values()):
             waited = self._now - batch.since
-            if waited > LOST_AFTER:
+            if waited > LOST_AFTER_TICKS:
                 self._forget(batch)
-            elif waited % ASK_AGAIN_AFTER == 0:
+            elif waited % READ_RETRY_TICKS == 0:
                 retries.append(self._retry_context(batch))
         return retries
 
@@ -166,7 +166,7 @@ class ProposalsPassedOn:
 
     def add(self, message: bytes) -> None:
         """Keep a raftpb.Message, unless too many bytes wait already."""
-        if self._size + len(message) <= MOST_STRAY:
+        if self._size + len(message) <= MAX_FORWARDED_BYTES:
             self._size += len(message)
             self._waiting.append(message)
 

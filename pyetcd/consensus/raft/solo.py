@@ -98,7 +98,7 @@ class SoloEngine:
         Raft requires this order, because a committed entry may change the set of voters.
         """
         self._election_wanted = self.role is Role.FOLLOWER
-        self._stand_if_due()
+        self._campaign_if_due()
 
     def propose(self, batch: Sequence[tuple[bytes, object]]) -> None:
         self._require_leader()
@@ -168,7 +168,7 @@ class SoloEngine:
             )
         self.applied_index = index
         if self._election_wanted:
-            self._stand_if_due()
+            self._campaign_if_due()
 
     # -- outputs --------------------------------------------------------------------------------------------------
 
@@ -203,7 +203,7 @@ class SoloEngine:
         self.last_index += 1
         self._unstable.append(Entry(self.term, self.last_index, kind, data, request))
 
-    def _stand_if_due(self) -> None:
+    def _campaign_if_due(self) -> None:
         if self._election_wanted and self.applied_index == self.commit_index:
             self._election_wanted = False
             self.role = Role.CANDIDATE

@@ -14,7 +14,7 @@ from pyetcd.consensus.rafthttp.message import index_of
 _APPEND = b"\x08\x03"
 MOST_HELD = 64 << 20
 """The maximum bytes of held appends. Further appends go to Raft, which rejects them."""
-PATIENCE = 0.05
+GAP_TIMEOUT = 0.05
 """Seconds within which the gap must shrink. A leader that is only probing the log repeats the same index."""
 
 
@@ -58,7 +58,7 @@ class EarlyAppends:
         self._size += len(message)
         if self._lowest is None:
             self._lowest = index
-            self._later(PATIENCE, self._check_gap)
+            self._later(GAP_TIMEOUT, self._check_gap)
 
     def _release(self, messages: list[bytes]) -> None:
         """Pass appends on in the order in which they were sent, the reverse of their arrival."""
@@ -71,7 +71,7 @@ class EarlyAppends:
         lowest = min(self._waiting, default=None)
         if lowest is not None and self._lowest is not None and lowest < self._lowest:
             self._lowest = lowest
-            self._later(PATIENCE, self._check_gap)
+            self._later(GAP_TIMEOUT, self._check_gap)
             return
         self._lowest = None
         waiting, self._waiting = self._waiting, {}

@@ -73,7 +73,7 @@ class Dialer:
         except Late:
             raise TimeoutError from None
         except ConnectError as error:
-            raise _of_the_system(error) from None
+            raise _to_os_error(error) from None
         transport: Any = protocol.transport
         transport.protocol = protocol  # bypass the endpoint's protocol wrapper
         tune(transport.getHandle(), _USER_TIMEOUT)
@@ -96,7 +96,7 @@ class _Once(Factory):
         return self._protocol
 
 
-def _of_the_system(error: ConnectError) -> OSError:
+def _to_os_error(error: ConnectError) -> OSError:
     """Convert Twisted's ConnectError to an OSError: the original cause, or a new error with the same errno."""
     if isinstance(error.__cause__, OSError):
         return error.__cause__

@@ -13,7 +13,7 @@ from typing import NamedTuple, Protocol
 from pyetcd.cluster_version import ClusterVersion, parse_release
 
 MIN_CLUSTER_VERSION = "3.0.0"
-_UNTOLD_VERSION = "2.0.0"
+_DEFAULT_VERSION = "2.0.0"
 _FIRST_WITH_STREAMS = ClusterVersion(2, 1)
 _STREAMS = "/raft/stream/"
 TABLES = "X-Pyetcd-Tables"
@@ -66,8 +66,8 @@ class MemberIdentity(NamedTuple):
 
         Raises ValueError for a malformed version, for which etcd closes the connection.
         """
-        server = parse_release(headers.get("x-server-version") or _UNTOLD_VERSION)
-        minimum = parse_release(headers.get("x-min-cluster-version") or _UNTOLD_VERSION)
+        server = parse_release(headers.get("x-server-version") or _DEFAULT_VERSION)
+        minimum = parse_release(headers.get("x-min-cluster-version") or _DEFAULT_VERSION)
         if server < parse_release(MIN_CLUSTER_VERSION) or minimum > parse_release(self.release):
             return INCOMPATIBLE
         return None if headers.get("x-etcd-cluster-id") == f"{self.cluster_id:x}" else OTHER_CLUSTER
@@ -78,7 +78,7 @@ def supports_streams(headers: Mapping[str, str]) -> bool:
 
     Raises ValueError for a malformed version.
     """
-    return parse_release(headers.get("x-server-version") or _UNTOLD_VERSION) >= _FIRST_WITH_STREAMS
+    return parse_release(headers.get("x-server-version") or _DEFAULT_VERSION) >= _FIRST_WITH_STREAMS
 
 
 def introduced(headers: Mapping[str, str]) -> tuple[int, tuple[str, ...]] | None:

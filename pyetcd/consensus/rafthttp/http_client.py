@@ -49,7 +49,7 @@ def read_head(head: bytes) -> Answer:
     return Answer(int(rest[:3]), {name.lower(): value.strip() for name, _, value in pairs})
 
 
-class AnswerReader:
+class ResponseReader:
     """Parses one response incrementally."""
 
     def __init__(self) -> None:
@@ -98,14 +98,14 @@ class Exchange(Protocol):
         self.drained: Deferred[None] | None = None
         """Fires when the write buffer has drained. None while writing is not paused."""
         self._answered: Deferred[Answer] | None = None
-        self._reader = AnswerReader()
+        self._reader = ResponseReader()
 
     def connectionMade(self) -> None:
         self.transport.registerProducer(self, True)
 
     def expect(self) -> Deferred[Answer]:
         """Return a Deferred that fires with the next response, or fails with ConnectionError."""
-        self._reader = AnswerReader()
+        self._reader = ResponseReader()
         self._answered = Deferred()
         return self._answered
 
@@ -181,7 +181,7 @@ class PeerConnection:
             exchange.transport.write(head + (body if more is None else chunk(body)))
             if more is not None:
                 await self._write_chunks(exchange, more)
-            answer = await (self._in_time(answered) if more is None else answered)
+            answer = await (self._with_timeout(answered) if more is None else answered)
         except BaseException:
             self.close()
             raise
@@ -215,7 +215,7 @@ class PeerConnection:
                 await exchange.drained
         exchange.transport.write(LAST_CHUNK)
 
-    async def _in_time(self, answered: Deferred[Answer]) -> Answer:
+    async def _with_timeout(self, answered: Deferred[Answer]) -> Answer:
         try:
             return await answered.addTimeout(PROGRESS_TIMEOUT, self._dialer.reactor)
         except Late:

@@ -46,8 +46,8 @@ class Peer:
         self._lost = lost
         self._writers: dict[str, StreamWriter] = {}
         self._pipeline = Pipeline(local, status, self.urls, lost)
-        self._under_way = TaskGroup(local.dialer.reactor)
-        self._start = self._under_way.start
+        self._tasks = TaskGroup(local.dialer.reactor)
+        self._start = self._tasks.start
         if not remote:
             self._open_streams()
 
@@ -100,7 +100,7 @@ class Peer:
 
     def close(self) -> None:
         """Close all connections to the peer."""
-        self._under_way.cancel()
+        self._tasks.cancel()
         self._pipeline.close()
         writers, self._writers = self._writers, {}
         for writer in writers.values():

@@ -34,7 +34,7 @@ _IGNORED = {
 }
 
 
-class StreamRefused(ConnectionError):
+class StreamRejected(ConnectionError):
     """The peer responded with an error instead of a stream."""
 
     def __init__(self, answer: Answer, text: str) -> None:
@@ -88,7 +88,7 @@ class StreamAnswer(Protocol):
         self._head = b""
         answer = read_head(head)
         if answer.status != 200:
-            raise StreamRefused(answer, body.decode("latin-1").strip() or f"unhandled status {answer.status}")
+            raise StreamRejected(answer, body.decode("latin-1").strip() or f"unhandled status {answer.status}")
         if not supports_streams(answer.headers):
             raise ConnectionError("unsupported stream type")
         chunked = answer.headers.get("transfer-encoding") == "chunked"
@@ -126,7 +126,7 @@ class StreamReader:
         self._urls = urls
         self._process = process
         self._established = False
-        self._complaint = ""
+        self._last_error = ""
 
         def deliver(message: bytes) -> object:
             # Looked up on each call, so that a test can partition the member by replacing the method.
@@ -145,14 +145,14 @@ class StreamReader:
             try:
                 await self._read(url)
             except (OSError, ValueError) as error:
-                if isinstance(error, StreamRefused) and error.removed:
+                if isinstance(error, StreamRejected) and error.removed:
                     self._local.raft.removed()
                     return
                 self._failed(url, error)
             if self._established:
                 self._established = False
                 self._process.stream_ends()
-                self._tell(self._local.log.warn, "lost TCP streaming connection with remote peer")
+                self._log_event(self._local.log.warn, "lost TCP streaming connection with remote peer")
             await deferLater(self._local.dialer.reactor, max(began + REDIAL - time.monotonic(), 0))
 
     async def _read(self, url: str) -> None:
@@ -167,10 +167,10 @@ class StreamReader:
 
     def _begins(self) -> None:
         self._established = True
-        self._complaint = ""
+        self._last_error = ""
         self._status.activate()
         self._process.stream_begins()
-        self._tell(self._local.log.info, "established TCP streaming connection with remote peer")
+        self._log_event(self._local.log.info, "established TCP streaming connection with remote peer")
 
     def _failed(self, url: str, error: Exception) -> None:
         """Record a failed attempt. A repeated rejection is logged only once."""
@@ -179,17 +179,17 @@ class StreamReader:
             self._process.refuses(url)
         self._status.deactivate(f"read {NAMES[self._kind]}", error)
         complaint = _IGNORED.get(str(error), "")
-        if complaint and complaint != self._complaint:
-            self._tell(
+        if complaint and complaint != self._last_error:
+            self._log_event(
                 self._local.log.warn,
                 f"request sent was ignored by remote peer due to {complaint}",
                 local_member_cluster_id=f"{self._local.own.cluster_id:x}",
-                remote_peer_cluster_id=error.cluster_id if isinstance(error, StreamRefused) else "",
+                remote_peer_cluster_id=error.cluster_id if isinstance(error, StreamRejected) else "",
                 error=str(error),
             )
-        self._complaint = complaint
+        self._last_error = complaint
 
-    def _tell(self, write: Callable[..., None], text: str, **fields: str) -> None:
+    def _log_event(self, write: Callable[..., None], text: str, **fields: str) -> None:
         write(
             text,
             stream_reader_type=NAMES[self._kind],

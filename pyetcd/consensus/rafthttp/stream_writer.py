@@ -12,7 +12,7 @@ MOST_PENDING = 64 << 20
 """The maximum bytes buffered for a slow peer. etcd buffers 4096 messages of any size."""
 BEAT = 5 / 3
 """Seconds between two heartbeats of a stream."""
-_SILENT_BEATS = 3
+_MAX_STALLED_HEARTBEATS = 3
 
 
 class Channel(Protocol):
@@ -58,7 +58,7 @@ class StreamWriter:
         taken = self._written - pending
         self._silent = self._silent + 1 if pending and taken == self._taken else 0
         self._taken = taken
-        if self._silent == _SILENT_BEATS:
+        if self._silent == _MAX_STALLED_HEARTBEATS:
             self._channel.abort()
         else:
             self._put(self._heartbeat)

@@ -65,7 +65,7 @@ class Transport:
             self._add(id, urls, remote=False)
         elif known.remote:
             known.become_member(urls)
-            self._tell("added remote peer", id, urls)
+            self._log_peer_event("added remote peer", id, urls)
 
     def add_remote(self, id: int, urls: Sequence[str]) -> None:
         """Make a member reachable before it appears in the local membership."""
@@ -76,14 +76,14 @@ class Transport:
     def update_peer(self, id: int, urls: Sequence[str]) -> None:
         """Use these URLs for new connections. Existing connections stay open."""
         if self.peers[id].urls.replace(urls):
-            self._tell("updated remote peer", id, urls)
+            self._log_peer_event("updated remote peer", id, urls)
 
     def remove_peer(self, id: int) -> None:
         peer = self.peers.pop(id)
         peer.close()
         peer.status.active_since = None
         self.departed.append(peer.status)
-        self._tell("removed remote peer", id)
+        self._log_peer_event("removed remote peer", id)
 
     def close(self) -> None:
         """Close all connections and streams. Messages that still arrive on the peer port are passed to Raft."""
@@ -117,7 +117,7 @@ class Transport:
         """Validate a stream request. Raises ValueError if the connection must be closed without a response."""
         judged = judge_stream_request(path, headers, self.own, self)
         if judged == UNKNOWN_SENDER:
-            self._introduce(headers)
+            self._register_sender(headers)
         elif judged == OTHER_CLUSTER:
             self._mismatches.rejected(self.own, headers)
         elif judged == REMOVED:
@@ -143,7 +143,7 @@ class Transport:
         """Check the headers of a single message; raises ValueError as ``judge_stream`` does."""
         refusal = self.own.check_request(headers)
         if refusal is None:
-            self._introduce(headers)
+            self._register_sender(headers)
             self._note_tables(headers)
         elif refusal == OTHER_CLUSTER:
             self._mismatches.rejected(self.own, headers)
@@ -181,7 +181,7 @@ class Transport:
     def _add(self, id: int, urls: Sequence[str], *, remote: bool) -> None:
         status = PeerStatus(id, self._local.log, time.monotonic)
         self.peers[id] = Peer(self._local, status, urls, lambda: self._lost(id), remote=remote)
-        self._tell("added new remote peer" if remote else "added remote peer", id, urls)
+        self._log_peer_event("added new remote peer" if remote else "added remote peer", id, urls)
 
     def _received_snapshots(self, sender: int) -> Transfers:
         if sender == UNTOLD:
@@ -189,7 +189,7 @@ class Transport:
         peer = self.peers.get(sender)
         return Transfers() if peer is None else peer.status.received_snapshots
 
-    def _introduce(self, headers: Mapping[str, str]) -> None:
+    def _register_sender(self, headers: Mapping[str, str]) -> None:
         sender = introduced(headers)
         if sender is not None and not self.is_removed(sender[0]):
             self.add_remote(*sender)
@@ -215,7 +215,7 @@ class Transport:
         for peer in self.peers.values():
             peer.beat()
 
-    def _tell(self, text: str, id: int, urls: Sequence[str] = ()) -> None:
+    def _log_peer_event(self, text: str, id: int, urls: Sequence[str] = ()) -> None:
         fields = {"remote-peer-urls": list(urls)} if urls else {}
         own = f"{self.own.id:x}"
         self._local.log.info(text, {"local-member-id": own, "remote-peer-id": f"{id:x}", **fields})

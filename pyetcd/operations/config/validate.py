@@ -41,7 +41,7 @@ def check_settings(settings: Settings, log: Logger) -> None:
     check_tls_versions(settings)
 
 
-def _worded(check: Callable[[tuple[Url, ...]], None], urls: tuple[Url, ...]) -> None:
+def _check_urls(check: Callable[[tuple[Url, ...]], None], urls: tuple[Url, ...]) -> None:
     try:
         check(urls)
     except ValueSyntax as error:
@@ -50,11 +50,11 @@ def _worded(check: Callable[[tuple[Url, ...]], None], urls: tuple[Url, ...]) -> 
 
 def check_listeners(settings: Settings, log: Logger) -> None:
     for name in ("listen-peer-urls", "listen-client-urls", "listen-client-http-urls"):
-        _worded(check_bind_urls, settings.urls(name))
+        _check_urls(check_bind_urls, settings.urls(name))
     if not settings.urls("listen-client-http-urls"):
         log.warn("Running http and grpc server on single port. This is not recommended for production.")
-    _worded(check_bind_urls, settings.urls("listen-metrics-urls"))
-    _worded(check_bind_urls, settings.urls("inherited-client-urls"))
+    _check_urls(check_bind_urls, settings.urls("listen-metrics-urls"))
+    _check_urls(check_bind_urls, settings.urls("inherited-client-urls"))
 
 
 def check_advertised(settings: Settings) -> None:

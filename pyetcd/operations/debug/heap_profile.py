@@ -16,8 +16,8 @@ from collections.abc import Callable
 from pyetcd.api.http.response_writer import TEXT, Done, Request, Response
 from pyetcd.operations.metrics.runtime import process_status
 
-_SHOWN = 100
-_LONGEST = 3600.0
+_MAX_LINES = 100
+_MAX_SECONDS = 3600.0
 _BUSY = "Could not enable heap profiling: already in use\n"
 
 
@@ -41,7 +41,7 @@ class HeapProfiler:
         snapshot = tracemalloc.take_snapshot()
         tracemalloc.stop()
         lines = [f"{each.size:>12} B {each.count:>9} x {each.traceback}" for each in snapshot.statistics("lineno")]
-        done(_text(200, "memory allocated and not freed, by source line:\n" + "\n".join(lines[:_SHOWN]) + "\n"))
+        done(_text(200, "memory allocated and not freed, by source line:\n" + "\n".join(lines[:_MAX_LINES]) + "\n"))
 
 
 def objects() -> str:
@@ -51,13 +51,13 @@ def objects() -> str:
     head.append(f"allocated memory blocks: {sys.getallocatedblocks()}")
     head.append(f"frozen objects: {gc.get_freeze_count()}; garbage collector statistics: {gc.get_stats()}")
     counts = Counter(type(each).__qualname__ for each in gc.get_objects())
-    rows = [f"{count:>12} {name}" for name, count in counts.most_common(_SHOWN)]
+    rows = [f"{count:>12} {name}" for name, count in counts.most_common(_MAX_LINES)]
     return "\n".join([*head, "", "objects by type:", *rows, ""])
 
 
 def _seconds(request: Request) -> float:
     try:
-        return min(max(float(request.values("seconds")[0]), 0.0), _LONGEST)
+        return min(max(float(request.values("seconds")[0]), 0.0), _MAX_SECONDS)
     except (IndexError, ValueError):
         return 0.0
 

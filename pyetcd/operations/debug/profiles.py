@@ -21,8 +21,8 @@ from pyetcd.operations.debug.heap_profile import HeapProfiler
 PREFIX = "/debug/pprof/"
 SECONDS = 30.0
 """The duration of a profile in seconds, unless ``?seconds=`` is given."""
-LONGEST = 3600.0
-_SHOWN = 200
+MAX_SECONDS = 3600.0
+_MAX_LINES = 200
 _BUSY = b"Could not enable CPU profiling: cpu profiling already in use\n"
 _DESCRIPTIONS = {
     "cmdline": "The command line of the server, with arguments separated by NUL bytes.",
@@ -88,21 +88,21 @@ class Profiler:
             done(Response(500, _BUSY, {"Content-Type": TEXT, "X-Content-Type-Options": "nosniff", "X-Go-Pprof": "1"}))
             return
         self._busy = True
-        self._later(seconds_asked(request), lambda: self._end(profile, done))
+        self._later(requested_seconds(request), lambda: self._end(profile, done))
 
     def _end(self, profile: cProfile.Profile, done: Done) -> None:
         profile.disable()
         self._busy = False
         shown = io.StringIO()
         if profile.getstats():
-            pstats.Stats(profile, stream=shown).sort_stats("tottime").print_stats(_SHOWN)
+            pstats.Stats(profile, stream=shown).sort_stats("tottime").print_stats(_MAX_LINES)
         done(_text(shown.getvalue()))
 
 
-def seconds_asked(request: Request) -> float:
+def requested_seconds(request: Request) -> float:
     """Return the value of ``?seconds=``. As in Go, the default is used unless the value is a positive number."""
     try:
         seconds = float(request.values("seconds")[0])
     except (IndexError, ValueError):
         return SECONDS
-    return min(seconds, LONGEST) if seconds > 0 else SECONDS
+    return min(seconds, MAX_SECONDS) if seconds > 0 else SECONDS

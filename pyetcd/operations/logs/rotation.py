@@ -22,7 +22,7 @@ from pyetcd.storage.directory_handle import leads_to
 
 _MEGABYTE = 1 << 20
 _LAYOUT = "%Y-%m-%dT%H-%M-%S.%f"
-_PACKED = ".gz"
+_GZIP_SUFFIX = ".gz"
 _DAY = 86400.0
 
 
@@ -104,7 +104,7 @@ class RotatingFile:
         if directory:
             os.makedirs(directory, 0o755, exist_ok=True)
         self._open(0o600)
-        self._tidy()
+        self._clean_up()
 
     def write(self, data: bytes) -> None:
         """Write a line, rotating first if it does not fit.
@@ -133,17 +133,17 @@ class RotatingFile:
             os.rename(self._path, f"{stem}-{now.strftime(_LAYOUT)[:-3]}{extension}")
         self._open(mode)
         os.close(full)
-        threading.Thread(target=self._tidy, name="log rotation", daemon=True).start()
+        threading.Thread(target=self._clean_up, name="log rotation", daemon=True).start()
 
     # -- rotated files ------------------------------------------------------------------------------------------------
 
-    def _tidy(self) -> None:
+    def _clean_up(self) -> None:
         with contextlib.suppress(OSError):
             kept = self._remove_surplus()
             if self._rotation.compress:
                 for path in kept:
-                    if not path.endswith(_PACKED):
-                        _pack(path)
+                    if not path.endswith(_GZIP_SUFFIX):
+                        _compress(path)
 
     def _remove_surplus(self) -> list[str]:
         rotation, kept = self._rotation, []
@@ -161,7 +161,7 @@ class RotatingFile:
         stem, extension = os.path.splitext(name)
         found = []
         for entry in os.listdir(directory or "."):
-            middle = entry.removesuffix(_PACKED)
+            middle = entry.removesuffix(_GZIP_SUFFIX)
             if middle.startswith(f"{stem}-") and middle.endswith(extension):
                 with contextlib.suppress(ValueError):
                     text = middle[len(stem) + 1 : len(middle) - len(extension)]
@@ -172,10 +172,10 @@ class RotatingFile:
         return sorted(found, reverse=True)
 
 
-def _pack(path: str) -> None:
-    temporary = path + _PACKED + ".tmp"
+def _compress(path: str) -> None:
+    temporary = path + _GZIP_SUFFIX + ".tmp"
     with open(path, "rb") as source, gzip.open(temporary, "wb") as packed:
         shutil.copyfileobj(source, packed)
     os.chmod(temporary, os.stat(path).st_mode & 0o777)
-    os.rename(temporary, path + _PACKED)
+    os.rename(temporary, path + _GZIP_SUFFIX)
     os.unlink(path)

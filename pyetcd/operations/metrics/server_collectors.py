@@ -118,7 +118,7 @@ class ServerCollector(Collector):
         )
 
 
-class TroubleSource(Protocol):
+class RareEventSource(Protocol):
     """Counts of events that may never occur, by label value."""
 
     @property
@@ -132,7 +132,7 @@ class TroubleSource(Protocol):
 class TroubleCollector(Collector):
     """Reports the families that appear only after their first event."""
 
-    def __init__(self, source: TroubleSource) -> None:
+    def __init__(self, source: RareEventSource) -> None:
         self._source = source
 
     def collect(self) -> Iterator[Metric]:

@@ -44,10 +44,10 @@ class RequestObservers:
         methods: Collection[Method],
     ) -> None:
         """Create the observers that the flags enable. ``methods`` are all methods that the server has."""
-        self._patience = config.warning_unary_request_duration
-        self.calls = CallObserver(now, self._patience)
+        self._slow_threshold = config.warning_unary_request_duration
+        self.calls = CallObserver(now, self._slow_threshold)
         if log.level <= Level.WARN:
-            self.calls.add(RequestStats(log, self._patience))
+            self.calls.add(RequestStats(log, self._slow_threshold))
             ApplyLines(log, durations)
         self._timings = CallTimings(methods) if config.metrics == "extensive" else None
         self._spans: Any = _spans(config, log) if config.enable_distributed_tracing else None
@@ -57,14 +57,14 @@ class RequestObservers:
         every_call = bool(wants_all) or log.debugging or times_every_call(config)
         self.paths = {method.path for method in methods if every_call or _is_observed_always(method)}
         self._traces = TraceLines(log)
-        durations.patience = min(TRACED, self._patience)
+        durations.patience = min(TRACED, self._slow_threshold)
         durations.on_slow_answer = log_exceptions(log, self._slow_answer)
         durations.on_traced_read = log_exceptions(log, self._traces.read)
 
     def _slow_answer(self, proposal: Proposal, seconds: float) -> None:
         self._traces.write(proposal, seconds)
         call = proposal.call
-        if seconds > self._patience and call is not None and call.method.kind is Kind.UNARY:
+        if seconds > self._slow_threshold and call is not None and call.method.kind is Kind.UNARY:
             self.calls.adopt(call, seconds, proposal.message)
 
     def close(self) -> None:

@@ -35,7 +35,7 @@ class RequestStats:
 
     def __init__(self, log: Logger, patience: float) -> None:
         self._log = log
-        self._patience = patience
+        self._slow_threshold = patience
         self.ended = log_exceptions(log, self._ended)
 
     def _ended(self, seen: ObservedCall, seconds: float, code: int, size: int, body: bytes | None) -> None:
@@ -43,7 +43,7 @@ class RequestStats:
             return
         if self._log.debugging:
             self._log.debug(messages.REQUEST_STATS, _stats(seen, seconds, size, body))
-        elif seconds > self._patience:
+        elif seconds > self._slow_threshold:
             self._log.warn(messages.REQUEST_STATS, _stats(seen, seconds, size, body))
 
 
@@ -208,14 +208,14 @@ class TraceLines:
 
 def _detail(field: str, r: Any) -> str:
     if field == "put":
-        return f"{{key:{_shown(r.key)}; req_size:{r.ByteSize()}; }}"
+        return f"{{key:{_decode_key(r.key)}; req_size:{r.ByteSize()}; }}"
     if field in ("range", "delete_range"):
         begin, end = ("range_begin", "range_end") if field == "range" else ("key", "range_end")
-        return f"{{{begin}:{_shown(r.key)}; {end}:{_shown(r.range_end)}; }}"
+        return f"{{{begin}:{_decode_key(r.key)}; {end}:{_decode_key(r.range_end)}; }}"
     if field == "compaction":
         return f"{{revision:{r.revision}; }}"
     return "{read_only:false; }"
 
 
-def _shown(key: bytes) -> str:
+def _decode_key(key: bytes) -> str:
     return key.decode("utf-8", "replace")

@@ -24,7 +24,7 @@ if TYPE_CHECKING:
 
 _MILLION = 1_000_000
 _SCOPE = "go.etcd.io/etcd"
-_PATIENCE = 2.0
+_SHUTDOWN_TIMEOUT = 2.0
 """Seconds to wait at shutdown for the last spans to be sent."""
 Attributes = Mapping[str, str | int | bool]
 
@@ -91,7 +91,7 @@ class Spans:
         """Send the pending spans, but wait only briefly, because the collector may be unavailable."""
         sender = threading.Thread(target=self._provider.shutdown, name="tracing", daemon=True)
         sender.start()
-        sender.join(_PATIENCE)
+        sender.join(_SHUTDOWN_TIMEOUT)
 
 
 def _headers(seen: ObservedCall) -> dict[str, str]:

@@ -69,17 +69,17 @@ def suspects(own: HashResult, now: HashResult, revision: int, peers: PeerHashes,
             yield member
 
 
-class CompactionVerdict(NamedTuple):
+class CompactionComparison(NamedTuple):
     """The result of comparing one compaction. If ``is_final`` is true, older compactions need not be compared."""
 
     is_final: bool
     corrupt: tuple[int, ...] = ()  # member IDs, or 0 if the corrupt member cannot be identified
 
 
-NOT_COMPARED = CompactionVerdict(is_final=False)
+NOT_COMPARED = CompactionComparison(is_final=False)
 
 
-def judge_compaction(leader: int, own: HashResult, peers: PeerHashes, log: Logger) -> CompactionVerdict:
+def judge_compaction(leader: int, own: HashResult, peers: PeerHashes, log: Logger) -> CompactionComparison:
     """Identify the members whose compaction hash differs from that of the majority."""
     by_hash: dict[int, list[int]] = {own.hash: [leader]}
     compared = 0
@@ -93,8 +93,8 @@ def judge_compaction(leader: int, own: HashResult, peers: PeerHashes, log: Logge
         if compared == len(peers):
             told = {"revision": own.hash_revision, "compactRevision": own.compact_revision}
             log.info("successfully checked hash on whole cluster", {"number-of-peers-checked": compared, **told})
-        return CompactionVerdict(compared == len(peers))
-    return CompactionVerdict(True, _minority(leader, own, by_hash, len(peers) + 1, log))
+        return CompactionComparison(compared == len(peers))
+    return CompactionComparison(True, _minority(leader, own, by_hash, len(peers) + 1, log))
 
 
 def _skipped(leader: int, own: HashResult, member: int, peer: PeerHash | None, peers: int) -> Fields:

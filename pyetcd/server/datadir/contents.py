@@ -109,12 +109,12 @@ def _member(path: str, folder: str, wal: str) -> Contents:
         return Contents(path, DirKind.UNCLEAR, folder, why=text)
     if list_segments(wal):
         return Contents(path, DirKind.MEMBER, folder, has_member=True)
-    if has_state and (text := _headless(wal, state)):
+    if has_state and (text := _missing_wal_error(wal, state)):
         return Contents(path, DirKind.UNCLEAR, folder, why=text)
     return Contents(path, DirKind.STRANGE if _has_unknown_files(folder, _LEFT_BY_STARTS) else DirKind.EMPTY, folder)
 
 
-def _headless(wal: str, state: str) -> str:
+def _missing_wal_error(wal: str, state: str) -> str:
     """Return the error message for a database without a WAL, or an empty string if no entry was ever applied."""
     try:
         backend = RocksBackend(state, read_only=True)

@@ -26,8 +26,8 @@ from pyetcd.storage.bbolt.page import Row
 from pyetcd.storage.bbolt.reader import BboltReader
 from pyetcd.storage.bbolt.writer import Image
 
-REMEMBERED = 8  # the number of recent changes that identify this history
-LOOKED_AT = 10_000  # the maximum number of rows to search for those changes
+RECENT_CHANGES = 8  # the number of recent changes that identify this history
+MAX_SCANNED_ROWS = 10_000  # the maximum number of rows to search for those changes
 
 
 @dataclass(frozen=True, slots=True)
@@ -100,12 +100,12 @@ def latest_changes(snapshot: Path) -> dict[bytes, int]:
     found: dict[bytes, int] = {}
     changed: set[bytes] = set()
     with BboltReader(str(snapshot)) as reader:
-        for key, body in islice(reader.rows(Bucket.KEY, backwards=True), LOOKED_AT):
+        for key, body in islice(reader.rows(Bucket.KEY, backwards=True), MAX_SCANNED_ROWS):
             kv = kvpb.KeyValue.FromString(body)
             if not (from_key(key) & TOMBSTONE or kv.lease or kv.key in changed):
                 found[kv.key] = kv.mod_revision
             changed.add(kv.key)
-            if len(found) == REMEMBERED:
+            if len(found) == RECENT_CHANGES:
                 break
     return dict(reversed(found.items()))
 

@@ -75,11 +75,11 @@ def open_directory(data_dir: str, wal_dir: str, log: Logger, *, force_new_cluste
             if found.kind is DirKind.OFFICIAL:
                 _import(official, data_dir, wal_dir, log, force_new_cluster)
             else:
-                _must_be_unchanged(official, ours)
+                _check_unchanged(official, ours)
     return DataDirectory(data_dir, os.path.join(wal_dir, OURS) if wal_dir else "", member=ours)
 
 
-def _must_be_unchanged(official: OfficialDirectory, ours: str) -> None:
+def _check_unchanged(official: OfficialDirectory, ours: str) -> None:
     database = official.database
     try:
         with open(os.path.join(ours, RECORD), encoding="utf-8") as file:
@@ -111,7 +111,7 @@ def _import(official: OfficialDirectory, data_dir: str, wal_dir: str, log: Logge
     root = HeldDirectory(data_dir)  # an import can take hours, and the path may refer to another directory by then
     partial, ours = os.path.join(root.path, PARTIAL), our_folder(root.path)
     ours_wal = os.path.abspath(os.path.join(wal_dir, OURS)) if wal_dir else ""
-    _make_room(partial, ours, ours_wal)
+    _remove_leftovers(partial, ours, ours_wal)
     found = official.read()
     entries, state = _tail(found, force_new_cluster, log)
     me = metadata.Metadata.FromString(found.contents.metadata).NodeID
@@ -145,7 +145,7 @@ def _import(official: OfficialDirectory, data_dir: str, wal_dir: str, log: Logge
     root.close()  # After a failure it stays open, because the error message may name paths that go through it.
 
 
-def _make_room(partial: str, ours: str, ours_wal: str) -> None:
+def _remove_leftovers(partial: str, ours: str, ours_wal: str) -> None:
     """Remove only the leftovers of an interrupted import. Raises Unusable if a target directory has other files."""
     try:
         with open(os.path.join(partial, RECORD), encoding="utf-8") as file:

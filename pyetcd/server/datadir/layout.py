@@ -40,9 +40,9 @@ def claim(config: Config, log: Logger) -> int:
     try:
         lock = lock_directory(config.data_dir)
     except DirectoryInUse as error:
-        raise _refused(log, str(error)) from None
+        raise _startup_error(log, str(error)) from None
     except OSError as error:
-        raise _refused(log, f"cannot access data directory: {sentence(error)}") from None
+        raise _startup_error(log, f"cannot access data directory: {sentence(error)}") from None
     try:
         _check_contents(config, log)
     except BaseException:
@@ -55,10 +55,10 @@ def _check_contents(config: Config, log: Logger) -> None:
     """Reject a directory based on its contents. The etcd-compatible messages above use only directory names."""
     found = examine(config.data_dir, config.wal_dir)
     if problem := found.refusal(SERVED):
-        raise _refused(log, problem)
+        raise _startup_error(log, problem)
 
 
-def _refused(log: Logger, problem: str) -> FatalExit:
+def _startup_error(log: Logger, problem: str) -> FatalExit:
     log.fatal(START_FAILED, error=problem)
     return FatalExit("", reason=problem)
 

@@ -33,7 +33,7 @@ from pyetcd.storage.wal import create_wal
 from pyetcd.storage.wal_reader import SnapshotRecord, read_wal
 
 FIRST_TERM = FIRST_INDEX = 1
-_LEFT_BEHIND = frozenset((Bucket.MEMBERS, Bucket.MEMBERS_REMOVED))
+_SKIPPED_BUCKETS = frozenset((Bucket.MEMBERS, Bucket.MEMBERS_REMOVED))
 _BATCH_BYTES = 4 << 20
 
 
@@ -137,7 +137,7 @@ def _copy(plan: Restore, backend: RocksBackend) -> None:
     last = 0
     with BboltReader(plan.snapshot) as reader:
         for bucket in Bucket:
-            if bucket in _LEFT_BEHIND:
+            if bucket in _SKIPPED_BUCKETS:
                 continue
             size = 0
             for key, value in reader.rows(bucket):

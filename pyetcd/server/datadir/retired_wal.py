@@ -14,7 +14,7 @@ from pyetcd.server.datadir.etcd_directory import Unusable
 from pyetcd.storage.file_ops import Files
 from pyetcd.storage.wal_reader import list_segments
 
-FOLDER = "before-pyetcd"
+RETIRED_DIRECTORY = "before-pyetcd"
 
 
 def must_have_engine(data_dir: str) -> None:
@@ -33,13 +33,13 @@ def must_have_engine(data_dir: str) -> None:
 
 def before_retirement(wal: str) -> str:
     """Return the directory that contains the segments of ``wal``, whether or not they have been moved aside."""
-    folder = os.path.join(wal, FOLDER)
+    folder = os.path.join(wal, RETIRED_DIRECTORY)
     return folder if not list_segments(wal) and os.path.isdir(folder) else wal
 
 
 def retire_wal(wal: str, files: Files) -> None:
     """Move all segments in ``wal`` to a subdirectory, without overwriting existing files."""
-    folder = os.path.join(wal, FOLDER)
+    folder = os.path.join(wal, RETIRED_DIRECTORY)
     targets = {each.path: os.path.join(folder, os.path.basename(each.path)) for each in list_segments(wal)}
     waiting = {path: target for path, target in targets.items() if not os.path.exists(target)}
     if not waiting:

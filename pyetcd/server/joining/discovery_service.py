@@ -30,8 +30,8 @@ from pyetcd.transport.tls.contexts import check_settings
 from pyetcd.transport.tls.files import TLSProblem, authorities, read_pair
 from pyetcd.transport.tls.info import TLSInfo
 
-_LOOK_SECONDS = 0.5  # the polling interval while waiting for the other members
-_LONGEST_PAUSE = 256.0
+_POLL_SECONDS = 0.5  # the polling interval while waiting for the other members
+_MAX_BACKOFF = 256.0
 
 
 class Message(Protocol):
@@ -56,7 +56,7 @@ class DiscoveryService:
         self._tunnels: list[TLSTunnel] = []
         try:
             credentials = _credentials(config)
-            endpoints = endpoints_of(config.discovery_endpoints, certificates=_speaks_tls(config))
+            endpoints = endpoints_of(config.discovery_endpoints, certificates=_uses_tls(config))
         except (TLSProblem, ValueError) as problem:
             raise ConfigError(f"failed to join discovery cluster ({problem})") from None
         self._channels = [self._channel(each, credentials) for each in endpoints]
@@ -98,14 +98,14 @@ class DiscoveryService:
 
     def _join(self, key: str, own: str) -> str:
         self._check(key)
-        self._ask("KV/Put", rpc.PutRequest(key=key.encode(), value=own.encode()), rpc.PutResponse)
+        self._request("KV/Put", rpc.PutRequest(key=key.encode(), value=own.encode()), rpc.PutResponse)
         self._log.info("register member itself successfully", {"memberKey": key, "memberInfo": own})
         size, members = self._check(key)
         counts = {"clusterSize": size, "found-peers": len(members)}
         if len(members) < size:
             self._log.info("waiting for peers from discovery service", counts)
         while len(members) < size:
-            time.sleep(_LOOK_SECONDS)
+            time.sleep(_POLL_SECONDS)
             members = self._members()
         counts["found-peers"] = len(members)
         self._log.info("found all needed peers from discovery service", counts)
@@ -123,7 +123,7 @@ class DiscoveryService:
 
     def _size(self) -> int:
         request = rpc.RangeRequest(key=f"{self._prefix}/_config/size".encode())
-        found = self._ask("KV/Range", request, rpc.RangeResponse).kvs
+        found = self._request("KV/Range", request, rpc.RangeResponse).kvs
         if not found:
             raise ConfigError("discovery: size key not found")
         try:
@@ -138,7 +138,7 @@ class DiscoveryService:
         """Return the value of each registered member, in order of registration."""
         prefix = f"{self._prefix}/members"
         request = rpc.RangeRequest(key=prefix.encode(), range_end=prefix[:-1].encode() + b"t")
-        rows = self._ask("KV/Range", request, rpc.RangeResponse).kvs
+        rows = self._request("KV/Range", request, rpc.RangeResponse).kvs
         found = {}
         for row in sorted(rows, key=lambda row: row.create_revision):
             key, value = row.key.decode(errors="replace").strip(), row.value.decode(errors="replace").strip()
@@ -155,7 +155,7 @@ class DiscoveryService:
 
     # -- calls ----------------------------------------------------------------------------------------------------
 
-    def _ask(self, method: str, request: Message, kind: type[Reply]) -> Reply:
+    def _request(self, method: str, request: Message, kind: type[Reply]) -> Reply:
         """Return the response of the first endpoint that responds."""
         pause = 1.0
         while True:
@@ -164,7 +164,7 @@ class DiscoveryService:
                     return self._call(channel, method, request, kind)
                 except grpc.RpcError as error:
                     self._log.warn(f"{method} failed at the discovery service", error=error.details())
-            pause = min(2 * pause, _LONGEST_PAUSE)
+            pause = min(2 * pause, _MAX_BACKOFF)
             self._log.warn("retry connecting to discovery service", reason=method, backoff=format_duration(pause))
             time.sleep(pause)
 
@@ -188,7 +188,7 @@ class DiscoveryService:
         return [("token", self._call(channel, "Auth/Authenticate", request, rpc.AuthenticateResponse).token)]
 
 
-def _speaks_tls(config: Config) -> bool:
+def _uses_tls(config: Config) -> bool:
     """Return whether any discovery TLS flag is set. If so, an endpoint without a scheme uses TLS."""
     files = (config.discovery_cert, config.discovery_key, config.discovery_cacert)
     return any(files) or config.discovery_insecure_skip_tls_verify or not config.discovery_insecure_transport

@@ -17,7 +17,7 @@ from pyetcd.operations.config.initial_cluster import resolve_host
 
 T = TypeVar("T")
 
-PATIENCE: Final = 10.0
+LOOKUP_TIMEOUT: Final = 10.0
 """Timeout in seconds for a name lookup. A resolver waits five seconds for each of its servers."""
 
 
@@ -34,7 +34,7 @@ def side_by_side(questions: Iterable[Callable[[], T]]) -> Iterator[T]:
         yield answer  # type: ignore[misc]  # not None if there is no error
 
 
-def addresses(host: str, patience: float = PATIENCE) -> list[str]:
+def addresses(host: str, patience: float = LOOKUP_TIMEOUT) -> list[str]:
     """Return the addresses of a host in the order in which to try them. Raises OSError."""
     if _is_address(host):
         return [host]
@@ -56,10 +56,10 @@ class Lookups:
     """
 
     def __init__(
-        self, hosts: Iterable[str], patience: float = PATIENCE, resolve: Callable[[str], str] = resolve_host
+        self, hosts: Iterable[str], patience: float = LOOKUP_TIMEOUT, resolve: Callable[[str], str] = resolve_host
     ) -> None:
         self._hosts = {host for host in hosts if not _is_address(host)}
-        self._patience = patience
+        self._timeout = patience
         self._resolve = resolve
         self._found: dict[str, str] = {}
         self._threads: dict[str, Thread] = {}
@@ -67,7 +67,7 @@ class Lookups:
 
     def __call__(self, host: str) -> str:
         if not self._threads:
-            self._deadline = time.monotonic() + self._patience
+            self._deadline = time.monotonic() + self._timeout
             for each in self._hosts:
                 self._threads[each] = Thread(target=self._look_up, args=(each,), name="lookup", daemon=True)
                 self._threads[each].start()

@@ -7,8 +7,8 @@ import socket
 from collections.abc import Iterator, Mapping, Sequence
 from typing import NamedTuple
 
-MOST_SERVERS = 3
-MOST_DOTS = 15
+MAX_SERVERS = 3
+MAX_DOTS = 15
 LONGEST_NAME = 254
 """Includes the trailing dot."""
 
@@ -52,9 +52,9 @@ def read_resolvers(path: str) -> Resolvers:
     options = dict(word.partition(":")[::2] for words in lines if words[:1] == ["options"] for word in words[1:])
     default = Resolvers()
     return Resolvers(
-        servers[:MOST_SERVERS] or default.servers,
+        servers[:MAX_SERVERS] or default.servers,
         search or _own_domain(),
-        min(_number(options, "ndots", default.dots, 0), MOST_DOTS),
+        min(_number(options, "ndots", default.dots, 0), MAX_DOTS),
         _number(options, "timeout", int(default.patience), 1),
         _number(options, "attempts", default.attempts, 1),
     )

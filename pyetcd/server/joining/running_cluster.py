@@ -26,7 +26,7 @@ from pyetcd.transport.tls.client_contexts import ClientContexts
 
 _PATIENCE = 10.0
 """Timeout in seconds for each response."""
-_GLANCE = 1.0
+_PROBE_TIMEOUT = 1.0
 """Timeout in seconds when a response is optional, because all members may still be starting."""
 NO_ANSWER = (OSError, ValueError, LookupError, TypeError, http.client.HTTPException)
 """The exceptions that get_json() and the parsing of its result can raise."""
@@ -48,7 +48,7 @@ def find_place(config: Config, resolve: Resolver = resolve_host) -> JoinInfo:
         raise ConfigError(f'couldn\'t find local name "{config.name}" in the initial cluster configuration')
     context = peer_contexts(config)
     urls = sorted(str(url) for entry, urls in cluster.items() if entry != config.name for url in urls)
-    found = next(filter(None, side_by_side(partial(_ask_members, url, context, _PATIENCE) for url in urls)), None)
+    found = next(filter(None, side_by_side(partial(_fetch_members, url, context, _PATIENCE) for url in urls)), None)
     if found is None:
         raise ConfigError(UNREACHABLE)
     cluster_id, members = found
@@ -56,7 +56,7 @@ def find_place(config: Config, resolve: Resolver = resolve_host) -> JoinInfo:
     hosts += [urlsplit(url).hostname or "" for member in members for url in member.peer_urls]
     own = _match(config.name, cluster, members, Lookups(hosts, resolve=resolve))
     _check_versions(config, [member for member in members if member is not own], context)
-    _must_be_new(own, members)
+    _check_never_started(own, members)
     if (learners := sum(member.is_learner for member in members)) > config.max_learners:
         raise ConfigError(  # this member would refuse an addition in the log that the other members have applied
             f"membership: too many learner members in cluster: it has {learners}, and --max-learners is "
@@ -71,13 +71,13 @@ def must_begin(config: Config, own_id: int, members: Sequence[MemberInfo]) -> No
     if not urls:
         return
     context = peer_contexts(config)
-    for _, running in filter(None, side_by_side(partial(_ask_members, url, context, _GLANCE) for url in urls)):
+    for _, running in filter(None, side_by_side(partial(_fetch_members, url, context, _PROBE_TIMEOUT) for url in urls)):
         for member in running:
             if member.id == own_id:
-                _must_be_new(member, running)
+                _check_never_started(member, running)
 
 
-def _must_be_new(own: MemberInfo, members: Sequence[MemberInfo]) -> None:
+def _check_never_started(own: MemberInfo, members: Sequence[MemberInfo]) -> None:
     if own.client_urls:
         others = ",".join(url for member in members if member.id != own.id for url in member.client_urls)
         etcdctl = f"etcdctl --endpoints={others} member"
@@ -114,7 +114,7 @@ def _match(
     return own
 
 
-def _ask_members(url: str, context: ClientContexts, patience: float) -> tuple[int, list[MemberInfo]] | None:
+def _fetch_members(url: str, context: ClientContexts, patience: float) -> tuple[int, list[MemberInfo]] | None:
     """Request the cluster ID and the members from ``url``. Return None if there is no valid response."""
     try:
         headers, body = get_json(url, "/members", context, patience)
@@ -129,14 +129,14 @@ def _check_versions(config: Config, members: Sequence[MemberInfo], context: Clie
     During a downgrade, only the target release may join.
     """
     own = parse_release(config.release.version)
-    versions = list(filter(None, side_by_side(partial(_ask_version, member, context) for member in members)))
+    versions = list(filter(None, side_by_side(partial(_fetch_version, member, context) for member in members)))
     above = ClusterVersion(own.major, own.minor + 1)
-    lowest, highest = (above, above) if _is_taken_down(members, context) else (FIRST_VERSION, own)
+    lowest, highest = (above, above) if _is_downgrading(members, context) else (FIRST_VERSION, own)
     if not versions or not all(lowest <= version <= highest for version in versions):
         raise ConfigError("incompatible with current running cluster")
 
 
-def _ask_version(member: MemberInfo, context: ClientContexts) -> ClusterVersion | None:
+def _fetch_version(member: MemberInfo, context: ClientContexts) -> ClusterVersion | None:
     """Return the cluster version that a member reports, or None if the member does not respond."""
     for url in member.peer_urls:
         try:
@@ -146,14 +146,14 @@ def _ask_version(member: MemberInfo, context: ClientContexts) -> ClusterVersion 
     return None
 
 
-def _is_taken_down(members: Sequence[MemberInfo], context: ClientContexts) -> bool:
+def _is_downgrading(members: Sequence[MemberInfo], context: ClientContexts) -> bool:
     """Return whether a downgrade is enabled, according to the first member that responds."""
     urls = [url for member in members for url in member.peer_urls]
-    answers = side_by_side(partial(_ask_downgrade, url, context) for url in urls)
+    answers = side_by_side(partial(_fetch_downgrade, url, context) for url in urls)
     return next((answer for answer in answers if answer is not None), False)
 
 
-def _ask_downgrade(url: str, context: ClientContexts) -> bool | None:
+def _fetch_downgrade(url: str, context: ClientContexts) -> bool | None:
     try:
         return bool(get_json(url, "/downgrade/enabled", context, _PATIENCE)[1])
     except NO_ANSWER:

@@ -28,7 +28,7 @@ class NotFound(Exception):
     """The DNS lookup failed. The message matches Go's."""
 
 
-class NoAnswer(OSError):
+class InvalidResponse(OSError):
     """A name server sent a message that is not a valid response to the query."""
 
 
@@ -109,7 +109,7 @@ def _lookup_one(name: str, resolvers: Resolvers) -> list[tuple[str, int]]:
     for server in [*resolvers.servers] * resolvers.attempts:
         asked = f"[{server}]" if ":" in server else server
         try:
-            records = _records(_ask(server, name, resolvers.patience))
+            records = _records(_query(server, name, resolvers.patience))
         except OSError as error:
             reason = "i/o timeout" if isinstance(error, TimeoutError) else error.strerror or str(error)
             problem = f" on {asked}:{PORT}: {reason}"
@@ -134,7 +134,7 @@ def _records(answer: dns.Message) -> list[tuple[str, int]]:
     return [(record.target.name.decode(), record.port) for record in records]
 
 
-def _ask(server: str, name: str, patience: float) -> dns.Message:
+def _query(server: str, name: str, patience: float) -> dns.Message:
     """Send the query over UDP, and repeat it over TCP if the response is truncated. Raises OSError."""
     question = dns.Message(id=secrets.randbelow(1 << 16), recDes=1)
     question.addQuery(name.encode(), dns.SRV, dns.IN)
@@ -142,7 +142,7 @@ def _ask(server: str, name: str, patience: float) -> dns.Message:
     with socket.socket(socket.AF_INET6 if ":" in server else socket.AF_INET, socket.SOCK_DGRAM) as udp:
         udp.connect((server, PORT))
         udp.send(data)
-        answer = _await_answer(udp, question.id, patience)
+        answer = _await_response(udp, question.id, patience)
     if not answer.trunc:
         return answer
     with socket.create_connection((server, PORT), patience) as tcp, tcp.makefile("rb") as file:
@@ -150,12 +150,12 @@ def _ask(server: str, name: str, patience: float) -> dns.Message:
         return _read(file.read(int.from_bytes(file.read(2))), question.id)
 
 
-def _await_answer(udp: socket.socket, id: int, patience: float) -> dns.Message:
+def _await_response(udp: socket.socket, id: int, patience: float) -> dns.Message:
     """Wait for the response. Datagrams that do not match the query are ignored, because anyone can send them."""
     end = time.monotonic() + patience
     while (left := end - time.monotonic()) > 0:
         udp.settimeout(left)
-        with suppress(NoAnswer):
+        with suppress(InvalidResponse):
             return _read(udp.recv(65535), id)
     raise TimeoutError
 
@@ -165,7 +165,7 @@ def _read(data: bytes, id: int) -> dns.Message:
     try:
         answer.decode(BytesIO(data))
     except (EOFError, ValueError, struct.error) as error:
-        raise NoAnswer(f"cannot decode the DNS response: {error}") from None
+        raise InvalidResponse(f"cannot decode the DNS response: {error}") from None
     if answer.id != id:
-        raise NoAnswer("the ID of the DNS response does not match the query")
+        raise InvalidResponse("the ID of the DNS response does not match the query")
     return answer

@@ -20,7 +20,7 @@ from pyetcd.consensus.rafthttp.dialer import Dialer
 from pyetcd.transport.net.reactor.reactor import LoopReactor
 from pyetcd.transport.net.reactor_loop import Reactor
 
-_PATIENCE = 60.0
+_CONNECT_TIMEOUT = 60.0
 """Connection timeout in seconds."""
 
 
@@ -30,14 +30,14 @@ class TLSTunnel:
     def __init__(self, host: str, port: int, context: ssl.SSLContext, failed: Callable[[Exception], object]) -> None:
         """``failed`` is called on the tunnel's thread with the error of each failed connection attempt."""
         context.set_alpn_protocols(["h2"])
-        self._folder = TemporaryDirectory(prefix="pyetcd-")  # not accessible to other users
-        path = str(Path(self._folder.name) / "tls")
+        self._directory = TemporaryDirectory(prefix="pyetcd-")  # not accessible to other users
+        path = str(Path(self._directory.name) / "tls")
         self.address = f"unix:{path}"
         self._reactor: Reactor = LoopReactor()
         self._thread = Thread(target=self._reactor.run, args=(False,), daemon=True)
         self._thread.start()
         url = f"https://[{host}]:{port}" if ":" in host else f"https://{host}:{port}"
-        tunnel = _Entrance(Dialer(self._reactor, _PATIENCE, _Anybody(context)), url, failed)
+        tunnel = _TunnelFactory(Dialer(self._reactor, _CONNECT_TIMEOUT, _UnverifiedContexts(context)), url, failed)
         blockingCallFromThread(self._reactor, self._reactor.listenUNIX, path, tunnel)  # type: ignore[arg-type]
 
     def close(self) -> None:
@@ -45,10 +45,10 @@ class TLSTunnel:
         self._reactor.callFromThread(self._reactor.stop)
         self._thread.join()
         self._reactor.close()
-        self._folder.cleanup()
+        self._directory.cleanup()
 
 
-class _Anybody:
+class _UnverifiedContexts:
     """Provides a TLS context and accepts any server identity."""
 
     def __init__(self, context: ssl.SSLContext) -> None:
@@ -60,7 +60,7 @@ class _Anybody:
     def judge(self, _tls: ssl.SSLObject) -> None: ...
 
 
-class _Entrance(Factory):
+class _TunnelFactory(Factory):
     """Forwards each accepted connection to ``url``."""
 
     noisy = False
@@ -71,14 +71,14 @@ class _Entrance(Factory):
         self._failed = failed
 
     def buildProtocol(self, addr: IAddress | None) -> Any:
-        return _Near(self._connect)
+        return _ClientSide(self._connect)
 
-    def _connect(self, near: _Near) -> None:
-        far = _Far()
+    def _connect(self, near: _ClientSide) -> None:
+        far = _ServerSide()
         far.setPeer(near)
         Deferred.fromCoroutine(self._dialer.connect(self._url, far)).addErrback(self._refuse, near)
 
-    def _refuse(self, failure: Failure, near: _Near) -> None:
+    def _refuse(self, failure: Failure, near: _ClientSide) -> None:
         self._failed(failure.value)  # type: ignore[arg-type]
         near.transport.loseConnection()
 
@@ -94,14 +94,14 @@ class _End(Proxy):
         super().connectionLost(reason)  # type: ignore[no-untyped-call]
 
 
-class _Far(_End, ProxyClient):
+class _ServerSide(_End, ProxyClient):
     """The encrypted connection to the server."""
 
 
-class _Near(_End):
+class _ClientSide(_End):
     """The connection from the client. Reading is paused until the connection to the server is established."""
 
-    def __init__(self, connect: Callable[[_Near], object]) -> None:
+    def __init__(self, connect: Callable[[_ClientSide], object]) -> None:
         self._connect = connect
 
     def connectionMade(self) -> None:

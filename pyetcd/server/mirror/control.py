@@ -26,7 +26,7 @@ from pyetcd.state.mvcc.query import Change
 from pyetcd.state.mvcc.record import body_of
 
 T = TypeVar("T")
-PATIENCE = 60.0  # seconds that a call waits for the event loop
+CALL_TIMEOUT = 60.0  # seconds that a call waits for the event loop
 PACE_SECONDS = 0.02  # the interval at which WritePolicy.SLOW releases writes
 DEACTIVATE = 2
 
@@ -53,7 +53,7 @@ class MirrorControl:
                 future.set_exception(error)
 
         self._loop.from_thread(run)
-        return future.result(PATIENCE)
+        return future.result(CALL_TIMEOUT)
 
     # -- replication ------------------------------------------------------------------------------------------------
 
@@ -78,7 +78,7 @@ class MirrorControl:
                 self._member.propose(MIRROR, body, message, partial(_settle, future))
 
         self._do(propose)
-        bodies = [future.result(PATIENCE).body for future in futures]
+        bodies = [future.result(CALL_TIMEOUT).body for future in futures]
         forwarding = self._mirror.forwarding
         if forwarding is not None:
             self._loop.from_thread(forwarding.arrived)
@@ -107,7 +107,7 @@ class MirrorControl:
         future: Future[ApplyResult] = Future()
         body = message.SerializeToString()
         self._do(lambda: self._parts.guard.propose_as_root(field, body, message, partial(_settle, future)))
-        return future.result(PATIENCE)
+        return future.result(CALL_TIMEOUT)
 
     # -- leases, users ----------------------------------------------------------------------------------------------
 
@@ -160,7 +160,7 @@ class MirrorControl:
                 future.set_result((result.hash, result.compact_revision))
 
         self._do(lambda: run_in_slices(self._member.store.hash_kv_steps(revision), self._loop.soon, hashed))
-        return future.result(PATIENCE)
+        return future.result(CALL_TIMEOUT)
 
     def changes(self, after: int, limit: int) -> list[tuple[int, list[tuple[bool, bytes]]]]:
         store = self._member.store
@@ -225,7 +225,7 @@ class MirrorControl:
             settled()
 
         self._do(close)
-        return future.result(PATIENCE)
+        return future.result(CALL_TIMEOUT)
 
     def admit_others(self) -> None:
         self._do(lambda: setattr(self._mirror, "admits_others", True))

@@ -45,7 +45,7 @@ class Forwarding:
         self.member = member
         self.outbound = outbound
         self._loop = loop
-        self._under_way: dict[Call, tuple[bytes, Callable[[], None]]] = {}
+        self._in_flight: dict[Call, tuple[bytes, Callable[[], None]]] = {}
         self._waiting: list[tuple[int, int, Callable[[], object]]] = []  # (revision, order, answer)
         self._order = 0
         self.renewals: set[KeepAlives] = set()
@@ -54,7 +54,7 @@ class Forwarding:
     @property
     def under_way(self) -> int:
         """The number of forwarded requests that are waiting for the source cluster."""
-        return len(self._under_way)
+        return len(self._in_flight)
 
     def unary(self, call: Call, path: bytes, message: bytes) -> None:
         if self.member.auth.enabled:
@@ -62,7 +62,7 @@ class Forwarding:
             return
         answered = for_call(call, partial(self._answered, call))
         cancel = self.outbound.send(path.decode(), message, partial(self._loop.from_thread, answered))
-        self._under_way[call] = (path, cancel)
+        self._in_flight[call] = (path, cancel)
         call.on_cancel = cancel
 
     def send_renewal(self, path: str, message: bytes, answered: Answered) -> None:
@@ -80,12 +80,12 @@ class Forwarding:
 
     def end_waiting(self) -> None:
         """Cancel the requests that are waiting for other clients, because they would wait forever."""
-        for path, cancel in list(self._under_way.values()):
+        for path, cancel in list(self._in_flight.values()):
             if path in WAITS_FOR_OTHERS:
                 cancel()
 
     def _answered(self, call: Call, body: bytes, code: int, text: str) -> None:
-        self._under_way.pop(call, None)
+        self._in_flight.pop(call, None)
         call.on_cancel = None
         if code:
             call.fail(code, text)

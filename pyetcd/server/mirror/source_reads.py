@@ -17,7 +17,7 @@ from pyetcd.server.server_loop import ServerLoop
 from pyetcd.transport.http2.call import Call
 from pyetcd.transport.http2.method import Code
 
-PATIENCE = 7.0  # seconds, the same as the read timeout of an etcd follower
+READ_TIMEOUT = 7.0  # seconds, the same as the read timeout of an etcd follower
 Read = tuple[Call, Callable[[], object]]
 Known = Callable[[int, str], object]
 """Called on any thread with (revision, "") on success, or with (0, error message) on failure."""
@@ -43,28 +43,28 @@ class SourceReads:
         self._loop = loop
         self._when = when
         self._next: list[Read] = []
-        self._asking = False
+        self._requesting = False
 
     def read(self, call: Call, action: Callable[[], object]) -> None:
         """Run ``action`` once the mirror has every write acknowledged so far, or fail the request if it cannot."""
         self._next.append((call, action))
-        if not self._asking:
-            self._ask()
+        if not self._requesting:
+            self._request_revision()
 
-    def _ask(self) -> None:
+    def _request_revision(self) -> None:
         reads, self._next = self._next, []
-        self._asking = True
+        self._requesting = True
         self._source.latest(partial(self._loop.from_thread, self._known, reads))
 
     def _known(self, reads: list[Read], revision: int, problem: str) -> None:
-        self._asking = False
+        self._requesting = False
         if self._next:
-            self._ask()
+            self._request_revision()
         if problem:
             for call, _ in reads:
                 call.fail(Code.UNAVAILABLE, problem)
         else:
-            in_time = self._loop.later(PATIENCE, partial(_give_up, reads))
+            in_time = self._loop.later(READ_TIMEOUT, partial(_fail_reads, reads))
             self._when(revision, partial(self._run, reads, in_time))
 
     def _run(self, reads: list[Read], in_time: Callable[[], None]) -> None:
@@ -77,6 +77,6 @@ class SourceReads:
                     self._loop.failed(error, call)
 
 
-def _give_up(reads: list[Read]) -> None:
+def _fail_reads(reads: list[Read]) -> None:
     for call, _ in reads:
         fail(call, Timeout())

@@ -43,7 +43,7 @@ WRITES = frozenset(
 READS = frozenset((b"/etcdserverpb.KV/Range", b"/etcdserverpb.KV/RangeStream"))
 """Methods that are linearizable unless the request asks for a serializable read."""
 INTERCEPTED = WRITES | READS
-MOST_WAITING = 10_000
+MAX_HELD_REQUESTS = 10_000
 """The maximum number of held requests. Further requests are rejected."""
 
 
@@ -58,7 +58,7 @@ class WritePolicy(Enum):
 
 
 HOLDING = (WritePolicy.HOLD, WritePolicy.SLOW)
-ELSEWHERE = (WritePolicy.FORWARD, WritePolicy.HOLD)
+SECONDARY_POLICIES = (WritePolicy.FORWARD, WritePolicy.HOLD)
 """The policies under which the other cluster is the primary, or may already be the primary again."""
 
 
@@ -102,15 +102,15 @@ class WriteGate:
         """Change the policy, and apply it to the held requests unless the new policy also holds writes."""
         self.state = state
         if state not in HOLDING:
-            self._try_again(len(self._waiting))
+            self._retry_held(len(self._waiting))
 
     def allow(self, count: int) -> None:
         """Release up to ``count`` held writes, oldest first."""
         state, self.state = self.state, WritePolicy.OPEN
-        self._try_again(count)
+        self._retry_held(count)
         self.state = state
 
-    def _try_again(self, count: int) -> None:
+    def _retry_held(self, count: int) -> None:
         waiting, self._waiting = self._waiting[:count], self._waiting[count:]
         for start, call, message in waiting:
             if call.open:
@@ -123,7 +123,7 @@ class WriteGate:
         state = self.state
         if state is WritePolicy.OPEN:
             start(call, message)
-        elif method.path == TXN and only_reads(message):
+        elif method.path == TXN and txn_is_read_only(message):
             self._read(txn_is_serializable, start, call, message)
         elif state is WritePolicy.FORWARD and self.forwarder is not None:
             self.forwarder.unary(call, method.path, message)
@@ -133,13 +133,13 @@ class WriteGate:
             fail(call, Fenced())
 
     def _queue(self, again: Callable[[Call, bytes], None], call: Call, message: bytes) -> None:
-        if len(self._waiting) < MOST_WAITING:
+        if len(self._waiting) < MAX_HELD_REQUESTS:
             self._waiting.append((again, call, message))
         else:
             fail(call, Fenced())
 
     def _read(self, less: Callable[[bytes], bool], start: Start, call: Call, message: bytes) -> None:
-        if self.state not in ELSEWHERE or less(message):
+        if self.state not in SECONDARY_POLICIES or less(message):
             start(call, message)
         elif self.forwarder is not None:
             self.forwarder.read(call, partial(start, call, message))
@@ -149,13 +149,13 @@ class WriteGate:
     def _stream(self, method: Method, start: Start, call: Call) -> Inbound | None:
         if self.state in (WritePolicy.OPEN, WritePolicy.SLOW):
             return start(call)
-        if self.state in ELSEWHERE and self.forwarder is not None:  # renewals do not change the revision
+        if self.state in SECONDARY_POLICIES and self.forwarder is not None:  # renewals do not change the revision
             return self.forwarder.stream(call, method.path)
         fail(call, Fenced())
-        return _Refused()
+        return _RejectedStream()
 
 
-class _Refused:
+class _RejectedStream:
     """A stream that has already been rejected."""
 
     def message(self, body: bytes) -> None:
@@ -165,7 +165,7 @@ class _Refused:
         """Do nothing, because the stream has ended."""
 
 
-def only_reads(message: bytes) -> bool:
+def txn_is_read_only(message: bytes) -> bool:
     """Return whether an encoded transaction is read-only.
 
     An invalid message counts as read-only, so that the service rejects it.

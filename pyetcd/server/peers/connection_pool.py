@@ -7,7 +7,7 @@ from collections.abc import Mapping
 from pyetcd.consensus.rafthttp.dialer import Dialer
 from pyetcd.consensus.rafthttp.http_client import Answer, PeerConnection
 
-MOST_IDLE = 8
+MAX_IDLE = 8
 """The maximum number of idle connections for each URL."""
 
 
@@ -23,10 +23,10 @@ class OpenConnections:
         """Send a request, and retry it if the peer had closed the idle connection. Raises OSError."""
         while (connection := self._take(url)) is not None:
             try:
-                return await self._ask(connection, method, url, path, headers, body)
+                return await self._request(connection, method, url, path, headers, body)
             except ConnectionError:
                 continue
-        return await self._ask(PeerConnection(self._dialer), method, url, path, headers, body)
+        return await self._request(PeerConnection(self._dialer), method, url, path, headers, body)
 
     def close(self) -> None:
         self._closed = True
@@ -43,12 +43,12 @@ class OpenConnections:
                 return connection
         return None
 
-    async def _ask(
+    async def _request(
         self, connection: PeerConnection, method: str, url: str, path: str, headers: Mapping[str, str], body: bytes
     ) -> Answer:
         answer = await connection.ask(method, url, path, headers, body)
         idle = self._idle.setdefault(url, [])
-        if connection.is_open and not self._closed and len(idle) < MOST_IDLE:
+        if connection.is_open and not self._closed and len(idle) < MAX_IDLE:
             idle.append(connection)
         else:
             connection.close()

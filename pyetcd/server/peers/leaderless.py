@@ -9,7 +9,7 @@ from pyetcd.errors import NoLeader
 from pyetcd.member.member import Member
 from pyetcd.server.services import Services
 
-PATIENCE = 2.5
+MAX_LEADERLESS_ELECTIONS = 2.5
 """The limit, in election timeouts. etcd uses its own ticker, and ends the streams after two to three timeouts."""
 
 
@@ -19,7 +19,7 @@ class Leaderless:
     def __init__(self, member: Member, services: Services, election_seconds: float) -> None:
         self._member = member
         self._services = services
-        self._patience = PATIENCE * election_seconds
+        self._timeout = MAX_LEADERLESS_ELECTIONS * election_seconds
         self._cancel: Callable[[], None] | None = None
 
     def follow_leader(self) -> None:
@@ -28,7 +28,7 @@ class Leaderless:
             self._cancel()
             self._cancel = None
         if not self._member.leader:
-            self._cancel = self._member.later(self._patience, self._end_streams)
+            self._cancel = self._member.later(self._timeout, self._end_streams)
 
     def _end_streams(self) -> None:
         self._cancel = None

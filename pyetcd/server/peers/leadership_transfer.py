@@ -35,7 +35,7 @@ class Handover:
         else:
             log.info("leadership transfer starting", own | leader | {"transferee-member-id": f"{target:x}"})
             self._done, self._began = done, member.now()
-            self._cancel = member.later(member.limits.request_timeout, self._give_up)
+            self._cancel = member.later(member.limits.request_timeout, self._time_out)
             member.transfer_leader(target)
             return
         done()
@@ -49,7 +49,7 @@ class Handover:
             self._log.info("leadership transfer finished", self._own | ids | took)
             self._end()
 
-    def _give_up(self) -> None:
+    def _time_out(self) -> None:
         text = "etcdserver: request timed out, leader transfer took too long"
         self._log.warn("leadership transfer failed", self._own | {"error": text})
         self._end()

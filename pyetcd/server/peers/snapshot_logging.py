@@ -95,11 +95,11 @@ class IncomingState(ReceivedSnapshot):
             self._verified(done, error)
 
     def _verified(self, done: Done, error: BaseException | None) -> None:
-        self._tell(error)
+        self._log_saved(error)
         done(error)
         self._ended()
 
-    def _tell(self, error: BaseException | None) -> None:
+    def _log_saved(self, error: BaseException | None) -> None:
         if error is not None:
             self._log.warn("failed to save incoming database snapshot", {**self._fields, "error": str(error)})
             return

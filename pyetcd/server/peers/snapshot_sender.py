@@ -101,10 +101,10 @@ def v2_store(membership: Membership) -> dict[str, object]:
     """Return the smallest v2 store that all releases accept."""
     members = [_member(member) for member in membership.sorted()]
     removed = [_node(f"/0/removed_members/{id:x}") for id in sorted(membership.removed)]
-    top = [_folder("/0/members", members), _folder("/0/removed_members", removed)]
+    top = [_directory_node("/0/members", members), _directory_node("/0/removed_members", removed)]
     if membership.version:
         top.append(_node("/0/version", membership.version))
-    root = _folder("/", [_folder("/0", top), _folder("/1", [])])
+    root = _directory_node("/", [_directory_node("/0", top), _directory_node("/1", [])])
     return {"Root": root, "CurrentIndex": 0, "CurrentVersion": 2}
 
 
@@ -115,10 +115,10 @@ def _member(member: MemberInfo) -> dict[str, object]:
     if member.name:
         published = {"name": member.name, "clientURLs": list(member.client_urls)}
         nodes.append(_node(f"{path}/attributes", json.dumps(published)))
-    return _folder(path, nodes)
+    return _directory_node(path, nodes)
 
 
-def _folder(path: str, nodes: Iterable[dict[str, object]]) -> dict[str, object]:
+def _directory_node(path: str, nodes: Iterable[dict[str, object]]) -> dict[str, object]:
     return {**_node(path), "Children": {str(node["Path"]).rsplit("/", 1)[1]: node for node in nodes}}
 
 

@@ -47,7 +47,7 @@ class InheritedAddresses:
                 if url not in self._open:
                     self._take(url)
         elif self._open:
-            self._give_back()
+            self._close_listeners()
 
     def _are_free(self) -> bool:
         """Return whether the other member has been removed.
@@ -69,7 +69,7 @@ class InheritedAddresses:
                 self._refused.add(url)
                 self._log.warn("cannot listen on an inherited client URL yet; retrying", url=str(url), error=str(error))
 
-    def _give_back(self) -> None:
+    def _close_listeners(self) -> None:
         """Close the listeners. Existing client connections stay open."""
         self._log.info("closing the listeners on the inherited client URLs", urls=[str(url) for url in self._open])
         for port in self._open.values():

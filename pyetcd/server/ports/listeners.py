@@ -87,14 +87,14 @@ class Listeners:
             self._bind_metrics()
         except CannotListen as error:
             refused = ListenError(str(error))
-            refused.flags = self._flags_of_the_missing()
+            refused.flags = self._flags_for_failed_address()
             self.close()
             raise refused from None
         except ListenError:
             self.close()
             raise
 
-    def _flags_of_the_missing(self) -> str:
+    def _flags_for_failed_address(self) -> str:
         """Return the flags that set the address that could not be bound."""
         if any(listener.taken is None for listener in self.peers):
             return "--listen-peer-urls"
@@ -192,9 +192,9 @@ class Listeners:
         """Return the listeners by address. The address of a Unix socket is its path."""
         listeners: dict[str, BoundListener] = {}
         for url in self._config.listen_client_urls:
-            self._add(listeners.setdefault(_place(url), BoundListener(url)), url)
+            self._add(listeners.setdefault(_listen_address(url), BoundListener(url)), url)
         for url in self._config.listen_client_http_urls:
-            listener = listeners.setdefault(_place(url), BoundListener(url, http_only=True))
+            listener = listeners.setdefault(_listen_address(url), BoundListener(url, http_only=True))
             if not listener.http_only:
                 raise ListenError(f"{_BOTH} {url}")
             self._add(listener, url)
@@ -298,7 +298,7 @@ def _check_suites(info: TLSInfo) -> None:
         raise ListenError(f'unexpected TLS cipher suite "{unknown}"')
 
 
-def _place(url: Url) -> str:
+def _listen_address(url: Url) -> str:
     return url.socket_path if url.is_socket else url.host
 
 

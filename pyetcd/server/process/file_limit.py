@@ -6,7 +6,7 @@ import resource
 
 from pyetcd.operations.logs.logger import Logger
 
-LEAST = 150
+MIN_OPEN_FILES = 150
 _OPEN_MAX = 10_240
 """The actual maximum on macOS when it reports that there is no limit."""
 
@@ -18,8 +18,8 @@ def raise_file_limit(log: Logger) -> bool:
         resource.setrlimit(resource.RLIMIT_NOFILE, (most, most))
     except ValueError:
         resource.setrlimit(resource.RLIMIT_NOFILE, (_OPEN_MAX, most))
-    enough = most == resource.RLIM_INFINITY or most > LEAST
+    enough = most == resource.RLIM_INFINITY or most > MIN_OPEN_FILES
     if not enough:
         text = "file descriptor limit of etcd process is too low; please set higher"
-        log.fatal(text, limit=most, recommended_limit=LEAST)
+        log.fatal(text, limit=most, recommended_limit=MIN_OPEN_FILES)
     return enough

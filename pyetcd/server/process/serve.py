@@ -33,7 +33,7 @@ from pyetcd.storage.worker import SWITCH_INTERVAL
 from pyetcd.transport.net.reactor.reactor import LoopReactor
 from pyetcd.transport.net.reactor_loop import Reactor
 
-END_SECONDS = 20.0  # the shutdown time limit, in case the disk or a thread hangs; Kubernetes waits 30 seconds
+SHUTDOWN_TIMEOUT = 20.0  # the shutdown time limit, in case the disk or a thread hangs; Kubernetes waits 30 seconds
 
 
 class ServerLike(Protocol):
@@ -58,7 +58,7 @@ class Process:
         self.exit_status = 0
         self._stopping: Deferred[None] = Deferred()
         self._failed = failed
-        self._last_words: Callable[[], object] = lambda: None
+        self._final_log: Callable[[], object] = lambda: None
 
     def plain_server(self) -> Server:
         """Build a Server for this configuration, without a wrapper."""
@@ -81,11 +81,11 @@ class Process:
         except Exception as error:
             self._fail(error)
         self.log.info(messages.CLOSING, closing_fields(self.config))
-        end_within(END_SECONDS, lambda: self.exit_status, self._tell_late)
+        end_within(SHUTDOWN_TIMEOUT, lambda: self.exit_status, self._log_shutdown_timeout)
         if server is not None:
             await server.stop()
         self.log.info(messages.CLOSED, closing_fields(self.config))
-        self._last_words()
+        self._final_log()
 
     async def _serve(self, server: ServerLike) -> None:
         """Serve until stop() is called."""
@@ -133,14 +133,14 @@ class Process:
             self.log.fatal(message, help, error=shown if foreseen else error)
             self._failed(error)
 
-        self._last_words = last_words
+        self._final_log = last_words
 
-    def _tell_late(self) -> None:
+    def _log_shutdown_timeout(self) -> None:
         self.log.warn(
-            f"shutdown did not finish within {END_SECONDS:.0f} s; the server will recover from the WAL at its "
+            f"shutdown did not finish within {SHUTDOWN_TIMEOUT:.0f} s; the server will recover from the WAL at its "
             "next startup"
         )
-        self._last_words()
+        self._final_log()
 
 
 def serve(

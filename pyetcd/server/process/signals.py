@@ -80,14 +80,14 @@ def end_by_signal(number: int) -> NoReturn:
     """Kill this process with the signal that stopped it. PID 1 cannot be killed that way, so it exits with status 0."""
     try:
         if os.getpid() != 1:
-            _let_it_kill(number)
+            _restore_default_handler(number)
             os.kill(os.getpid(), number)
             signal.pthread_sigmask(signal.SIG_UNBLOCK, [number])
     finally:
         os._exit(0)  # reached only if the signal is not delivered immediately
 
 
-def _let_it_kill(number: int) -> None:
+def _restore_default_handler(number: int) -> None:
     try:
         signal.signal(number, signal.SIG_DFL)
     except ValueError:  # signal.signal() works only on the main thread, which may be blocked on the disk

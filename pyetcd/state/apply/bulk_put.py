@@ -13,13 +13,13 @@ from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.state.apply.kv import KVApplier
 from pyetcd.state.mvcc.store import WriteTxn
 
-LEAST: Final = 8
+MIN_OPERATIONS: Final = 8
 """The minimum number of operations for which the fast path is tried."""
 
 
 def plain_puts(operations: Sequence[rpc.RequestOp]) -> list[rpc.PutRequest]:
     """Return the operations as PutRequests, or an empty list if there are too few or any is not a plain put."""
-    if len(operations) < LEAST:
+    if len(operations) < MIN_OPERATIONS:
         return []
     puts = [op.request_put for op in operations if op.WhichOneof("request") == "request_put"]
     if len(puts) < len(operations):

@@ -91,7 +91,7 @@ class StateMachine:
             raise LookupError(f"a Raft log entry contains a {field} request, which this version of pyetcd cannot apply")
         try:
             if self.alarms.active:
-                self._refuse_for_alarms(field, request)
+                self._check_alarms(field, request)
             if self.auth.enabled:
                 self.permits.check(field, request, caller or ANONYMOUS)
             if self.quota.near:
@@ -182,7 +182,7 @@ class StateMachine:
 
     # -- alarms -------------------------------------------------------------------------------------------------
 
-    def _refuse_for_alarms(self, field: str, r: Any) -> None:
+    def _check_alarms(self, field: str, r: Any) -> None:
         """Raise Corrupt for any change, or NoSpace for one that makes the store larger, while the alarm is set.
 
         CORRUPT wins when both are set.

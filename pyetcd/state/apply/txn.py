@@ -105,7 +105,7 @@ def compare(store: Store, c: rpc.Compare, weight: TxnBudget | None = None) -> bo
     if c.range_end and weight is not None:
         weight.add_range(store, c)
     found = entries_of(store, c)
-    return all(compare_all(c, chunk) for chunk in found) if found else compare_nothing(c)
+    return all(compare_all(c, chunk) for chunk in found) if found else compare_missing_key(c)
 
 
 def entries_of(store: Store, c: rpc.Compare) -> Sequence[Sequence[bytes]]:
@@ -122,7 +122,7 @@ def all_hold(
     """Return whether every compare holds for its entries, yielding between slices."""
     compared = 0
     for c, chunks in zip(compares, found, strict=True):
-        if not chunks and not compare_nothing(c):
+        if not chunks and not compare_missing_key(c):
             return False
         for chunk in chunks:
             if not compare_all(c, chunk):
@@ -134,7 +134,7 @@ def all_hold(
     return True
 
 
-def compare_nothing(c: rpc.Compare) -> bool:
+def compare_missing_key(c: rpc.Compare) -> bool:
     """Return whether a compare holds for a key that does not exist."""
     return c.target != VALUE and holds(c.result, sign(0, operand(c)))
 
@@ -210,7 +210,7 @@ def read(writes: KVApplier, r: Txn) -> Iterator[ApplyResult | None]:
     operations = writes.operations
     operations.ranges += len(r.compare) + len(ranges)
     operations.txns += len(r.compare) + len(ranges) > 1
-    header = header_of(revision)
+    header = encode_header(revision)
     pieces, size = [b"\x10\x01"] if taken else [], 0
     returned: list[int] = []
     for steps, result in zip(ranges, results, strict=True):
@@ -371,10 +371,10 @@ class Execution:
 
     def header(self) -> bytes:
         """Return a nested response's header, which has only the revision. The first change increases it by one."""
-        return header_of(self.txn.revision)
+        return encode_header(self.txn.revision)
 
 
-def header_of(revision: int) -> bytes:
+def encode_header(revision: int) -> bytes:
     """Return an encoded ``header`` field that contains only a revision."""
     shown = varint(revision)
     return b"\x0a" + bytes((len(shown) + 1,)) + b"\x18" + shown

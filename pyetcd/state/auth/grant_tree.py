@@ -63,13 +63,13 @@ class GrantTree:
             parent.left = node
         else:
             parent.right = node
-        self._recolour(node)
+        self._recolor(node)
 
     def _complete(self) -> None:
         if self._root is not None:
             _reach(self._root)
 
-    def _recolour(self, node: _Node) -> None:
+    def _recolor(self, node: _Node) -> None:
         while (parent := node.parent) is not None and parent.red:
             above = parent.parent
             assert above is not None  # a red node is not the root

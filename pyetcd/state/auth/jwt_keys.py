@@ -72,7 +72,7 @@ def _load(kind: str, public: bytes, private: bytes) -> tuple[Any, Any]:
 def _load_private(kind: str, pem: bytes) -> Any:
     from cryptography.hazmat.primitives.serialization import load_pem_private_key
 
-    return _checked(kind, "Private", lambda: load_pem_private_key(_tidy(pem), None))
+    return _checked(kind, "Private", lambda: load_pem_private_key(_normalize_pem(pem), None))
 
 
 def _load_public(kind: str, pem: bytes) -> Any:
@@ -82,13 +82,13 @@ def _load_public(kind: str, pem: bytes) -> Any:
 
     def load() -> Any:
         if b"CERTIFICATE" in pem:
-            return load_pem_x509_certificate(_tidy(pem)).public_key()
-        return load_pem_public_key(_tidy(pem))
+            return load_pem_x509_certificate(_normalize_pem(pem)).public_key()
+        return load_pem_public_key(_normalize_pem(pem))
 
     return _checked(kind, "Public", load)
 
 
-def _tidy(pem: bytes) -> bytes:
+def _normalize_pem(pem: bytes) -> bytes:
     """Normalize the PEM blocks, because the cryptography library rejects blank lines inside a block."""
     from pyetcd.transport.tls.files import blocks
 

@@ -75,7 +75,7 @@ def erase_steps(index: Index, key: bytes, end: bytes, sub: int, deleted: Deletio
         leaf = live.leaves[n]
         part = slice(start[1] if n == start[0] else 0, stop[1] if n == stop[0] else None)
         if names := leaf.keys[part]:
-            _bury(index, names, leaf.revs[part], leaf.framed[part], sub, deleted)
+            _write_tombstones(index, names, leaf.revs[part], leaf.framed[part], sub, deleted)
         if len(deleted) >= mark:
             mark = len(deleted) + SLICE
             yield
@@ -116,17 +116,19 @@ def _erase_names(index: Index, names: list[bytes], deleted: Deletions) -> None:
     i, a = live.position(names[0])
     leaf, b = live.leaves[i], a + len(names)
     if leaf.keys[a:b] == names:
-        _bury(index, leaf.keys[a:b], leaf.revs[a:b], leaf.framed[a:b], 0, deleted)
+        _write_tombstones(index, leaf.keys[a:b], leaf.revs[a:b], leaf.framed[a:b], 0, deleted)
         live.cut((i, a), (i, b))
         return
     chosen = set(names)
     gone = [key in chosen for key in leaf.keys]
     revs, prevs = list(compress(leaf.revs, gone)), list(compress(leaf.framed, gone))
-    _bury(index, list(compress(leaf.keys, gone)), revs, prevs, 0, deleted)
+    _write_tombstones(index, list(compress(leaf.keys, gone)), revs, prevs, 0, deleted)
     live.thin(i, gone)
 
 
-def _bury(index: Index, keys: list[bytes], revs: list[int], prevs: list[bytes], sub: int, deleted: Deletions) -> None:
+def _write_tombstones(
+    index: Index, keys: list[bytes], revs: list[int], prevs: list[bytes], sub: int, deleted: Deletions
+) -> None:
     """Write the tombstones for ``keys`` of one leaf, whose live revisions were ``revs``."""
     history, count, main = index.history, len(keys), deleted.main
     sub += len(deleted)

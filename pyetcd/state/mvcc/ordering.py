@@ -52,7 +52,7 @@ def sort_steps(q: Query, entries: list[bytes]) -> Generator[None, None, list[byt
     of = SORT_KEYS[q.target]
     down = q.order == ORDER_DESCEND
     if q.limit == 1:
-        first = yield from _foremost(of, entries, down)
+        first = yield from _first_index(of, entries, down)
         if first is not None:
             return [entries[first], *entries[:first], *entries[first + 1 :]]
     if len(entries) <= LIKE_GO and q.target != TARGET_KEY:
@@ -74,7 +74,7 @@ def sort_steps(q: Query, entries: list[bytes]) -> Generator[None, None, list[byt
     return result
 
 
-def _foremost(of: Callable[[bytes], Any], entries: list[bytes], down: bool) -> Generator[None, None, int | None]:
+def _first_index(of: Callable[[bytes], Any], entries: list[bytes], down: bool) -> Generator[None, None, int | None]:
     """Return the index of the entry that sorts first, or None if there is a tie for first place.
 
     Each client that waits for a lock requests the oldest key. For 2,000 keys, this takes 0.7 ms, whereas sorting takes

@@ -96,7 +96,7 @@ def _collect(index: Index, q: Query, revision: int, current: int) -> Generator[N
         source: Iterable[Chunk] = _pinned(index.live, key, end, min(wanted or count, count))
     else:
         count = -1
-        source = map(partial(fetched, index), walk(index, key, end, revision, wanted or PIECE))
+        source = map(partial(fetch_entries, index), walk(index, key, end, revision, wanted or PIECE))
     entries, seen = yield from _gather(q, source, wanted)
     if count < 0:
         count = seen
@@ -192,7 +192,7 @@ def _piece(index: Index, i: int, a: int, b: int, dead_keys: list[bytes], revisio
     return [entry for entry in entries if entry]
 
 
-def fetched(index: Index, entries: list[Entry]) -> list[bytes]:
+def fetch_entries(index: Index, entries: list[Entry]) -> list[bytes]:
     """Return the entries with every revision among them read from the backend."""
     return [entry if isinstance(entry, bytes) else index.fetch(entry) for entry in entries]
 
@@ -269,7 +269,7 @@ class RangeStreamCursor:
         for part in walk(
             self._index, self._next, self._end, self.revision, min(limit + 1, PIECE) if limit > 0 else PIECE
         ):
-            entries += fetched(self._index, part)
+            entries += fetch_entries(self._index, part)
             if 0 < limit < len(entries):
                 break
         more = 0 < limit < len(entries)

@@ -10,21 +10,21 @@ class Readers:
     removes.
     """
 
-    __slots__ = ("_under_way", "begun")
+    __slots__ = ("_active", "begun")
 
     def __init__(self) -> None:
         self.begun = 0
-        self._under_way: dict[int, None] = {}
+        self._active: dict[int, None] = {}
 
     def one_more(self) -> Reader:
         """Register a read, and return a context manager that ends it."""
         self.begun += 1
-        self._under_way[self.begun] = None
-        return Reader(self.begun, self._under_way)
+        self._active[self.begun] = None
+        return Reader(self.begun, self._active)
 
     def any_up_to(self, number: int) -> bool:
         """Return whether any of the first ``number`` reads is still in progress."""
-        return next(iter(self._under_way), number + 1) <= number
+        return next(iter(self._active), number + 1) <= number
 
 
 class Reader:
@@ -34,17 +34,17 @@ class Reader:
     generators do not run ``finally`` blocks in that case.
     """
 
-    __slots__ = ("_number", "_under_way")
+    __slots__ = ("_number", "_active")
 
     def __init__(self, number: int, under_way: dict[int, None]) -> None:
         self._number = number
-        self._under_way = under_way
+        self._active = under_way
 
     def __enter__(self) -> None:
         """Do nothing, because the read was registered when this object was created."""
 
     def __exit__(self, *_: object) -> None:
-        self._under_way.pop(self._number, None)
+        self._active.pop(self._number, None)
 
     def __del__(self) -> None:
-        self._under_way.pop(self._number, None)
+        self._active.pop(self._number, None)

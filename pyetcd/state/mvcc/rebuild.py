@@ -103,9 +103,9 @@ class _Loader:
         found = list(map(newest.setdefault, keys, places))
         for key, at, old, rev in zip(keys, places, found, revs, strict=True):
             if at != old or rev & TOMBSTONE:
-                self._again(newest, key, at, rev)
+                self._add_repeated(newest, key, at, rev)
 
-    def _again(self, newest: dict[bytes, int], key: bytes, at: int, rev: int) -> None:
+    def _add_repeated(self, newest: dict[bytes, int], key: bytes, at: int, rev: int) -> None:
         """Record a repeated key or a tombstone. The batch may contain the key several times."""
         old = newest.get(key, at)
         if old != at:

@@ -6,7 +6,7 @@ from collections import defaultdict
 from collections.abc import Iterable, Iterator
 from typing import Final
 
-_NEIGHBOURS: Final = 7  # leading bytes that 256 revisions in a row have in common
+_SHARED_PREFIX_BYTES: Final = 7  # leading bytes that 256 revisions in a row have in common
 
 
 class RevisionKeySet:
@@ -26,13 +26,13 @@ class RevisionKeySet:
         """Add ``keys``."""
         parts = self._parts
         for key in keys:
-            parts[key[:_NEIGHBOURS]][key] = None
+            parts[key[:_SHARED_PREFIX_BYTES]][key] = None
 
     def __bool__(self) -> bool:
         return bool(self._parts)
 
     def __contains__(self, key: bytes) -> bool:
-        part = self._parts.get(key[:_NEIGHBOURS])
+        part = self._parts.get(key[:_SHARED_PREFIX_BYTES])
         return part is not None and key in part
 
     def __iter__(self) -> Iterator[bytes]:
@@ -41,6 +41,6 @@ class RevisionKeySet:
 
     def forget(self, keys: Iterable[bytes], last: bytes) -> None:
         """Free the parts of ``keys`` that are before ``last``. All keys up to ``last`` must have been deleted."""
-        for start in {key[:_NEIGHBOURS] for key in keys}:
-            if start < last[:_NEIGHBOURS]:
+        for start in {key[:_SHARED_PREFIX_BYTES] for key in keys}:
+            if start < last[:_SHARED_PREFIX_BYTES]:
                 self._parts.pop(start, None)

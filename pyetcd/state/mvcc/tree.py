@@ -214,8 +214,8 @@ class LiveTree:
             self._cut_leaf(last, 0, end)
             self._drop_leaves(first + 1, last)
             self._cut_leaf(first, begin, self.counts[first])
-            self._tidy(first + 1)
-        self._tidy(first)
+            self._merge_if_sparse(first + 1)
+        self._merge_if_sparse(first)
 
     def _cut_leaf(self, i: int, begin: int, end: int) -> None:
         leaf = self.leaves[i]
@@ -234,12 +234,12 @@ class LiveTree:
         self.leaves[i] = rest
         self.counts[i] = len(rest.keys)
         self.sizes[i] = sum(map(len, rest.framed))
-        self._tidy(i)
+        self._merge_if_sparse(i)
 
     def _drop_leaves(self, i: int, stop: int) -> None:
         del self.leaves[i:stop], self.firsts[i:stop], self.counts[i:stop], self.sizes[i:stop]
 
-    def _tidy(self, i: int) -> None:
+    def _merge_if_sparse(self, i: int) -> None:
         """Merge a sparse leaf with a neighbor, so that many deletions do not leave one leaf per key."""
         counts = self.counts
         if counts[i] >= SPARSE or len(counts) == 1:

@@ -66,12 +66,12 @@ class CatchUp:
                 if not current.step():
                     self.passes.append(current)
             except Exception as error:
-                self._give_up(current, error)
+                self._fail_pass(current, error)
         if self.passes:
             return 0.0
         return max(0.0, self._last_start + self._period - now) if self.waiting else None
 
-    def _give_up(self, failed: HistoryPass, error: Exception) -> None:
+    def _fail_pass(self, failed: HistoryPass, error: Exception) -> None:
         """Close the streams of a failed pass, which removes their watchers from the pass."""
         self.passes.append(failed)
         self._registry.failed({watcher.stream for watcher in failed}, error)

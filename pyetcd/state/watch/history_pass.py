@@ -24,7 +24,7 @@ BATCH_BYTES: Final = 16 << 20
 """The maximum event bytes in all responses of a pass. Shared events count once per watcher."""
 SLICE_REVISIONS: Final = 200
 """Revisions read in one step at most: about two milliseconds."""
-MOST_REVISIONS: Final = 2000
+MAX_REVISIONS: Final = 2000
 """The maximum revisions per step when writes are so fast that the normal slice would never catch up."""
 SLICE_CHANGES: Final = 500
 """Changes read in one step, when revisions have more than one."""
@@ -84,12 +84,12 @@ class HistoryPass:
         """Read one slice. Return True when the pass is finished and has no watchers left."""
         store = self._registry.store
         if self._cursor < store.compact_revision:
-            self._tell_compacted(store.compact_revision)
+            self._cancel_compacted(store.compact_revision)
         elif self._sub and self._compacted != store.compact_revision:
             self._forget_part()  # the compaction may have removed part of the revision, so read it again
         self._compacted = store.compact_revision
         # Read twice as many revisions as were written since the last step, so that the pass catches up.
-        asked = max(self._slice, min(2 * (store.revision - self._seen), MOST_REVISIONS))
+        asked = max(self._slice, min(2 * (store.revision - self._seen), MAX_REVISIONS))
         self._seen = store.revision
         end = store.revision + 1 if self._batches else 0
         try:
@@ -98,7 +98,7 @@ class HistoryPass:
                 self._cursor, end, asked, with_prev=self._with_prev, sub=self._sub, most=most
             )
         except DamagedState as error:
-            self._tell_unreadable(error)
+            self._cancel_unreadable(error)
             return not self._batches
         present = len(history) < asked and not sub
         work, following = 0, history[-1][0] + 1 if history else self._cursor
@@ -235,7 +235,7 @@ class HistoryPass:
                 self.remove(watcher)
                 self._registry.mark_synced(watcher)
 
-    def _tell_compacted(self, compact_revision: int) -> None:
+    def _cancel_compacted(self, compact_revision: int) -> None:
         """Cancel the watchers whose next revision is compacted. Events that were already read are still sent."""
         self._forget_part()
         for watcher in list(self._batches):
@@ -246,7 +246,7 @@ class HistoryPass:
                 watcher.stream.send(responses.compacted(self._registry.header(0), watcher.id, compact_revision))
         self._cursor = compact_revision
 
-    def _tell_unreadable(self, error: DamagedState) -> None:
+    def _cancel_unreadable(self, error: DamagedState) -> None:
         """Cancel the watchers that need an unreadable revision. The pass resumes for watchers that start later."""
         self._forget_part()
         for watcher in list(self._batches):

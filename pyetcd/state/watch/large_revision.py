@@ -32,14 +32,14 @@ def notify_in_slices(registry: Registry, revision: int, changes: Sequence[Change
     while large:
         watcher, response = large.popitem()
         if revision >= watcher.next_revision and watcher.state is WatcherState.SYNCED:
-            _hand_over(registry, watcher, revision, head, response)
+            _send_response(registry, watcher, revision, head, response)
         sent += 1 + response.count // 100
         if sent > SLICE_WORK:
             sent = 0
             yield
 
 
-def _hand_over(registry: Registry, watcher: Watcher, revision: int, head: bytes, response: LargeResponse) -> None:
+def _send_response(registry: Registry, watcher: Watcher, revision: int, head: bytes, response: LargeResponse) -> None:
     """Send a response that was put together in slices to one watcher, as WatchHub._offer does."""
     watcher.fast_path = not watcher.has_options
     watcher.next_revision = revision + 1  # so that WatchHub.replaced does not repeat the revision

@@ -18,7 +18,7 @@ from pyetcd.storage.bbolt.meta import read_meta
 from pyetcd.storage.bbolt.nodes import BadNode, branch_children, leaf_rows
 from pyetcd.storage.bbolt.page import BRANCH, BUCKET, FREELIST, HEADER, LEAF, NO_FREELIST, SUB_BUCKET, Row
 
-_DEEPEST: Final = 64  # the maximum tree depth; a deeper tree would not fit on any disk
+_MAX_DEPTH: Final = 64  # the maximum tree depth; a deeper tree would not fit on any disk
 
 
 class BrokenFile(Exception):
@@ -133,8 +133,8 @@ class BboltReader:
 
         Leaves that end before ``since`` are not read.
         """
-        if depth > _DEEPEST:
-            raise ValueError(f"page {page}: the tree has more than {_DEEPEST} levels")
+        if depth > _MAX_DEPTH:
+            raise ValueError(f"page {page}: the tree has more than {_MAX_DEPTH} levels")
         kind, count, data = self._node(page)
         try:
             if kind == LEAF:

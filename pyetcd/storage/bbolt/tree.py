@@ -13,7 +13,7 @@ from typing import Final, NamedTuple
 from pyetcd.storage.bbolt.page import ELEMENT_BYTES, HEADER, PAGE_SIZE, Row, page_count
 
 FILL_BYTES: Final = PAGE_SIZE * 9 // 10
-LEAST: Final = 2  # the minimum number of keys in a node
+MIN_KEYS: Final = 2  # the minimum number of keys in a node
 
 Child = tuple[bytes, int]  # first key, page
 
@@ -102,7 +102,7 @@ class _Level:
         """Add a child. Return a branch if the addition finishes one."""
         need = ELEMENT_BYTES + len(child[0])
         finished = None
-        if self._used + need > FILL_BYTES and len(self._children) >= LEAST:
+        if self._used + need > FILL_BYTES and len(self._children) >= MIN_KEYS:
             finished, self._full = self._full, self._children
             self._children, self._used = [], HEADER.size
         self._children.append(child)
@@ -113,9 +113,9 @@ class _Level:
         """Return the branches left at the end, one or two."""
         if self._full is None:
             return [self._children]
-        if len(self._children) >= LEAST:
+        if len(self._children) >= MIN_KEYS:
             return [self._full, self._children]
-        if len(self._full) > LEAST:
+        if len(self._full) > MIN_KEYS:
             return [self._full[:-1], [self._full[-1], *self._children]]
         return [self._full + self._children]
 
@@ -126,7 +126,7 @@ def cut(rows: Iterable[Row]) -> Iterator[tuple[list[Row], int]]:
     used = HEADER.size
     for row in rows:
         need = ELEMENT_BYTES + len(row[0]) + len(row[1])
-        if used + need > FILL_BYTES and len(node) >= LEAST:
+        if used + need > FILL_BYTES and len(node) >= MIN_KEYS:
             yield node, used
             node, used = [], HEADER.size
         node.append(row)

@@ -33,7 +33,7 @@ from pyetcd.transport.http2.limits import ACK_PATIENCE, MOST_FOR_WOKEN, TINY_WIN
 from pyetcd.transport.http2.stream_states import StreamInput, StreamState
 from pyetcd.transport.http2.streams import charge, judge, stream_error
 
-_MOST_ACKS: Final = 1024
+_MAX_ACK_BYTES: Final = 1024
 """The maximum bytes of PING acknowledgments in one buffer. Each new acknowledgment copies the buffer."""
 
 _PROBE: Final = struct.Struct(">9sI9s8s")
@@ -155,7 +155,7 @@ def on_ping(state: ConnectionState, stream: int, flags: int, payload: bytes) -> 
     if not output.acks:
         state.acks_due = state.now + ACK_PATIENCE
     output.acks += PING_ACK + payload
-    if len(output.acks) > _MOST_ACKS:
+    if len(output.acks) > _MAX_ACK_BYTES:
         output.acknowledge()
     wrote, output.wrote = output.wrote, False
     if not state.pings.allows(state.now, len(state.streams), wrote):

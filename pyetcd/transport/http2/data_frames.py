@@ -27,7 +27,7 @@ def on_data(state: ConnectionState, stream: int, flags: int, payload: bytes) -> 
     if not judge(state, stream, StreamInput.RECV_DATA_END if ended else StreamInput.RECV_DATA):
         return
     call = state.streams[stream]
-    if not _book(state, call, len(payload), len(data), ended):
+    if not _charge_frame(state, call, len(payload), len(data), ended):
         return
     if data and call.open and not (call.message is not None and call.method.kind is Kind.UNARY):
         _read(state, call, data)
@@ -53,7 +53,7 @@ def on_stream_data(state: ConnectionState, call: Stream, flags: int, payload: by
         _on_message(state, call, payload[5:])
 
 
-def _book(state: ConnectionState, call: Stream, size: int, data_size: int, ended: bool) -> bool:
+def _charge_frame(state: ConnectionState, call: Stream, size: int, data_size: int, ended: bool) -> bool:
     """Charge a frame to the stream's window and content-length. Return False if the stream had to be reset."""
     call.received += size
     window = state.settings.stream_window

@@ -45,7 +45,7 @@ class HeadCache:
         decoder = self.decoder
         changes = decoder.changes
         fields = decoder.decode(block)
-        head = self._head_of(fields, len(block))
+        head = self._resolve_head(fields, len(block))
         raw = decoder.timeout
         if decoder.changes != changes:
             self.blocks.clear()
@@ -58,7 +58,7 @@ class HeadCache:
         except ValueError:
             return self._resolver.resolve(fields, raw), None
 
-    def _head_of(self, fields: tuple[Field, ...], size: int) -> RequestHead:
+    def _resolve_head(self, fields: tuple[Field, ...], size: int) -> RequestHead:
         head = self._heads.get(fields) if size < _LONG_BLOCK else None
         if head is None:
             head = self._resolver.resolve(fields)

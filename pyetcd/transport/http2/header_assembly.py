@@ -66,7 +66,7 @@ class BlockAssembly:
         if self._size > 2 * self._limit:
             raise ConnectionFault(ErrorCode.ENHANCE_YOUR_CALM, "header block too large")
         if self._missing:
-            fragment = self._go_on(fragment)
+            fragment = self._continue_string(fragment)
         block = self._rest + fragment
         at = start = 0
         try:
@@ -106,9 +106,9 @@ class BlockAssembly:
         else:
             self._parts.append(block[at:body])
         self._missing = size
-        return len(block) - len(self._go_on(block[body:]))
+        return len(block) - len(self._continue_string(block[body:]))
 
-    def _go_on(self, fragment: bytes) -> bytes:
+    def _continue_string(self, fragment: bytes) -> bytes:
         """Read more of a long string, and return the bytes that follow it."""
         part, rest = fragment[: self._missing], fragment[self._missing :]
         self._missing -= len(part)

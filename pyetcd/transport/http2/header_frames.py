@@ -25,7 +25,7 @@ from pyetcd.transport.http2.stream_states import StreamInput, StreamState
 from pyetcd.transport.http2.streams import end_of_requests, judge, open_stream, stream_error
 
 _MAX_GAPS: Final = 64
-_HEAVY: Final = 64 * 1024
+_LARGE_HEADER_BYTES: Final = 64 * 1024
 _DEADLINE: Final = trailer_block(Code.DEADLINE_EXCEEDED, "context deadline exceeded")
 
 
@@ -79,7 +79,7 @@ def _on_block(state: ConnectionState, stream: int, flags: int, block: bytes, sel
     elif state.draining:
         # Above the GOAWAY's last stream ID, so the client knows that it was not processed.
         output.remember_reset(stream)
-    elif (state.refusing and _must_refuse(state)) or not _bears(state, stream, len(block)):
+    elif (state.refusing and _must_refuse(state)) or not _headers_fit(state, stream, len(block)):
         output.reset_stream(stream, ErrorCode.REFUSED_STREAM)
     elif timeout is not None and timeout <= 0:
         output.abort(stream, head.only_block + _DEADLINE, ended)
@@ -104,9 +104,9 @@ def _must_refuse(state: ConnectionState) -> bool:
     return state.refusing
 
 
-def _bears(state: ConnectionState, stream: int, size: int) -> bool:
+def _headers_fit(state: ConnectionState, stream: int, size: int) -> bool:
     """Return whether these headers fit in the memory limit. They stay in memory until their call ends."""
-    if size <= _HEAVY:
+    if size <= _LARGE_HEADER_BYTES:
         return True
     heavy = {known: held for known, held in state.heavy.items() if known in state.streams}
     state.heavy = heavy
@@ -122,7 +122,7 @@ def _open(state: ConnectionState, stream: int, head: RequestHead, timeout: float
     if len(state.streams) >= state.max_streams:
         state.refusing = True
     if head.expected is not None:
-        _owe(state, stream, head.expected)
+        _record_content_length(state, stream, head.expected)
     if ended:
         call.state = StreamState.HALF_CLOSED
         call.phase = CallPhase.GENERAL
@@ -138,7 +138,7 @@ def _open(state: ConnectionState, stream: int, head: RequestHead, timeout: float
         state.resolver.ended_with_headers(call)
 
 
-def _owe(state: ConnectionState, stream: int, length: int) -> None:
+def _record_content_length(state: ConnectionState, stream: int, length: int) -> None:
     """Record a stream's content-length. Entries of streams that ended early are removed periodically."""
     lengths = state.lengths
     lengths[stream] = length

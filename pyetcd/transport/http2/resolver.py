@@ -26,7 +26,7 @@ _NAME: Final = re.compile(rb"[!#$%&'*+\-.^_`|~0-9a-z]+")
 _BAD: Final = bytes((*range(0x09), *range(0x0A, 0x20), 0x7F))
 _BAD_VALUE: Final = re.compile(rb"[%s]" % re.escape(_BAD)).search
 _LONG_VALUE: Final = 1024
-_MOST_FIELDS: Final = 4096
+_MAX_FIELDS: Final = 4096
 """The maximum number of header fields. Each field costs a microsecond, however short it is."""
 _PSEUDO: Final = frozenset((b":method", b":scheme", b":path", b":authority", b":protocol"))
 _CONNECTION_SPECIFIC: Final = frozenset(
@@ -45,12 +45,12 @@ class Malformed(Exception):
         self.code = code
 
 
-def refused(http_status: int, code: int, text: str, content_type: bytes = CONTENT_TYPE) -> bytes:
+def rejection_block(http_status: int, code: int, text: str, content_type: bytes = CONTENT_TYPE) -> bytes:
     """Return the trailers-only header block of a rejection."""
     return response_block(http_status, content_type) + trailer_block(code, text)
 
 
-def checked(fields: tuple[Field, ...]) -> dict[bytes, bytes]:
+def parse_pseudo_headers(fields: tuple[Field, ...]) -> dict[bytes, bytes]:
     """Return the pseudo-header fields of a request; raises Malformed for what RFC 9113 §8.2, §8.3 forbid."""
     pseudo: dict[bytes, bytes] = {}
     regular = False
@@ -71,14 +71,14 @@ def checked(fields: tuple[Field, ...]) -> dict[bytes, bytes]:
 
 
 def check_size(fields: tuple[Field, ...], max_header_list: int) -> None:
-    if len(fields) > _MOST_FIELDS or list_size(fields) > max_header_list:
+    if len(fields) > _MAX_FIELDS or list_size(fields) > max_header_list:
         raise Malformed(ErrorCode.FRAME_SIZE_ERROR)
 
 
 def check_trailers(fields: tuple[Field, ...], max_header_list: int) -> None:
     """Check request trailers, which must not contain pseudo-header fields."""
     check_size(fields, max_header_list)
-    if checked(fields):
+    if parse_pseudo_headers(fields):
         raise Malformed
 
 
@@ -88,7 +88,7 @@ class RequestResolver:
     def __init__(self, router: Router, settings: ConnectionSettings) -> None:
         self._router = router
         self._settings = settings
-        self._nothing = Method(b"", Kind.UNARY, _refusing(Code.UNIMPLEMENTED, ""))
+        self._nothing = Method(b"", Kind.UNARY, _rejecting_handler(Code.UNIMPLEMENTED, ""))
         """A placeholder for calls without a known method. Its counters are never read."""
         self._services = {path[1 : path.rindex(b"/")] for path in router.methods}
 
@@ -97,7 +97,7 @@ class RequestResolver:
         head = RequestHead()
         try:
             check_size(fields, self._settings.max_header_list)
-            pseudo = checked(fields)
+            pseudo = parse_pseudo_headers(fields)
             self._check_request(pseudo)
             head.expected = _content_length(fields)
             self.judge(head, pseudo, fields, timeout)
@@ -120,20 +120,20 @@ class RequestResolver:
         hosts = [value for name, value in fields if name == b"host"]
         if len(hosts) > 1:
             count = f"num values of :authority: {int(b':authority' in pseudo)}, num values of host: {len(hosts)}"
-            head.abort = refused(400, Code.INTERNAL, f"{count}, both must only have 1 value as per HTTP/2 spec")
+            head.abort = rejection_block(400, Code.INTERNAL, f"{count}, both must only have 1 value as per HTTP/2 spec")
             return
         content_type = _answer_type(fields)
         if isinstance(content_type, str):
-            head.abort = refused(415, Code.INVALID_ARGUMENT, content_type)
+            head.abort = rejection_block(415, Code.INVALID_ARGUMENT, content_type)
             return
         try:
             shown = self._values(head, fields if timeout is None else (*fields, (b"grpc-timeout", timeout)))
         except ValueError as problem:
-            head.abort = refused(400, Code.INTERNAL, str(problem), content_type)
+            head.abort = rejection_block(400, Code.INTERNAL, str(problem), content_type)
             return
         if pseudo[b":method"] != b"POST":
             text = f"Received a HEADERS frame with :method {quoted(pseudo[b':method'])} which should be POST"
-            head.abort = refused(405, Code.INTERNAL, text, content_type)
+            head.abort = rejection_block(405, Code.INTERNAL, text, content_type)
             return
         authority = pseudo.get(b":authority") or (hosts[0] if hosts else b"")
         self._route(head, Metadata(pseudo[b":path"], authority, shown), content_type, fields)
@@ -182,7 +182,7 @@ class RequestResolver:
         if metadata.has_leader:
             head.handler = Method(method.path, method.kind, partial(self._start_admitted, metadata, method))
         if refusal is not None:
-            head.handler = Method(method.path, method.kind, _refusing(*refusal))
+            head.handler = Method(method.path, method.kind, _rejecting_handler(*refusal))
         elif encoding is None and head.expected is None:
             head.phase = CallPhase.STREAM_IDLE if method.kind is Kind.BIDI else CallPhase.AWAITING_MESSAGE
         usual = head.expected is None and (head.timeout is None or head.timeout > 0)
@@ -216,7 +216,7 @@ def _text(raw: bytes) -> str:
     return raw.decode("utf-8", "surrogateescape")
 
 
-def _refusing(code: int, text: str) -> Callable[..., Inbound | None]:
+def _rejecting_handler(code: int, text: str) -> Callable[..., Inbound | None]:
     """Return a handler that rejects its calls. Like any handler, it runs once the message has arrived."""
 
     def start(call: Call, _message: bytes = b"") -> None:

@@ -27,7 +27,7 @@ LOW_WATER: Final = 32 * 1024
 LARGEST_FRAME: Final = 64 * 1024
 """The maximum size of a DATA frame, even if the peer allows more. The limit keeps streams interleaved."""
 
-MOST_PIECES: Final = 100
+MAX_PIECES: Final = 100
 """Output with more pieces is joined before it is written."""
 
 
@@ -160,7 +160,7 @@ def take(output: Output) -> bytes | list[Piece]:
         output.acks = b""
     output.new_burst()
     output.must_announce = not (output.waiting and output.room)
-    return frames if large and len(frames) <= MOST_PIECES else b"".join(frames)
+    return frames if large and len(frames) <= MAX_PIECES else b"".join(frames)
 
 
 def _pump(output: Output) -> None:
@@ -208,7 +208,7 @@ def _push(output: Output, call: Stream, send_buffer: SendBuffer) -> None:
         output.waiting[call] = None
     elif send_buffer.trailers is not None:
         output.close(call, send_buffer.trailers)
-    _tell_drained(output, call, before)
+    _notify_drained(output, call, before)
 
 
 def _push_frames(output: Output, call: Stream, send_buffer: SendBuffer, limit: int) -> None:
@@ -242,10 +242,10 @@ def _compress(output: Output, call: Stream, send_buffer: SendBuffer) -> None:
     _hold(output, call, send_buffer, more)
     del output.waiting[call]
     output.waiting[call] = None
-    _tell_drained(output, call, before)
+    _notify_drained(output, call, before)
 
 
-def _tell_drained(output: Output, call: Stream, before: int) -> None:
+def _notify_drained(output: Output, call: Stream, before: int) -> None:
     """Call ``on_drain`` if the buffer has drained. If it raises, fail the call so that the client does not hang."""
     if call.pending < LOW_WATER <= before and call.on_drain is not None and call.open:
         try:

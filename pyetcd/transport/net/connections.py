@@ -83,7 +83,7 @@ class Connections:
         self._waiting.append(stopped)
         if not self.stopping:
             self.stopping = True
-            self._cancel_limit = self.loop.later(limit, self._cut)
+            self._cancel_limit = self.loop.later(limit, self._abort_remaining)
             for connection in (*self.others, *self.sessions):
                 connection.shut_down()
         self._check_stopped()
@@ -94,7 +94,7 @@ class Connections:
         for connection in (*self.sessions, *self.others):
             connection.abort()
 
-    def _cut(self) -> None:
+    def _abort_remaining(self) -> None:
         """Abort the remaining connections, and wait at most LAST_TURNS seconds for them to close."""
         self._cancel_limit = self.loop.later(LAST_TURNS, self._end)
         self.abort()

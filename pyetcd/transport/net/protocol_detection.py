@@ -94,11 +94,11 @@ class ProtocolDetector(Protocol):
         # Imported late, because only TLS ports need its libraries.
         from pyetcd.transport.net.tls_handshake import ServerHandshake
 
-        self._hand_on(ServerHandshake(self._port, secured))
+        self._switch_protocol(ServerHandshake(self._port, secured))
 
     def _to_session(self, new_connection: ConnectionFactory) -> None:
         session = Session(self._port, printed_address(self.transport.getPeer()), new_connection)
-        self._hand_on(session)
+        self._switch_protocol(session)
         if not self._first:
             session.flush()  # gRPC-Go sends its settings before the client sends anything
         if self._port.stopping:
@@ -109,9 +109,9 @@ class ProtocolDetector(Protocol):
         if connection is None:
             self.abort()
         else:
-            self._hand_on(connection)
+            self._switch_protocol(connection)
 
-    def _hand_on(self, successor: Protocol) -> None:
+    def _switch_protocol(self, successor: Protocol) -> None:
         self._cancel_timeout()
         self._port.others.discard(self)
         self.transport.protocol = successor

@@ -46,14 +46,14 @@ class ClientHandshake(Protocol):
             self.transport.loseConnection()
         else:
             self._flush()
-            self._hand_on()
+            self._switch_protocol()
 
     def _flush(self) -> None:
         data = self._outgoing.read()
         if data:
             self.transport.write(data)
 
-    def _hand_on(self) -> None:
+    def _switch_protocol(self) -> None:
         above = TLSTransport(self.tls, self._incoming, self._outgoing)
         self.transport.protocol = above
         above.makeConnection(self.transport)  # type: ignore[no-untyped-call]

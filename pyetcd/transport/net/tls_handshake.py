@@ -138,7 +138,7 @@ class ServerHandshake(Protocol):
         else:
             self._flush()
             self._handshaken = True
-            self._security.judge(tls, host_of(self.transport.getPeer()), self._judged)
+            self._security.judge(tls, host_of(self.transport.getPeer()), self._client_checked)
 
     def _flush(self) -> None:
         data = self._outgoing.read()
@@ -153,17 +153,17 @@ class ServerHandshake(Protocol):
 
     # -- completion ------------------------------------------------------------------------------------------------
 
-    def _judged(self, verdict: Any) -> None:
+    def _client_checked(self, verdict: Any) -> None:
         if self._done or self.transport.disconnecting:
             return
         if isinstance(verdict, Exception):
             self._reject(str(verdict), getattr(verdict, "certificate", None))
-            self._hand_on(None)
+            self._switch_protocol(None)
             return
         name = None if verdict is None else verdict.common_name
-        self._hand_on(self._speaker(SecurePeer(printed_address(self.transport.getPeer()), name)))
+        self._switch_protocol(self._create_protocol(SecurePeer(printed_address(self.transport.getPeer()), name)))
 
-    def _speaker(self, peer: SecurePeer) -> Protocol | None:
+    def _create_protocol(self, peer: SecurePeer) -> Protocol | None:
         """Create the negotiated protocol. Return None if the port does not serve it or the cipher is too weak."""
         tls, new_connection = self._tls, self._secured.new_connection
         assert tls is not None
@@ -174,7 +174,7 @@ class ServerHandshake(Protocol):
             return None
         return Session(self._port, peer, new_connection)
 
-    def _hand_on(self, successor: Protocol | None) -> None:
+    def _switch_protocol(self, successor: Protocol | None) -> None:
         """Pass the connection to ``successor``, or close it if ``successor`` is None."""
         tls = self._tls
         assert tls is not None

@@ -116,14 +116,14 @@ class TLSTransport(Protocol):
 
     def loseWriteConnection(self) -> None:
         """Close the write side by sending close_notify and then shutting down the socket."""
-        self._say_goodbye()
+        self._send_close_notify()
         self.transport.loseWriteConnection()
 
     def loseConnection(self) -> None:
-        self._say_goodbye()
+        self._send_close_notify()
         self.transport.loseConnection()
 
-    def _say_goodbye(self) -> None:
+    def _send_close_notify(self) -> None:
         if self._tls is not None and not self.transport.disconnecting:
             with suppress(ssl.SSLError):  # do not wait for the peer's close_notify
                 self._tls.unwrap()

@@ -91,14 +91,14 @@ def load_pair(context: ssl.SSLContext, cert_file: str, key_file: str) -> None:
     """Load the certificate and key that this side presents. Raises TLSProblem."""
     refuse: Callable[[], str] = _no_password
     try:
-        with _tidy(cert_file) as cert, _tidy(key_file) as key:
+        with _normalized_file(cert_file) as cert, _normalized_file(key_file) as key:
             context.load_cert_chain(cert, key, refuse)
     except (ssl.SSLError, OSError) as error:
         raise TLSProblem(f"tls: {str(error).lower()}") from None
 
 
 @contextmanager
-def _tidy(path: str) -> Iterator[str]:
+def _normalized_file(path: str) -> Iterator[str]:
     """Yield the path of a file with the same PEM blocks in OpenSSL's format, because OpenSSL accepts few variations.
 
     If a copy is needed, it is kept in memory where the operating system supports that.

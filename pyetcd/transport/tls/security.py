@@ -103,7 +103,7 @@ class Security:
             done(ClientRefused(str(problem), None, certificate))
             return
         if names:
-            self._ask_for(names, certificate, chain, address, done)
+            self._check_dns_names(names, certificate, chain, address, done)
         else:
             done(self._unless_revoked(certificate, chain))
 
@@ -115,7 +115,7 @@ class Security:
                 return ClientRefused(str(problem), None, certificate)
         return certificate
 
-    def _ask_for(
+    def _check_dns_names(
         self,
         names: tuple[str, ...],
         certificate: Certificate,

@@ -16,7 +16,7 @@ from pyetcd.errors import naming
 from pyetcd.log_interface import LineLog
 from pyetcd.transport.tls.files import TLSProblem
 
-_FOLDER_MODE, _KEY_MODE = 0o700, 0o600
+_DIRECTORY_MODE, _KEY_MODE = 0o700, 0o600
 _PEM = serialization.Encoding.PEM
 
 
@@ -29,7 +29,7 @@ def self_signed(folder: Path, hosts: Iterable[str], years: int, log: LineLog) ->
         problem = "selfSignedCertValidity is invalid,it should be greater than 0"
         log.warn("cannot generate cert", error=problem)
         raise TLSProblem(problem)
-    folder.mkdir(parents=True, exist_ok=True, mode=_FOLDER_MODE)
+    folder.mkdir(parents=True, exist_ok=True, mode=_DIRECTORY_MODE)
     cert, key = folder.absolute() / "cert.pem", folder.absolute() / "key.pem"
     if not (cert.exists() and key.exists()):
         _make(cert, key, hosts, years, log)

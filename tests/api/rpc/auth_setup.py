@@ -37,7 +37,7 @@ TOKEN_TTL = 300.0
 _KINDS = {**vars(rpc), **vars(lock_pb2), **vars(election_pb2)}
 
 
-class Space:
+class FakeDiskUsage:
     """A stub for the disk usage that the Maintenance service reports."""
 
     size = size_in_use = staticmethod(lambda: 4096)
@@ -87,7 +87,7 @@ class AuthWorld:
             ClusterService(member, self._new_member, strict=True, guard=guard),
             LeadershipService(member, guard),
             DowngradeService(member, guard),
-            MaintenanceService(member, Space(self.world.backend), quota_bytes=0, guard=guard),
+            MaintenanceService(member, FakeDiskUsage(self.world.backend), quota_bytes=0, guard=guard),
             LockService(sessions),
             ElectionService(sessions),
         ]
@@ -116,7 +116,7 @@ class AuthWorld:
         if user is not None:
             headers = ((b"token", self.tokens[user]),)
         found = self.methods[path]
-        call: Any = AuthCall(response_of(name), headers)
+        call: Any = AuthCall(response_class(name), headers)
         if made is not None:
             made.append(call)
         body = b"" if request is None else request.SerializeToString()
@@ -175,7 +175,7 @@ class AuthWorld:
         self.tokens[user] = answer.token.encode()
 
 
-def response_of(name: str) -> Any:
+def response_class(name: str) -> Any:
     """Return the response class of a method."""
     spelled = {
         "Compact": "Compaction", "MoveLeader": "MoveLeader", "Campaign": "Campaign", "Observe": "Leader",

@@ -12,7 +12,7 @@ import grpc
 
 from pyetcd.pb import rpc_pb2 as rpc
 
-PATIENCE = 60.0
+TIMEOUT = 60.0
 """The number of seconds after which an expected message is considered missing."""
 QUIET, LOOKS = 0.05, 8
 """A stream is considered idle after LOOKS polls of QUIET seconds without a message. Watchers are synced every 0.1 s."""
@@ -69,7 +69,7 @@ class Stream:
         """Record the next ``count`` messages."""
         for _ in range(count):
             try:
-                body = self._responses.get(timeout=PATIENCE)
+                body = self._responses.get(timeout=TIMEOUT)
             except queue.Empty:
                 self._transcript.note(self._name, "nothing")
                 return
@@ -84,7 +84,7 @@ class Stream:
         A poll counts only if the machine did not pause during the poll and the server responds to another request
         immediately.
         """
-        looks, give_up = 0, time.monotonic() + PATIENCE
+        looks, give_up = 0, time.monotonic() + TIMEOUT
         while looks < LOOKS:
             began = time.monotonic()
             try:
@@ -103,7 +103,7 @@ class Stream:
 
     def expect_end(self) -> None:
         """Record the final status of a watch. Any number of periodic progress notifications may arrive first."""
-        while body := self._responses.get(timeout=PATIENCE):
+        while body := self._responses.get(timeout=TIMEOUT):
             answer = rpc.WatchResponse.FromString(body)
             if answer.created or answer.canceled or answer.events:
                 self._transcript.record(self._name, self._method, body)
@@ -116,7 +116,7 @@ class Stream:
 
     def ending(self) -> None:
         """Wait for the server to close the stream, and record the status."""
-        deadline = time.monotonic() + PATIENCE
+        deadline = time.monotonic() + TIMEOUT
         while self._call.code() is None and time.monotonic() < deadline:
             time.sleep(0.01)
         self._transcript.note(self._name, f"{self._call.code()} {self._call.details()!r}")
@@ -124,7 +124,7 @@ class Stream:
     def close(self) -> None:
         self._call.cancel()
         self._requests.put(None)
-        self._reader.join(PATIENCE)
+        self._reader.join(TIMEOUT)
 
 
 class Transcript:
@@ -139,7 +139,7 @@ class Transcript:
     def look(self) -> None:
         """Send a request that changes nothing and is not recorded."""
         request = rpc.RangeRequest(key=b"look", serializable=True).SerializeToString()
-        self.channel.unary_unary("/etcdserverpb.KV/Range")(request, timeout=PATIENCE)
+        self.channel.unary_unary("/etcdserverpb.KV/Range")(request, timeout=TIMEOUT)
 
     def note(self, name: str, text: str) -> None:
         self.lines.append((name, text, text))
@@ -151,7 +151,7 @@ class Transcript:
         """Send a request and record the response. ``mask`` clears the fields that can differ between runs."""
         call = self.channel.unary_unary(f"/etcdserverpb.{method}")
         try:
-            body = call(request.SerializeToString(), timeout=PATIENCE)
+            body = call(request.SerializeToString(), timeout=TIMEOUT)
         except grpc.RpcError as error:
             self.note(method, f"{error.code()} {error.details()!r}")
             return None

@@ -27,7 +27,7 @@ ENGINES: dict[str, Callable[[], Engine]] = {
 }
 
 
-def carry_out(engine: Engine) -> None:
+def process_batches(engine: Engine) -> None:
     while (ready := engine.ready()) is not None:
         engine.persisted(ready)
         if ready.committed:
@@ -38,15 +38,15 @@ def carry_out(engine: Engine) -> None:
 @pytest.mark.parametrize("kind", ENGINES)
 def test_entries_by_batches(benchmark: Any, kind: str, size: int) -> None:
     engine = ENGINES[kind]()
-    carry_out(engine)
+    process_batches(engine)
     engine.campaign()
-    carry_out(engine)
+    process_batches(engine)
     numbers = count()
 
     def propose() -> None:
         for _ in range(ENTRIES // size):
             engine.propose([(b"%0256d" % next(numbers), None) for _ in range(size)])
-            carry_out(engine)
+            process_batches(engine)
         engine.compact(engine.applied_index - KEPT)
 
     benchmark(propose)

@@ -41,7 +41,7 @@ TIMES = 1000
 Benchmark = Callable[..., Any]  # the pytest-benchmark fixture
 
 
-class Nowhere(StringTransport):
+class DiscardingTransport(StringTransport):
     """A transport that discards all writes."""
 
     def write(self, data: bytes) -> None: ...
@@ -65,7 +65,7 @@ def test_reading(benchmark: Benchmark, status: PeerStatus) -> None:
 def test_reading_by_twisted(benchmark: Benchmark) -> None:
     """For comparison, this benchmark uses the HTTP parser of Twisted's Agent instead of pyetcd's parser."""
     parser = HTTPClientParser(Request(b"GET", b"/", Headers({b"host": [b"a"]}), None), lambda _: None)
-    parser.makeConnection(Nowhere())
+    parser.makeConnection(DiscardingTransport())
     parser.dataReceived(HEAD)
     cutter = Cutter(decode_appends(deliver, 1, 2))
 
@@ -82,7 +82,7 @@ def test_reading_by_twisted(benchmark: Benchmark) -> None:
 @pytest.fixture
 def exchange() -> Iterator[ResponseWriter]:
     channel = GatewayChannel(HTTPRouter({}, log=Lines()))
-    channel.makeConnection(Nowhere())
+    channel.makeConnection(DiscardingTransport())
     yield GatewayRequest(channel, False)
 
 

@@ -84,7 +84,7 @@ def live(servers: list[Server], joiner_url: str) -> None:
     etcdctl(b.endpoint, "put", "last", "one")
 
 
-def chosen(recorders: list[Recorder]) -> Iterator[tuple[str, bytes]]:
+def select_recordings(recorders: list[Recorder]) -> Iterator[tuple[str, bytes]]:
     """Yield the name and contents of each file to record.
 
     For each stream type, the request and response of the busiest connection are recorded. For each other request type,
@@ -112,7 +112,7 @@ async def main() -> None:
         finally:
             for server in servers:
                 await asyncio.to_thread(server.stop)
-        for name, data in chosen(recorders):
+        for name, data in select_recordings(recorders):
             (TESTDATA / f"{name}.gz").write_bytes(gzip.compress(data, mtime=0))
             print(name, len(data))
 

@@ -244,7 +244,7 @@ def ask_official(case: Case) -> dict[str, Any]:
     return outcome(*_run(case, 10))
 
 
-def official_start(case: Case) -> dict[str, Any]:
+def start_etcd(case: Case) -> dict[str, Any]:
     """Start etcd, and return the fields of its startup log line."""
     _, _, err, _ = _run(case, 1)
     line = next(record for record in masked(err) if record["msg"] == "starting an etcd server")
@@ -253,7 +253,7 @@ def official_start(case: Case) -> dict[str, Any]:
     return dict(line)
 
 
-def _official_flags() -> dict[str, str]:
+def _etcd_flags() -> dict[str, str]:
     text = subprocess.run([need("etcd"), "--help"], capture_output=True, text=True, check=True).stdout
     return {name: default or "" for name, default in re.findall(r"^  --([\w-]+)(?: '?(.*?)'?)?$", text, re.MULTILINE)}
 
@@ -262,8 +262,8 @@ def main() -> None:
     FOLDER.mkdir(parents=True, exist_ok=True)
     for path, found in (
         (RECORDED, [{"case": case, **ask_official(case)} for case in REFUSED]),
-        (STARTED, [{"case": case, "fields": official_start(case)} for case in STARTING]),
-        (OFFICIAL_FLAGS, _official_flags()),
+        (STARTED, [{"case": case, "fields": start_etcd(case)} for case in STARTING]),
+        (OFFICIAL_FLAGS, _etcd_flags()),
     ):
         path.write_text(json.dumps(found, indent=1, ensure_ascii=False) + "\n")
         print(f"{len(found)} cases recorded in {path.name}")

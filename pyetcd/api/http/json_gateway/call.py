@@ -33,7 +33,7 @@ class GatewayCall(Call):
     """A call from a JSON client. Call documents the attributes and methods."""
 
     __slots__ = (
-        "_answerer",
+        "_responder",
         "_cancel_timer",
         "_on_error",
         "_traffic",
@@ -64,7 +64,7 @@ class GatewayCall(Call):
         self.on_drain: Callable[[], None] | None = None
         self.inbound: Inbound | None = None
         self.observed: Observed | None = None
-        self._answerer = answerer
+        self._responder = answerer
         self._traffic = traffic
         self._on_error = on_error
         self._cancel_timer: Callable[[], object] | None = None
@@ -73,11 +73,11 @@ class GatewayCall(Call):
 
     @property
     def pending(self) -> int:
-        return self._answerer.pending
+        return self._responder.pending
 
     @property
     def backlogged(self) -> bool:
-        return self._answerer.pending > CROWDED_BYTES
+        return self._responder.pending > CROWDED_BYTES
 
     def reply(self, body: bytes) -> None:
         if self.observed is not None:
@@ -105,22 +105,22 @@ class GatewayCall(Call):
 
     def send_headers(self) -> None:
         if self.open:
-            self._answerer.headers()
+            self._responder.headers()
 
     def finish(self) -> None:
         if self.open:
             self._close(Code.OK)
-            self._answerer.end()
+            self._responder.end()
 
     def fail(self, code: int, text: str) -> None:
         if self.open:
             self._close(code)
-            self._answerer.fail(code, text, by_service=True)
+            self._responder.fail(code, text, by_service=True)
 
     def _message(self, size: int, pieces: Iterable[bytes]) -> None:
         self.method.sent += 1
         self._traffic.sent += size
-        self._answerer.message(size, pieces)
+        self._responder.message(size, pieces)
 
     def _close(self, code: int) -> None:
         self.open = False
@@ -172,7 +172,7 @@ class GatewayCall(Call):
         """End the call without a response, because the client has disconnected."""
         if self.open:
             self._close(Code.CANCELLED)
-            self._tell()
+            self._run_callback()
 
     def client_ended(self) -> None:
         """Handle a half-close. Streams and calls that wait for other clients are canceled, and other calls continue."""
@@ -183,8 +183,8 @@ class GatewayCall(Call):
         """End the call because its deadline has passed."""
         if self.open:
             self._close(Code.DEADLINE_EXCEEDED)
-            self._answerer.fail(Code.DEADLINE_EXCEEDED, "context deadline exceeded", by_service=False)
-            self._tell()
+            self._responder.fail(Code.DEADLINE_EXCEEDED, "context deadline exceeded", by_service=False)
+            self._run_callback()
 
     def discard(self) -> bool:
         """End the call before it reaches the service. Return whether it was still open."""
@@ -196,7 +196,7 @@ class GatewayCall(Call):
         """End the call from outside its handler. The client receives a status, and the handler is canceled."""
         if self.open:
             self.fail(code, text)
-            self._tell()
+            self._run_callback()
 
     def drained(self) -> None:
         """Notify the handler that the client has read all pending data."""
@@ -207,7 +207,7 @@ class GatewayCall(Call):
         self.method.received += 1
         self._traffic.received += len(message)
 
-    def _tell(self) -> None:
+    def _run_callback(self) -> None:
         callback, self.on_cancel = self.on_cancel, None
         self.on_drain = None
         if callback is not None:

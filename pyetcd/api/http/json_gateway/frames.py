@@ -47,7 +47,7 @@ def close_answer(body: bytes) -> bytes:
     return frame(CLOSE, body[:2])
 
 
-def unmasked(body: bytes, key: bytes) -> bytes:
+def unmask(body: bytes, key: bytes) -> bytes:
     size = len(body)
     mask = (key * (size // 4 + 1))[:size]
     return (int.from_bytes(body, "big") ^ int.from_bytes(mask, "big")).to_bytes(size, "big")
@@ -104,7 +104,7 @@ class FrameReader:
         end = head + 4 + size
         if len(buffer) < end:
             return None
-        body = unmasked(bytes(buffer[head + 4 : end]), bytes(buffer[head : head + 4]))
+        body = unmask(bytes(buffer[head + 4 : end]), bytes(buffer[head : head + 4]))
         del buffer[:end]
         return kind, final, body
 

@@ -15,9 +15,9 @@ from pyetcd.transport.http2.method import Code
 UNREAD = 256 << 10
 """The number of bytes of an unwanted body that Go reads and discards. A larger body closes the connection."""
 _PIECE = 4096
-_CROWDED = 1 << 20
+_MAX_UNREAD_RESPONSE_BYTES = 1 << 20
 """The number of response bytes that a client may leave unread before its further requests are paused."""
-_PATIENCE = 0.05
+_RETRY_SECONDS = 0.05
 
 
 class RequestBody:
@@ -90,13 +90,13 @@ class SingleBody(RequestBody):
         if isinstance(outcome, StatusError):
             self.call.abandon(outcome.code, outcome.text)
         elif isinstance(outcome, ValueError):
-            self._refuse(str(outcome))
+            self._reject(str(outcome))
         elif self._ended and self.call.open:
             self.call.start(outcome)
         else:
             self._message = outcome
 
-    def _refuse(self, text: str) -> None:
+    def _reject(self, text: str) -> None:
         """Respond with an error, without calling the service."""
         if self.call.discard():
             leave_unread(self._writer, self._scanner.buffered)
@@ -166,8 +166,8 @@ class BodyFeeder:
         self.call = request_body.call
 
     def run(self) -> None:
-        if self._writer.pending > _CROWDED:
-            self._loop.later(_PATIENCE, for_call(self.call, self.run))
+        if self._writer.pending > _MAX_UNREAD_RESPONSE_BYTES:
+            self._loop.later(_RETRY_SECONDS, for_call(self.call, self.run))
             return
         start, self._at = self._at, self._at + _PIECE
         self._request_body.feed(self._body[start : self._at])

@@ -13,7 +13,7 @@ from pyetcd.api.http.response_writer import Response, ResponseWriter
 from pyetcd.transport.http2.method import Code
 
 JSON = {"Content-Type": "application/json"}
-_CALLED = {"Grpc-Metadata-Content-Type": "application/grpc"}
+_GRPC_HEADERS = {"Grpc-Metadata-Content-Type": "application/grpc"}
 _TRAILER = "Grpc-Trailer-Content-Type"
 _LARGE = 64 * 1024
 """Messages larger than this many bytes are converted to JSON incrementally."""
@@ -61,7 +61,7 @@ class SingleAnswer:
     def message(self, size: int, pieces: Iterable[bytes]) -> None:
         writer = self._writer
         if size > _LARGE:
-            writer.begin(200, {**JSON, **_CALLED})
+            writer.begin(200, {**JSON, **_GRPC_HEADERS})
             Pump(writer, UNARY.pieces(pieces, self._schema), self._soon).run()
             return
         try:
@@ -70,11 +70,11 @@ class SingleAnswer:
             refuse(writer, Code.INTERNAL, "failed to marshal error message")
             return
         if self._trailers:
-            writer.begin(200, {**JSON, **_CALLED})
+            writer.begin(200, {**JSON, **_GRPC_HEADERS})
             writer.write(body)
             writer.end()
         else:
-            writer.answer(Response(200, body, {**JSON, **_CALLED}))
+            writer.answer(Response(200, body, {**JSON, **_GRPC_HEADERS}))
 
     def end(self) -> None:
         """Do nothing, because the message completed the response."""
@@ -126,10 +126,10 @@ class LineAnswer:
         return self._writer.pending
 
     def headers(self) -> None:
-        self._headers = _CALLED
+        self._headers = _GRPC_HEADERS
 
     def message(self, size: int, pieces: Iterable[bytes]) -> None:
-        self._headers = _CALLED
+        self._headers = _GRPC_HEADERS
         try:
             line = b'{"result":%s}' % STREAM.encode(b"".join(pieces), self._schema)
         except DecodeError:

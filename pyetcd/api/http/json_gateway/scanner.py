@@ -16,7 +16,7 @@ _SPACE = frozenset(b" \t\r\n")
 _HEX = frozenset(b"0123456789abcdefABCDEF")
 _DIGITS = frozenset(b"0123456789")
 _ESCAPES = frozenset(b'bfnrt\\/"')
-_WORDS = {word[0]: word for word in (b"true", b"false", b"null")}
+_LITERALS = {word[0]: word for word in (b"true", b"false", b"null")}
 _BLANKS = re.compile(rb"[ \t\r\n]*")
 _PLAIN = re.compile(rb'[^"\\\x00-\x1f]*')
 _NUMERALS = re.compile(rb"[0-9]*")
@@ -123,14 +123,14 @@ State = Callable[[Scanner, int], "bool | None"]
 """Consumes one byte, and returns True if a value ended before that byte. Raises SyntaxFault."""
 
 
-def wrong(byte: int, context: str) -> SyntaxFault:
+def syntax_error(byte: int, context: str) -> SyntaxFault:
     return SyntaxFault(f"invalid character {quoted_byte(byte)} {context}")
 
 
 def enter(scanner: Scanner, byte: int, kind: int, state: State) -> None:
     scanner.stack.append(kind)
     if len(scanner.stack) > DEPTH_LIMIT:
-        raise wrong(byte, "exceeded max depth")
+        raise syntax_error(byte, "exceeded max depth")
     scanner.state = state
 
 
@@ -154,12 +154,12 @@ def begin_value(scanner: Scanner, byte: int) -> None:
         scanner.state = zero
     elif byte in _DIGITS:
         scanner.state = integer
-    elif byte in _WORDS:
-        scanner.word = _WORDS[byte]
+    elif byte in _LITERALS:
+        scanner.word = _LITERALS[byte]
         scanner.left = 1
-        scanner.state = in_word
+        scanner.state = in_literal
     else:
-        raise wrong(byte, "looking for beginning of value")
+        raise syntax_error(byte, "looking for beginning of value")
 
 
 def begin_value_or_end(scanner: Scanner, byte: int) -> None:
@@ -180,7 +180,7 @@ def begin_key(scanner: Scanner, byte: int) -> None:
     if byte == 0x22:
         scanner.state = in_string
     elif byte not in _SPACE:
-        raise wrong(byte, "looking for beginning of object key string")
+        raise syntax_error(byte, "looking for beginning of object key string")
 
 
 def end_value(scanner: Scanner, byte: int) -> bool:
@@ -202,7 +202,7 @@ def end_value(scanner: Scanner, byte: int) -> bool:
 
 def after_key(scanner: Scanner, byte: int) -> None:
     if byte != 0x3A:
-        raise wrong(byte, "after object key")
+        raise syntax_error(byte, "after object key")
     scanner.stack[-1] = _OBJECT_VALUE
     scanner.state = begin_value
 
@@ -214,7 +214,7 @@ def after_pair(scanner: Scanner, byte: int) -> None:
     elif byte == 0x7D:
         leave(scanner)
     else:
-        raise wrong(byte, "after object key:value pair")
+        raise syntax_error(byte, "after object key:value pair")
 
 
 def after_element(scanner: Scanner, byte: int) -> None:
@@ -223,7 +223,7 @@ def after_element(scanner: Scanner, byte: int) -> None:
     elif byte == 0x5D:
         leave(scanner)
     else:
-        raise wrong(byte, "after array element")
+        raise syntax_error(byte, "after array element")
 
 
 def in_string(scanner: Scanner, byte: int) -> None:
@@ -232,7 +232,7 @@ def in_string(scanner: Scanner, byte: int) -> None:
     elif byte == 0x5C:
         scanner.state = escape
     else:
-        raise wrong(byte, "in string literal")
+        raise syntax_error(byte, "in string literal")
 
 
 def escape(scanner: Scanner, byte: int) -> None:
@@ -242,12 +242,12 @@ def escape(scanner: Scanner, byte: int) -> None:
         scanner.left = 4
         scanner.state = hexadecimal
     else:
-        raise wrong(byte, "in string escape code")
+        raise syntax_error(byte, "in string escape code")
 
 
 def hexadecimal(scanner: Scanner, byte: int) -> None:
     if byte not in _HEX:
-        raise wrong(byte, "in \\u hexadecimal character escape")
+        raise syntax_error(byte, "in \\u hexadecimal character escape")
     scanner.left -= 1
     if not scanner.left:
         scanner.state = in_string
@@ -255,7 +255,7 @@ def hexadecimal(scanner: Scanner, byte: int) -> None:
 
 def negative(scanner: Scanner, byte: int) -> None:
     if byte not in _DIGITS:
-        raise wrong(byte, "in numeric literal")
+        raise syntax_error(byte, "in numeric literal")
     scanner.state = zero if byte == 0x30 else integer
 
 
@@ -277,7 +277,7 @@ def integer(scanner: Scanner, byte: int) -> bool:
 
 def point(scanner: Scanner, byte: int) -> None:
     if byte not in _DIGITS:
-        raise wrong(byte, "after decimal point in numeric literal")
+        raise syntax_error(byte, "after decimal point in numeric literal")
     scanner.state = fraction
 
 
@@ -297,7 +297,7 @@ def exponent_sign(scanner: Scanner, byte: int) -> None:
 
 def exponent_begin(scanner: Scanner, byte: int) -> None:
     if byte not in _DIGITS:
-        raise wrong(byte, "in exponent of numeric literal")
+        raise syntax_error(byte, "in exponent of numeric literal")
     scanner.state = exponent
 
 
@@ -305,10 +305,10 @@ def exponent(scanner: Scanner, byte: int) -> bool:
     return end_value(scanner, byte)
 
 
-def in_word(scanner: Scanner, byte: int) -> None:
+def in_literal(scanner: Scanner, byte: int) -> None:
     word = scanner.word
     if byte != word[scanner.left]:
-        raise wrong(byte, f"in literal {word.decode()} (expecting '{chr(word[scanner.left])}')")
+        raise syntax_error(byte, f"in literal {word.decode()} (expecting '{chr(word[scanner.left])}')")
     scanner.left += 1
     if scanner.left == len(word):
         scanner.state = end_value

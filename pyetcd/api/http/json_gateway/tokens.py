@@ -12,7 +12,7 @@ _TOKEN = re.compile(
 )
 _SIMPLE = {0x22: '"', 0x5C: "\\", 0x2F: "/", 0x62: "\b", 0x66: "\f", 0x6E: "\n", 0x72: "\r", 0x74: "\t"}
 _BACKSLASH = 0x5C
-_CUT_OFF = "proto:\u00a0unexpected EOF"
+_UNEXPECTED_EOF = "proto:\u00a0unexpected EOF"
 
 NAME, STRING, BRACKET, WORD = range(4)
 
@@ -111,7 +111,7 @@ class TokenReader:
             return chr(code), at
         rest = self.value[position + at : position + at + 6]  # protojson reads past the end of the string
         if len(rest) < 6:
-            raise ValueFault(_CUT_OFF)
+            raise ValueFault(_UNEXPECTED_EOF)
         low = int(rest[2:], 16) if re.fullmatch(rb"\\u[0-9A-Fa-f]{4}", rest) else 0
         if code >= 0xDC00 or not 0xDC00 <= low < 0xE000:
             raise self.fault(position, f"invalid escape code {quoted(rest)} in string", "syntax error ")

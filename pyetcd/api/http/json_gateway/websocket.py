@@ -51,7 +51,7 @@ def _has_token(headers: dict[str, str], name: str, token: str) -> bool:
 
 def upgrade(begin_call: BeginCall, largest_body: int, request: Request, writer: ResponseWriter) -> None:
     """Complete the WebSocket handshake and start the call, or reject the request."""
-    refusal = _refusal(request)
+    refusal = _handshake_error(request)
     if refusal is not None:
         writer.answer(refusal)
         return
@@ -65,7 +65,7 @@ def upgrade(begin_call: BeginCall, largest_body: int, request: Request, writer: 
     socket.begin_talk(writer.upgrade(f"{head}\r\n".encode(), socket), _outgoing(request))
 
 
-def _refusal(request: Request) -> Response | None:
+def _handshake_error(request: Request) -> Response | None:
     code = 0
     if request.method != "GET":
         code = 405

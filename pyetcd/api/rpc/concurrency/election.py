@@ -143,9 +143,9 @@ class Campaign:
         put = rpc.PutRequest(key=key, value=self._value, lease=self._leader.lease)
         get = rpc.RequestOp(request_range=rpc.RangeRequest(key=key))
         request = if_created(key, 0, rpc.RequestOp(request_put=put), [get])
-        self._client.txn(self.call, request, self._in_line)
+        self._client.txn(self.call, request, self._enqueued)
 
-    def _in_line(self, applied: ApplyResult) -> None:
+    def _enqueued(self, applied: ApplyResult) -> None:
         self._header = self._client.member.header(applied.revision)
         answer = rpc.TxnResponse.FromString(applied.body)
         if answer.succeeded:

@@ -105,7 +105,7 @@ class InternalClient:
         try:
             check_txn(request, self.max_txn_ops)
         except EtcdError as error:
-            self._refuse(call, error, failed)
+            self._fail(call, error, failed)
             return
         self._propose(call, "txn", request, then, failed)
 
@@ -114,7 +114,7 @@ class InternalClient:
         try:
             check_delete(request)
         except EtcdError as error:
-            self._refuse(call, error, None)
+            self._fail(call, error, None)
             return
         self._propose(call, "delete_range", request, then, None)
 
@@ -124,11 +124,11 @@ class InternalClient:
 
     def _done(self, call: Call, then: Callable[[T], object], failed: Failed | None, result: T | EtcdError) -> None:
         if isinstance(result, EtcdError):
-            self._refuse(call, result, failed)
+            self._fail(call, result, failed)
         else:
             then(result)
 
-    def _refuse(self, call: Call, error: EtcdError, failed: Failed | None) -> None:
+    def _fail(self, call: Call, error: EtcdError, failed: Failed | None) -> None:
         if failed is None:
             refuse(call, error)
         else:
@@ -147,7 +147,7 @@ class InternalClient:
             except EtcdError as refused:
                 error = error or refused
             if error is not None:
-                self._refuse(call, error, failed)
+                self._fail(call, error, failed)
             else:
                 done = partial(self._done, call, then, failed)
                 run_in_slices(self.member.store.range_steps(query(r)), self.member.soon, done, call)

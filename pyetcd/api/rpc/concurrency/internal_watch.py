@@ -67,7 +67,7 @@ class InternalWatch:
 
     def send_many(self, bodies: list[bytes]) -> None:
         if not self._inbox:
-            self._member.soon(for_call(self._call, self._hand_over))
+            self._member.soon(for_call(self._call, self._deliver_inbox))
         self._inbox += bodies
 
     def send_pieces(self, pieces: list[bytes]) -> None:
@@ -76,7 +76,7 @@ class InternalWatch:
     def abandon(self, code: int, text: str) -> None:
         self._call.abandon(code, text)
 
-    def _hand_over(self) -> None:
+    def _deliver_inbox(self) -> None:
         bodies, self._inbox = self._inbox, []
         for body in bodies:
             response = rpc.WatchResponse.FromString(body)

@@ -66,9 +66,9 @@ class Locking:
             success=[rpc.RequestOp(request_put=put), first],
             failure=[rpc.RequestOp(request_range=rpc.RangeRequest(key=self._key)), first],
         )
-        self._client.txn(self.call, request, self._in_line)
+        self._client.txn(self.call, request, self._enqueued)
 
-    def _in_line(self, applied: ApplyResult) -> None:
+    def _enqueued(self, applied: ApplyResult) -> None:
         answer = rpc.TxnResponse.FromString(applied.body)
         own, first = answer.responses
         revision = applied.revision if answer.succeeded else own.response_range.kvs[0].create_revision

@@ -58,17 +58,19 @@ def check_directory(path: str, wal_dir: str = "", *, original: bool = False, pro
 def _check(path: str, wal_dir: str, original: bool, progress: Progress) -> Report:
     found = examine(path, wal_dir)
     if found.kind is DirKind.OFFICIAL or (original and os.path.exists(database_of(path))):
-        return _check_official(path, wal_dir, progress)
+        return _check_etcd(path, wal_dir, progress)
     if not found.has_member and found.kind is not DirKind.UNCLEAR:
         raise CannotCheck(f"{path} is not a data directory: it {found.kind.value}")
     is_import = found.member == our_folder(path)
-    return _check_ours(path, found.member, os.path.join(wal_dir, OURS) if wal_dir and is_import else wal_dir, progress)
+    return _check_pyetcd(
+        path, found.member, os.path.join(wal_dir, OURS) if wal_dir and is_import else wal_dir, progress
+    )
 
 
 # -- pyetcd's data --------------------------------------------------------------------------------------------------
 
 
-def _check_ours(path: str, member: str, wal_dir: str, progress: Progress) -> Report:
+def _check_pyetcd(path: str, member: str, wal_dir: str, progress: Progress) -> Report:
     snap = os.path.join(member, "snap")
     state = current_state(snap)
     if not os.path.isdir(state):
@@ -120,7 +122,7 @@ def _locked(path: str, member: str) -> Iterator[None]:
 # -- etcd's data ----------------------------------------------------------------------------------------------------
 
 
-def _check_official(path: str, wal_dir: str, progress: Progress) -> Report:
+def _check_etcd(path: str, wal_dir: str, progress: Progress) -> Report:
     report = Report(path, "official etcd")
     try:
         official = OfficialDirectory(path, wal_dir)

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from dataclasses import dataclass, field
 
-MOST_PROBLEMS = 20  # for each part; further problems are only counted
+MAX_PROBLEMS = 20  # for each part; further problems are only counted
 
 Progress = Callable[[str, int], object]
 """Called with the kind of item that is being checked and the number of items checked so far."""
@@ -23,7 +23,7 @@ class Part:
 
     def problem(self, text: str) -> None:
         """Record a problem."""
-        if len(self.problems) < MOST_PROBLEMS:
+        if len(self.problems) < MAX_PROBLEMS:
             self.problems.append(text)
         else:
             self.more += 1

@@ -20,15 +20,15 @@ class Names:
 
     def __init__(self, loop: asyncio.AbstractEventLoop) -> None:
         self._loop = loop
-        self._under_way: dict[str, asyncio.Future[Found]] = {}
+        self._in_flight: dict[str, asyncio.Future[Found]] = {}
 
     async def addresses(self, host: str) -> list[str]:
         """Return the addresses of a host in the order in which they are to be tried.  Raises OSError."""
         if _is_address(host):
             return [host]
-        lookup = self._under_way.get(host)
+        lookup = self._in_flight.get(host)
         if lookup is None:
-            lookup = self._under_way[host] = self._loop.create_future()
+            lookup = self._in_flight[host] = self._loop.create_future()
             Thread(target=self._look_up, args=(host,), name="lookup", daemon=True).start()
         found = await asyncio.shield(lookup)  # other callers share this lookup
         if isinstance(found, OSError):
@@ -45,10 +45,10 @@ class Names:
         except UnicodeError:
             found = ConnectionError(f"{host} is not a valid host name")
         with suppress(RuntimeError):
-            self._loop.call_soon_threadsafe(self._tell, host, found)
+            self._loop.call_soon_threadsafe(self._set_result, host, found)
 
-    def _tell(self, host: str, found: Found) -> None:
-        self._under_way.pop(host).set_result(found)
+    def _set_result(self, host: str, found: Found) -> None:
+        self._in_flight.pop(host).set_result(found)
 
 
 def _is_address(host: str) -> bool:

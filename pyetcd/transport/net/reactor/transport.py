@@ -19,7 +19,7 @@ from pyetcd.errors import reason
 
 PIECE: Final = 8192
 LARGEST_PIECE: Final = 32 * 1024
-PATIENCE: Final = 0.002
+TIME_SLICE_SECONDS: Final = 0.002
 """Seconds for which one read may be processed before other connections get to run."""
 
 BuildProtocol = Callable[["LoopTransport"], Any]
@@ -111,12 +111,12 @@ class LoopTransport(asyncio.Protocol):
         self._reads_soon = False
         data, at, size = self._unread, 0, PIECE
         before = began = perf_counter()  # the loop's own clock does not advance during an iteration
-        while at < len(data) and self._takes_more() and before < began + PATIENCE:
+        while at < len(data) and self._takes_more() and before < began + TIME_SLICE_SECONDS:
             piece = data[at : at + size]
             at += size
             self.protocol.dataReceived(piece)
             now = perf_counter()
-            if now - before < PATIENCE / 10:
+            if now - before < TIME_SLICE_SECONDS / 10:
                 size = min(2 * size, LARGEST_PIECE)
             before = now
         self._unread = data[at:]
@@ -135,9 +135,9 @@ class LoopTransport(asyncio.Protocol):
             self._paused = pause
             (self._transport.pause_reading if pause else self._transport.resume_reading)()
         if self._ended and not self._unread:
-            self._tell_end()
+            self._report_eof()
 
-    def _tell_end(self) -> None:
+    def _report_eof(self) -> None:
         self._ended = False
         if IHalfCloseableProtocol.providedBy(self.protocol):
             self.protocol.readConnectionLost()
@@ -222,9 +222,9 @@ class LoopTransport(asyncio.Protocol):
 
     def _pull(self) -> None:
         """Ask a pull producer for its next piece if the transport has room."""
-        self._soon(self._ask)
+        self._soon(self._resume_producer)
 
-    def _ask(self) -> None:
+    def _resume_producer(self) -> None:
         if self._producer is not None and not self._streaming and not self._full:
             self._producer.resumeProducing()
 
