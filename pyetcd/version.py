@@ -23,8 +23,8 @@ def runtime() -> str:
     In the mypyc build, the string ends with ``compiled``.
     """
     name = sys.implementation.name
-    how = "" if __file__.endswith(".py") else " compiled"
-    return f"{_INTERPRETERS.get(name, name)} {sys.version.split()[0]}{how}"
+    suffix = "" if __file__.endswith(".py") else " compiled"
+    return f"{_INTERPRETERS.get(name, name)} {sys.version.split()[0]}{suffix}"
 
 
 def go_os() -> str:

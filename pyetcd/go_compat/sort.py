@@ -77,12 +77,12 @@ def _scatter(data: list[Pair], a: int, b: int) -> None:
 def _choose_pivot(data: list[Pair], a: int, b: int) -> tuple[int, int]:
     """Return the pivot's index and the number of swaps in its medians. 0 suggests ascending, and 12 descending."""
     quarter, swaps = (b - a) // 4, 0
-    places = [a + quarter, a + quarter * 2, a + quarter * 3]
+    positions = [a + quarter, a + quarter * 2, a + quarter * 3]
     if b - a >= _NINTHER:
-        for n, at in enumerate(places):
-            places[n], more = _median(data, at - 1, at, at + 1)
+        for n, at in enumerate(positions):
+            positions[n], more = _median(data, at - 1, at, at + 1)
             swaps += more
-    pivot, more = _median(data, *places)
+    pivot, more = _median(data, *positions)
     return pivot, swaps + more
 
 
@@ -115,9 +115,9 @@ def _nearly_sorted(data: list[Pair], a: int, b: int) -> bool:
     return False
 
 
-def _sink(data: list[Pair], places: range) -> None:
-    """Swap neighbors along ``places`` as long as they are out of order."""
-    for j in places:
+def _sink(data: list[Pair], positions: range) -> None:
+    """Swap neighbors along ``positions`` as long as they are out of order."""
+    for j in positions:
         if data[j][0] >= data[j - 1][0]:
             return
         data[j], data[j - 1] = data[j - 1], data[j]

@@ -125,17 +125,17 @@ class Applier:
         """Return whether a committed revocation of this lease is being applied in slices or is still queued."""
         if self.busy and lease == self._sliced_revoke:
             return True
-        behind = self._queued
-        if not behind:
+        queued = self._queued
+        if not queued:
             self._waiting_revokes.clear()
             return False
-        for entry in behind[max(0, self._scanned_index + 1 - behind[0].index) :]:
+        for entry in queued[max(0, self._scanned_index + 1 - queued[0].index) :]:
             if entry.type != CONF_CHANGE and entry.data[:1] >= FIRST_BYTE:
                 field, message, _ = payload.decode(entry.data)
                 if field == "lease_revoke":
                     self._waiting_revokes[message.ID] = entry.index
-        self._scanned_index = behind[-1].index
-        return self._waiting_revokes.get(lease, 0) >= behind[0].index
+        self._scanned_index = queued[-1].index
+        return self._waiting_revokes.get(lease, 0) >= queued[0].index
 
     def apply(self, entries: list[Entry]) -> None:
         """Apply committed entries now, or as soon as the earlier entries are applied."""
@@ -195,8 +195,8 @@ class Applier:
         self._conclude(last, answers)
 
     def _apply_request(self, field: str, message: Any, caller: Caller | None, index: int) -> Outcome:
-        began = self._applied_at
-        outcome = self._machine.apply(field, message, began, caller, index)
+        start_time = self._applied_at
+        outcome = self._machine.apply(field, message, start_time, caller, index)
         if type(outcome) is ApplyResult:
             if outcome.changes:
                 self._hub.notify(outcome.revision, outcome.changes)
@@ -205,7 +205,7 @@ class Applier:
             if not outcome.fits:
                 outcome = self._reject_for_quota()
         self._applied_at = ended = self._now()
-        seconds = ended - began
+        seconds = ended - start_time
         durations = self._durations
         if seconds < durations.fast_below and type(outcome) is ApplyResult:
             durations.quick[field] += 1
@@ -268,10 +268,10 @@ class Applier:
         self._committed(last.index, last.term)
 
     def _notify_watchers(self) -> None:
-        began = self._now()
+        start_time = self._now()
         responses = self._hub.flush()
         if responses:
-            self._durations.watched(responses, self._now() - began)
+            self._durations.watched(responses, self._now() - start_time)
 
     # -- slices -------------------------------------------------------------------------------------------------
 
@@ -334,7 +334,7 @@ class Applier:
         The new state becomes visible in the same event loop iteration in which it is stored with the entry's index.
         """
         proposal: Any = entry.request
-        began = self._now()
+        start_time = self._now()
         outcome: ApplyResult | EtcdError | None = None
         try:
             for outcome in work.steps:
@@ -354,7 +354,7 @@ class Applier:
                 outcome = self._reject_for_quota()
         self._notify_watchers()
         field, message, _ = payload.decode(entry.data)
-        self._durations.applied(field, message, outcome, self._now() - began)
+        self._durations.applied(field, message, outcome, self._now() - start_time)
         if proposal is not None:
             self._pending.answer([(proposal, outcome)])
         for rest in work.rest:

@@ -32,11 +32,11 @@ _FEW: Final = 8
 class CommitBroadcaster:
     """Decides after each commit whether to notify the followers now or with the next append."""
 
-    def __init__(self, loop: EventLoop, tell_now: Callable[[], object], tell: Callable[[], object]) -> None:
-        """Both callbacks notify the followers that lack the commit index. ``tell`` does so after client responses."""
+    def __init__(self, loop: EventLoop, notify_now: Callable[[], object], notify: Callable[[], object]) -> None:
+        """Both callbacks notify the followers that lack the commit index. ``notify`` does so after client responses."""
         self._loop = loop
-        self._notify_now = tell_now
-        self._notify = tell
+        self._notify_now = notify_now
+        self._notify = notify
         self._committed_at = -WAIT
         self._is_followed = False  # whether a proposal came within WAIT of the last commit
         self._waits = False

@@ -41,10 +41,10 @@ class CompactionTimings:
     def step(self, compaction: Compaction, batch_limit: int, since: float) -> bool:
         """Run and time one step of a compaction. Return True if it was the last step."""
         pauses = self.pauses if compaction.in_backend else self.index_pauses
-        began = self._now()
+        start_time = self._now()
         done = compaction.step(batch_limit)
         ended = self._now()
-        pauses.add((ended - began) * 1000)
+        pauses.add((ended - start_time) * 1000)
         if done:
             self.totals.add((ended - since) * 1000)
             self.keys += compaction.deleted

@@ -233,18 +233,18 @@ class Leadership:
     def _ask_quorum(self, waiter: Waiter | None) -> None:
         self._consensus.engine.read_index(QuorumCheck(partial(self._confirmed, self.term, self._loop.now(), waiter)))
 
-    def _confirmed(self, term: int, asked_at: float, waiter: Waiter | None, index: int) -> None:
+    def _confirmed(self, term: int, requested_at: float, waiter: Waiter | None, index: int) -> None:
         """Handle the response to a ReadIndex request. A response to a request of an earlier term is ignored."""
         if term != self.term:
             return
-        self._extend_confirmation(asked_at)
-        self._next_refresh = asked_at + self._span / 2
+        self._extend_confirmation(requested_at)
+        self._next_refresh = requested_at + self._span / 2
         if waiter is not None:
             waiter.index = index if waiter.needs_state else 0
 
-    def _extend_confirmation(self, asked_at: float) -> None:
+    def _extend_confirmation(self, requested_at: float) -> None:
         """Count from the time of the request, because the responses may have been delayed for any time."""
-        self.confirmed_until = max(self.confirmed_until, asked_at + self._span)
+        self.confirmed_until = max(self.confirmed_until, requested_at + self._span)
 
     def _serve_waiters(self) -> None:
         applied = self._consensus.engine.applied_index

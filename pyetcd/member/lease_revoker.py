@@ -62,21 +62,21 @@ class LeaseRevoker:
         self._schedule_clock_update()
         self.loop.soon(partial(self.loop.soon, partial(self._all_read, self.loop.now())))
 
-    def _all_read(self, moment: float) -> None:
-        """Tell the lessor that everything that had arrived by ``moment`` has been read."""
+    def _all_read(self, timestamp: float) -> None:
+        """Tell the lessor that everything that had arrived by ``timestamp`` has been read."""
         if self._cancel is None:
             return
-        moment = min(moment, self._limit())
-        self.lessor.read_until = max(moment, self.lessor.read_until)
-        if moment >= self._next_poll:
-            self._next_poll = moment + PERIOD
-            self._poll(moment)
+        timestamp = min(timestamp, self._limit())
+        self.lessor.read_until = max(timestamp, self.lessor.read_until)
+        if timestamp >= self._next_poll:
+            self._next_poll = timestamp + PERIOD
+            self._poll(timestamp)
 
-    def _poll(self, moment: float) -> None:
-        for lease_id in self.lessor.expired(moment):
+    def _poll(self, timestamp: float) -> None:
+        for lease_id in self.lessor.expired(timestamp):
             request = rpc.LeaseRevokeRequest(ID=lease_id)
             self.propose("lease_revoke", request.SerializeToString(), request, _ignore)
-        if due := self.lessor.due_checkpoints(moment):
+        if due := self.lessor.due_checkpoints(timestamp):
             checkpoints = [rpc.LeaseCheckpoint(ID=lease_id, remaining_TTL=remaining) for lease_id, remaining in due]
             checkpoint = rpc.LeaseCheckpointRequest(checkpoints=checkpoints)
             self.propose("lease_checkpoint", checkpoint.SerializeToString(), checkpoint, _ignore)

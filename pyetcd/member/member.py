@@ -442,9 +442,9 @@ class Member:
             self.reads.leader_changed()
         self.peers.follow_leader()
 
-    def _timeout_error(self, began: float) -> EtcdError:
+    def _timeout_error(self, start_time: float) -> EtcdError:
         members = self.membership.members.keys()
-        return self._timeout_errors.error_of(began, self.now(), self.leader, members, self.peers.active_for)
+        return self._timeout_errors.error_of(start_time, self.now(), self.leader, members, self.peers.active_for)
 
     def _disk_failed(self, failure: EtcdError) -> None:
         """Stop writing permanently.

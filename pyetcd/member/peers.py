@@ -41,7 +41,7 @@ class PeerAccess(Protocol):
         """Replace the local state with the state that was received with this raftpb.Snapshot."""
 
     def ask_leader(
-        self, path: str, body: bytes, answered: Answered, headers: Mapping[str, str] | None = None
+        self, path: str, body: bytes, on_response: Answered, headers: Mapping[str, str] | None = None
     ) -> object:
         """POST to the leader's peer port. Retry until there is a final response or the request timeout has passed."""
 
@@ -62,6 +62,8 @@ class NoPeers:
     def install(self, snapshot: bytes, done: Callable[[BaseException | None], object]) -> None:
         """Do nothing, because a single node receives no snapshots."""
 
-    def ask_leader(self, path: str, body: bytes, answered: Answered, headers: Mapping[str, str] | None = None) -> None:
+    def ask_leader(
+        self, path: str, body: bytes, on_response: Answered, headers: Mapping[str, str] | None = None
+    ) -> None:
         """Respond with NotPrimaryLessor, because no other member can be the primary lessor."""
-        answered(NotPrimaryLessor())
+        on_response(NotPrimaryLessor())

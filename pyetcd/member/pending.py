@@ -27,11 +27,11 @@ class Pending:
         loop: Loop,
         timeout: float,
         durations: RequestTimings,
-        why_late: Callable[[float], EtcdError],
+        timeout_error: Callable[[float], EtcdError],
     ) -> None:
         """``timeout`` is the number of seconds from a proposal to its deadline.
 
-        ``why_late`` receives the time at which a proposal was made and returns the error for its timeout.
+        ``timeout_error`` receives the time at which a proposal was made and returns the error for its timeout.
         """
         self.failed = 0
         self.requests: list[tuple[bytes, Proposal]] = []
@@ -41,7 +41,7 @@ class Pending:
         self._loop = loop
         self._timeout = timeout
         self._durations = durations
-        self._choose_timeout_error = why_late
+        self._choose_timeout_error = timeout_error
         self._waiting: deque[Proposal] = deque()
         self.add = self._waiting.append
 

@@ -91,9 +91,9 @@ class Reads:
 
     def serve(self, applied: int) -> None:
         """Run the reads that need no entry after ``applied``."""
-        answered = self._answered
-        while answered and answered[0].index is not None and answered[0].index <= applied:
-            self._end(answered.popleft(), None)
+        confirmed = self._answered
+        while confirmed and confirmed[0].index is not None and confirmed[0].index <= applied:
+            self._end(confirmed.popleft(), None)
 
     def leader_changed(self) -> None:
         """Fail the reads that the old leader has not responded to. The leader and the followers behave the same."""

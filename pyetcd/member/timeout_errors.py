@@ -24,12 +24,12 @@ class Lateness:
         self._elected_at = now
 
     def error_of(
-        self, began: float, now: float, leader: int, members: Collection[int], active_for: ActiveFor
+        self, start_time: float, now: float, leader: int, members: Collection[int], active_for: ActiveFor
     ) -> EtcdError:
-        """Return the error for a proposal that was made at ``began`` and times out at ``now``."""
-        if self._elected_at is not None and self._elected_at - self._window < began < self._elected_at:
+        """Return the error for a proposal that was made at ``start_time`` and times out at ``now``."""
+        if self._elected_at is not None and self._elected_at - self._window < start_time < self._elected_at:
             return LeaderFailed()
         if leader == self._own_id:
-            connected = sum(id == leader or active_for(id) > now - began for id in members)
+            connected = sum(id == leader or active_for(id) > now - start_time for id in members)
             return Timeout() if connected > len(members) // 2 else ConnectionLost()
-        return Timeout() if not leader or active_for(leader) > now - began else ConnectionLost()
+        return Timeout() if not leader or active_for(leader) > now - start_time else ConnectionLost()

@@ -68,12 +68,12 @@ class VersionMonitor:
         """Poll now. ``done`` receives None when both versions are up to date, or an error."""
         self._query_all(lambda releases: self._decide(done, min(releases, default=None)))
 
-    def _query_all(self, answered: Callable[[Sequence[ClusterVersion]], object]) -> None:
-        """Query the versions of all members. ``answered`` receives an empty list if any member did not respond."""
+    def _query_all(self, on_versions: Callable[[Sequence[ClusterVersion]], object]) -> None:
+        """Query the versions of all members. ``on_versions`` receives an empty list if any member did not respond."""
         if len(self.member.membership.members) == 1:
-            answered([self.release])
+            on_versions([self.release])
         else:
-            self._query_peers(lambda others: answered([] if others is None else [self.release, *others]))
+            self._query_peers(lambda others: on_versions([] if others is None else [self.release, *others]))
 
     def _decide(self, done: Callable[[EtcdError | None], object], lowest: ClusterVersion | None) -> None:
         known = self.member.membership
@@ -105,15 +105,15 @@ class VersionMonitor:
         self._log_cluster_version()
         if version == UNDECIDED or (stored := backend.get(Bucket.META, STORAGE_VERSION)) == version:
             return
-        log, shown, job = self.member.log, version.decode(), self.member.membership.downgrade
+        log, version_text, job = self.member.log, version.decode(), self.member.membership.downgrade
         if stored:
-            versions = {"cluster-version": shown, "storage-version": stored.decode()}
+            versions = {"cluster-version": version_text, "storage-version": stored.decode()}
             log.info("cluster version differs from storage version.", versions)
         backend.put(Bucket.META, STORAGE_VERSION, version)
         backend.commit()
-        log.info("updated storage version", {"new-storage-version": shown})
-        if job.enabled and job.target == shown:
-            versions = {"target-version": shown, "server-version": str(self.release)}
+        log.info("updated storage version", {"new-storage-version": version_text})
+        if job.enabled and job.target == version_text:
+            versions = {"target-version": version_text, "server-version": str(self.release)}
             log.info("The server is ready to downgrade", versions)
 
     def _log_cluster_version(self) -> None:

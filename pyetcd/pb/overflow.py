@@ -37,27 +37,27 @@ def overflows(body: bytes, kind: Any) -> bool:
     return bool(found)
 
 
-def _search(body: bytes, kind: Any, most: int) -> bool | None:
-    """Search field by field. Return None if the message has more than ``most`` fields."""
+def _search(body: bytes, kind: Any, max_fields: int) -> bool | None:
+    """Search field by field. Return None if the message has more than ``max_fields`` fields."""
     inner = [(memoryview(body), kind.DESCRIPTOR)]
     try:
         while inner:
-            count = _walk(*inner.pop(), most, inner)
-            if count > most:
+            count = _walk(*inner.pop(), max_fields, inner)
+            if count > max_fields:
                 return None
-            most -= count
+            max_fields -= count
     except _Overflow:
         return True
     return False
 
 
-def _walk(body: memoryview, descriptor: Any, most: int, inner: list[tuple[memoryview, Any]]) -> int:
-    """Check the varints of a message, and return the number of fields. Stop after more than ``most`` fields.
+def _walk(body: memoryview, descriptor: Any, max_fields: int, inner: list[tuple[memoryview, Any]]) -> int:
+    """Check the varints of a message, and return the number of fields. Stop after more than ``max_fields`` fields.
 
     Nested messages are appended to ``inner``. Fields inside an unknown group are not treated as messages.
     """
     at = depth = count = 0
-    while at < len(body) and count <= most:
+    while at < len(body) and count <= max_fields:
         count += 1
         tag, at = (body[at], at + 1) if body[at] < 0x80 else _number(body, at)
         wire = tag & 7

@@ -105,7 +105,7 @@ def _open(config: Config, log: Logger, loop: ServerLoop, directory: DataDirector
     )
     backend = RocksBackend(
         directory.state,
-        lambda damage: log.error(messages.DAMAGED, error=str(damage)),
+        lambda error: log.error(messages.DAMAGED, error=str(error)),
         may_change=directory.must_be_ours,
     )
     try:
@@ -168,8 +168,8 @@ def _create(
     if config.initial_cluster_state == "existing":
         from pyetcd.server.joining.running_cluster import find_place
 
-        place = find_place(config)
-        own_id, cluster_id, running = place
+        join_info = find_place(config)
+        own_id, cluster_id, running = join_info
         engine = next_engine(config, own_id, HardState(), (), 0, backend)
     else:
         own_id, cluster_id, members = first_members(config)

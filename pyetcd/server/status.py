@@ -130,11 +130,11 @@ class MemberStatus:
         """
 
         def read(error: EtcdError | None) -> None:
-            began = self.member.now()
+            start_time = self.member.now()
             if error is None:
                 self.member.store.get(b"health")
                 self.member.machine.writes.operations.ranges += 1
-            self.member.durations.read("Range", HEALTH, error, self.member.now() - began)
+            self.member.durations.read("Range", HEALTH, error, self.member.now() - start_time)
             done(None if error is None else status(error)[1])
 
         if linearizable and self.member.availability.failure is not None:

@@ -136,8 +136,8 @@ class DiskStorage:
         This blocks. If the directory no longer belongs to this server, nothing is written to it. The files are then
         left open, because RocksDB writes when it is closed.
         """
-        if fate := self.directory.fate:
-            self._log.warn(fate)
+        if relocation_error := self.directory.fate:
+            self._log.warn(relocation_error)
         self.background.close()
         self._writer.close()
         try:
@@ -148,9 +148,9 @@ class DiskStorage:
         except (OSError, DiskFailure) as error:
             self._log.error("failed to close the data directory", error=readable(error))
 
-    def damaged(self, damage: DamagedState) -> None:
+    def damaged(self, error: DamagedState) -> None:
         """Log that part of the database is unreadable."""
-        self._log.error(messages.DAMAGED, error=str(damage))
+        self._log.error(messages.DAMAGED, error=str(error))
 
     def _log_slow_sync(self, seconds: float) -> None:
         self._log.warn("slow fdatasync", {"took": Seconds(seconds), "expected-duration": Seconds(SLOW_SYNC_SECONDS)})

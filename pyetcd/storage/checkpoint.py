@@ -111,11 +111,11 @@ class Checkpointer:
         The WAL may be on another disk, and must not fail because the database's disk is full.
         """
         self._state.flush()
-        began = perf_counter()
+        start_time = perf_counter()
         file = encode_snap(snapshot)
-        self.encoding_timings.add(perf_counter() - began)
+        self.encoding_timings.add(perf_counter() - start_time)
         write_encoded(self._directory, snapshot, self._files, file)
-        self.saving_timings.add(perf_counter() - began)
+        self.saving_timings.add(perf_counter() - start_time)
 
     def _recorded(self, snapshot: SnapshotRecord, error: BaseException | None) -> None:
         if error is None:

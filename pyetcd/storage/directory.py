@@ -55,8 +55,8 @@ class DataDirectory:
         self.state = self._hold(os.path.join(self.snap, STATE))
         self.wal = os.path.join(self.member, "wal")
         if wal_dir:
-            folder, name = os.path.split(os.path.abspath(wal_dir))
-            self.wal = os.path.join(self._hold(folder), name)
+            directory, name = os.path.split(os.path.abspath(wal_dir))
+            self.wal = os.path.join(self._hold(directory), name)
 
     def _hold(self, path: str) -> str:
         """Open a directory, creating it if necessary. Return a path that stays valid if the directory is renamed."""
@@ -203,11 +203,11 @@ def _holder(fd: int) -> int:
     move up and some of them are skipped.  A lock that seems to be missing is therefore looked up again.
     """
     found = os.fstat(fd)
-    place = f"{os.major(found.st_dev):02x}:{os.minor(found.st_dev):02x}:{found.st_ino}"
+    file_id = f"{os.major(found.st_dev):02x}:{os.minor(found.st_dev):02x}:{found.st_ino}"
     for _ in range(LOCK_LOOKUPS):
-        for words in map(str.split, _listed_locks()):
-            if words[-3] == place:
-                return max(int(words[-4]), 0)  # A lock that is held in another container has no process ID.
+        for fields in map(str.split, _listed_locks()):
+            if fields[-3] == file_id:
+                return max(int(fields[-4]), 0)  # A lock that is held in another container has no process ID.
     return 0
 
 

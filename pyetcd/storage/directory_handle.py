@@ -24,8 +24,8 @@ class HeldDirectory:
 
     def __init__(self, path: str) -> None:
         self.descriptor = os.open(path, os.O_RDONLY | os.O_DIRECTORY)
-        way = f"/proc/self/fd/{self.descriptor}"
-        self.path = way if leads_to(way, self.descriptor) else path
+        proc_path = f"/proc/self/fd/{self.descriptor}"
+        self.path = proc_path if leads_to(proc_path, self.descriptor) else path
 
     def close(self) -> None:
         """Close the descriptor, which invalidates ``path``."""
@@ -45,8 +45,8 @@ def readable(text: object) -> str:
     return _PROC_FD_PATH.sub(_name, str(text))
 
 
-def _name(way: re.Match[str]) -> str:
+def _name(proc_path: re.Match[str]) -> str:
     try:
-        return os.readlink(way[0])
+        return os.readlink(proc_path[0])
     except OSError:
-        return way[0]
+        return proc_path[0]

@@ -89,11 +89,11 @@ class ReceivedSnapshot:
         self._pending += len(block)
         self._submit(partial(self._write, block), partial(self._wrote, len(block)))
 
-    def ready(self, go_on: Callable[[], object]) -> bool:
-        """Return whether more blocks may be written. If not, ``go_on`` is called when writing may resume."""
+    def ready(self, resume: Callable[[], object]) -> bool:
+        """Return whether more blocks may be written. If not, ``resume`` is called when writing may resume."""
         if self._pending <= _MOST_PENDING:
             return True
-        self._resume = go_on
+        self._resume = resume
         return False
 
     def finish(self, done: Done) -> None:
@@ -110,8 +110,8 @@ class ReceivedSnapshot:
     def _wrote(self, size: int, _error: BaseException | None) -> None:
         self._pending -= size
         if self._resume is not None and self._pending <= _MOST_PENDING // 2:
-            go_on, self._resume = self._resume, None
-            go_on()
+            resume, self._resume = self._resume, None
+            resume()
 
     # -- on the worker's thread ------------------------------------------------------------------------------------
 

@@ -65,8 +65,8 @@ def check_nothing_committed_after(path: str, offset: int, last_index: int) -> No
     The WAL marks an entry as committed only in a later write, except for the first entry of a single-node cluster.
     Without this check, a lost sector in the middle of the WAL would look like a torn write.
     """
-    behind = read_behind(path, offset)
-    states = framed_records(behind, 0, len(behind), RecordType.STATE)
+    remainder = read_behind(path, offset)
+    states = framed_records(remainder, 0, len(remainder), RecordType.STATE)
     commit = max((_commit(state.data) for state in states), default=0)
     if commit > max(last_index, 1):
         raise CorruptWal(

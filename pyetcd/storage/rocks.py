@@ -179,7 +179,7 @@ class RocksBackend:
         self.commit()
         return RocksSnapshot(self._tables, self._end, self._in_use)
 
-    def checkpoint(self, folder: str) -> None:
+    def checkpoint(self, directory: str) -> None:
         """Link the tables, with every commit so far, into a new directory on the same file system.
 
         This blocks, and may run on any thread.  RocksDB's own checkpoint is not used, because rocksdict holds the GIL
@@ -188,7 +188,7 @@ class RocksBackend:
         path = self.path
         self.flush()
         try:
-            link_tables(path, folder)
+            link_tables(path, directory)
         except OSError as error:
             raise DiskFailure(readable(f"cannot copy the database: {error}")) from error
 
@@ -255,10 +255,10 @@ class RocksBackend:
 
     def compact_files(self) -> None:
         """Rewrite all tables without the deleted rows. This blocks, and may run on any thread. Raises DamagedState."""
-        how = CompactOptions()
-        how.set_exclusive_manual_compaction(False)
+        compact_options = CompactOptions()
+        compact_options.set_exclusive_manual_compaction(False)
         self.flush()
-        self._db.compact_range(None, None, how)
+        self._db.compact_range(None, None, compact_options)
         self._tables.check_background()
         self._account.shrink()
 

@@ -32,10 +32,10 @@ _UNUSED: Final = ("LOG", "LOCK", "IDENTITY")
 class SentTables:
     """Streams the files of a directory that nothing else modifies. Every method may block and may run on any thread."""
 
-    def __init__(self, folder: str) -> None:
-        self._directory = folder
-        names = sorted(name for name in os.listdir(folder) if name not in _UNUSED)
-        self._rest = [(name, os.path.getsize(os.path.join(folder, name))) for name in names]
+    def __init__(self, directory: str) -> None:
+        self._directory = directory
+        names = sorted(name for name in os.listdir(directory) if name not in _UNUSED)
+        self._rest = [(name, os.path.getsize(os.path.join(directory, name))) for name in names]
         listed = json.dumps(self._rest).encode()
         self._head = len(listed).to_bytes(8) + listed
         self.size = len(self._head) + sum(size for _, size in self._rest)
@@ -179,5 +179,5 @@ def _listed(data: bytes) -> list[tuple[str, int]]:
     return listed
 
 
-def _malformed(why: str) -> OSError:
-    return OSError(EPROTO, f"invalid snapshot transfer from the leader: {why}")
+def _malformed(reason: str) -> OSError:
+    return OSError(EPROTO, f"invalid snapshot transfer from the leader: {reason}")

@@ -22,38 +22,38 @@ RECEIVED: Final = "rocks.received"
 REPLACED: Final = "rocks.replaced"
 
 
-def settle(folder: str, files: Files) -> None:
+def settle(directory: str, files: Files) -> None:
     """Finish an interrupted replacement and remove its leftovers. Call this before opening the database."""
-    if os.path.isdir(os.path.join(folder, RECEIVED)):
-        _replace(folder, files)
+    if os.path.isdir(os.path.join(directory, RECEIVED)):
+        _replace(directory, files)
     for name in (PARTIAL, REPLACED):
-        shutil.rmtree(os.path.join(folder, name), ignore_errors=True)
-    remove_leftovers(folder)
+        shutil.rmtree(os.path.join(directory, name), ignore_errors=True)
+    remove_leftovers(directory)
 
 
-def current_state(folder: str) -> str:
+def current_state(directory: str) -> str:
     """Return the directory of the state that the next start will use, without changing anything."""
-    received = os.path.join(folder, RECEIVED)
-    return received if os.path.isdir(received) else os.path.join(folder, STATE)
+    received = os.path.join(directory, RECEIVED)
+    return received if os.path.isdir(received) else os.path.join(directory, STATE)
 
 
-def accept(folder: str, files: Files) -> None:
+def accept(directory: str, files: Files) -> None:
     """Replace the state, which may still be open, with the loaded state.  This blocks."""
-    files.sync_directory(os.path.join(folder, PARTIAL))
-    files.rename(os.path.join(folder, PARTIAL), os.path.join(folder, RECEIVED))
-    files.sync_directory(folder)
-    _replace(folder, files)
+    files.sync_directory(os.path.join(directory, PARTIAL))
+    files.rename(os.path.join(directory, PARTIAL), os.path.join(directory, RECEIVED))
+    files.sync_directory(directory)
+    _replace(directory, files)
 
 
-def remove_replaced(folder: str) -> None:
+def remove_replaced(directory: str) -> None:
     """Remove the previous state.  This blocks."""
-    shutil.rmtree(os.path.join(folder, REPLACED), ignore_errors=True)
+    shutil.rmtree(os.path.join(directory, REPLACED), ignore_errors=True)
 
 
-def _replace(folder: str, files: Files) -> None:
-    state, replaced = os.path.join(folder, STATE), os.path.join(folder, REPLACED)
+def _replace(directory: str, files: Files) -> None:
+    state, replaced = os.path.join(directory, STATE), os.path.join(directory, REPLACED)
     if os.path.isdir(state):
-        remove_replaced(folder)
+        remove_replaced(directory)
         files.rename(state, replaced)
-    files.rename(os.path.join(folder, RECEIVED), state)
-    files.sync_directory(folder)
+    files.rename(os.path.join(directory, RECEIVED), state)
+    files.sync_directory(directory)

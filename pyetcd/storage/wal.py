@@ -313,9 +313,9 @@ def _clear_directory(directory: str) -> None:
     others = [name for name in names if name not in known and not name.endswith((".tmp", ".broken"))]
     if others or _has_entries(directory):
         what = f"the unrelated file {others[0]}" if others else "a WAL with entries"
-        place = readable(directory)
+        display_path = readable(directory)
         raise DiskFailure(
-            f"cannot create a WAL in {place}, because the directory contains {what}. Use a different --wal-dir"
+            f"cannot create a WAL in {display_path}, because the directory contains {what}. Use a different --wal-dir"
         )
     for name in names:
         os.unlink(os.path.join(directory, name))

@@ -21,9 +21,9 @@ _LINGER = 0.5
 _CONTROL = re.compile(rb"[\x00-\x08\x0a-\x1f\x7f]")
 
 
-def error_response(code: int, why: str = "") -> bytes:
+def error_response(code: int, reason: str = "") -> bytes:
     """Return Go's response to a request that is rejected before it reaches a handler. The connection then closes."""
-    text = f"{code} {REASONS[code]}" + (f": {why}" if why else "")
+    text = f"{code} {REASONS[code]}" + (f": {reason}" if reason else "")
     body = "Unsupported transfer encoding" if code == 501 else text
     return f"HTTP/1.1 {text}\r\nContent-Type: text/plain; charset=utf-8\r\nConnection: close\r\n\r\n{body}".encode()
 
@@ -197,12 +197,12 @@ class GatewayChannel(http.HTTPChannel):
             gathered, self._gathered = self._gathered, None
             self.writeSequence(gathered)
 
-    def refuse(self, code: int, why: str = "") -> None:
+    def refuse(self, code: int, reason: str = "") -> None:
         """Reject a malformed request and close the connection. Further input is ignored."""
         if self.refused:
             return
         self.refused = self._lingers = True
-        self.transport.write(error_response(code, why))  # type: ignore[union-attr,call-arg,misc]
+        self.transport.write(error_response(code, reason))  # type: ignore[union-attr,call-arg,misc]
         self.loseConnection()
 
     def _respondToBadRequestAndDisconnect(self) -> None:

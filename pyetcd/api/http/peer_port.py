@@ -162,8 +162,8 @@ def _lease_error(code: int, error: EtcdError) -> Response:
 
 def asked_revision(body: bytes) -> int:
     """Return the revision in a JSON hash request. Raises ValueError or RecursionError if the body is invalid."""
-    asked = json.loads(body)
-    revision = asked.get("revision") if isinstance(asked, dict) else asked
+    parsed = json.loads(body)
+    revision = parsed.get("revision") if isinstance(parsed, dict) else parsed
     if revision is None:
         return 0
     if type(revision) is not int or not -(1 << 63) <= revision < 1 << 63:
@@ -268,15 +268,17 @@ class PeerHandlers:
     # -- leases ----------------------------------------------------------------------------------------------------
 
     def renew(self, request: Request, done: Done) -> None:
-        asked = _posted(rpc.LeaseKeepAliveRequest, request, done)
-        if asked is None:
+        parsed = _posted(rpc.LeaseKeepAliveRequest, request, done)
+        if parsed is None:
             return
-        member, answer = self._member, partial(self._answer_renewal, asked.ID, done)
+        member, answer = self._member, partial(self._answer_renewal, parsed.ID, done)
         try:
-            if member.applier.has_waiting_revoke(asked.ID):  # the follower may have acknowledged the revocation
-                ttl = Renewal(member, asked.ID, answer, WaitingRequest(done)).start_when_current()
+            if member.applier.has_waiting_revoke(parsed.ID):  # the follower may have acknowledged the revocation
+                ttl = Renewal(member, parsed.ID, answer, WaitingRequest(done)).start_when_current()
             else:
-                ttl = renew_at_once(member, asked.ID) or Renewal(member, asked.ID, answer, WaitingRequest(done)).start()
+                ttl = (
+                    renew_at_once(member, parsed.ID) or Renewal(member, parsed.ID, answer, WaitingRequest(done)).start()
+                )
         except NotPrimaryLessor as error:
             answer(error)
             return
@@ -293,11 +295,11 @@ class PeerHandlers:
             done(Response(200, body, {"Content-Type": "application/protobuf"}))
 
     def time_to_live(self, request: Request, done: Done) -> None:
-        question = _posted(leases.LeaseInternalRequest, request, done)
-        if question is None:
+        parsed_request = _posted(leases.LeaseInternalRequest, request, done)
+        if parsed_request is None:
             return
         leadership = self._member.leadership
-        answer = partial(self._answer_time_to_live, question.LeaseTimeToLiveRequest, done)
+        answer = partial(self._answer_time_to_live, parsed_request.LeaseTimeToLiveRequest, done)
         if not leadership.is_primary:
             answer(NotPrimaryLessor())
         elif leadership.is_current():
@@ -305,11 +307,11 @@ class PeerHandlers:
         else:
             leadership.when_current(answer, WaitingRequest(done))
 
-    def _answer_time_to_live(self, asked: rpc.LeaseTimeToLiveRequest, done: Done, error: EtcdError | None) -> None:
+    def _answer_time_to_live(self, parsed: rpc.LeaseTimeToLiveRequest, done: Done, error: EtcdError | None) -> None:
         if error is not None:
             done(_lease_error(500, error))
             return
-        found = self._member.lessor.time_to_live(asked.ID, self._member.now())
+        found = self._member.lessor.time_to_live(parsed.ID, self._member.now())
         if found is None:
             done(http_error(404, "lease not found"))
             return
@@ -317,9 +319,9 @@ class PeerHandlers:
         answer = leases.LeaseInternalResponse()
         answer.LeaseTimeToLiveResponse.header.SetInParent()
         answer.LeaseTimeToLiveResponse.MergeFrom(
-            rpc.LeaseTimeToLiveResponse(ID=asked.ID, TTL=remaining, grantedTTL=granted)
+            rpc.LeaseTimeToLiveResponse(ID=parsed.ID, TTL=remaining, grantedTTL=granted)
         )
-        if asked.keys:
+        if parsed.keys:
             answer.LeaseTimeToLiveResponse.keys.extend(keys)
         done(Response(200, answer.SerializeToString(), {"Content-Type": "application/protobuf"}))
 

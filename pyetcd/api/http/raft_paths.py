@@ -103,16 +103,16 @@ class RaftStreams:
             writer.answer(method_not_allowed("GET"))
             return
         try:
-            judged = self._transport.judge_stream(request.path, request.headers)
+            validated = self._transport.judge_stream(request.path, request.headers)
         except ValueError:
             writer.answer(HANG_UP)
             return
         own = self._transport.own
-        if isinstance(judged, Refusal):
-            writer.answer(_refusal(own, judged, **{"X-Server-Version": own.release}))
+        if isinstance(validated, Refusal):
+            writer.answer(_refusal(own, validated, **{"X-Server-Version": own.release}))
             return
-        stream = self._transport.open_stream(judged, writer.upgrade(_stream_head(own), _DiscardInput()))
-        writer.on_lost = partial(self._transport.close_stream, judged, stream)
+        stream = self._transport.open_stream(validated, writer.upgrade(_stream_head(own), _DiscardInput()))
+        writer.on_lost = partial(self._transport.close_stream, validated, stream)
 
 
 def _stream_head(own: MemberIdentity) -> bytes:

@@ -102,9 +102,9 @@ class GatewayRequest(http.Request):
         self.method, self.uri, self.clientproto = command, path, version
         self.responseHeaders = Headers()
         headers = self._headers()
-        complaint = self._host_error(headers)
-        if complaint is not None:
-            self.channel.refuse(400, complaint)
+        error_text = self._host_error(headers)
+        if error_text is not None:
+            self.channel.refuse(400, error_text)
             return
         if headers.get("expect", "100-continue").lower() != "100-continue":
             self.answer(Response(417, headers={"Connection": "close"}, close=True))

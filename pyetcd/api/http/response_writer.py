@@ -165,8 +165,8 @@ class UpgradeChannel(Protocol):
 class Upload(Protocol):
     """Receives, as a stream, a request body that is too large to buffer."""
 
-    def feed(self, data: bytes, go_on: Callable[[], object]) -> bool:
-        """Receive a chunk. Return False to pause the input until ``go_on`` is called."""
+    def feed(self, data: bytes, resume: Callable[[], object]) -> bool:
+        """Receive a chunk. Return False to pause the input until ``resume`` is called."""
 
     def end(self, done: Done) -> object:
         """Respond to the request, whose body is now complete."""

@@ -131,13 +131,13 @@ class ClusterService:
         """Log a change that was refused to protect the quorum, with etcd's message."""
         if isinstance(error, UnhealthyCluster):
             peers = "majority" if action == "add" else "all"
-            why = f"local member has not been connected to {peers} peers, reconfigure breaks active quorum"
+            reason = f"local member has not been connected to {peers} peers, reconfigure breaks active quorum"
         elif isinstance(error, NotEnoughStarted):
-            why = "not enough healthy members"
+            reason = "not enough healthy members"
         else:
             return
         ids = {"local-member-id": f"{self.member.id:x}", f"requested-member-{action}": f"{member:x}"}
-        self.member.log.warn(f"rejecting member {action} request; {why}", ids)
+        self.member.log.warn(f"rejecting member {action} request; {reason}", ids)
 
     def _active_for(self, member: int) -> float:
         return math.inf if member == self.member.id else self.member.peers.active_for(member)

@@ -51,7 +51,7 @@ def _open(guard: Guard, start: Callable[[Call], Inbound | None], call: Call) -> 
 class WaitingStream:
     """A bidirectional stream that buffers its messages, and starts its handler once the token is known."""
 
-    __slots__ = ("_inbound", "_size", "_start", "_buffered", "call")
+    __slots__ = ("_buffered", "_inbound", "_size", "_start", "call")
 
     def __init__(self, start: Callable[[Call], Inbound | None], call: Call) -> None:
         self._start = start
@@ -68,10 +68,10 @@ class WaitingStream:
             fail(self.call, error)
             return
         inbound = self._inbound = self._start(self.call)
-        untold, self._buffered = self._buffered, []
+        buffered, self._buffered = self._buffered, []
         if inbound is not None:  # the stream was not rejected
-            for tell in untold:
-                tell(inbound)
+            for deliver in buffered:
+                deliver(inbound)
 
     # -- http2.method.Inbound --------------------------------------------------------------------------------------
 
@@ -81,11 +81,11 @@ class WaitingStream:
     def half_close(self) -> None:
         self._deliver(lambda inbound: inbound.half_close())
 
-    def _deliver(self, tell: Callable[[Inbound], object], size: int = 0) -> None:
+    def _deliver(self, deliver: Callable[[Inbound], object], size: int = 0) -> None:
         if self._inbound is not None:
-            tell(self._inbound)
+            deliver(self._inbound)
             return
-        self._buffered.append(tell)
+        self._buffered.append(deliver)
         self._size += size + 64
         if self._size > MOST_BYTES:
             self.open()

@@ -116,15 +116,15 @@ class KVService:
         call.reply(header if kv is None else header + kv + _COUNT_ONE)
 
     def _timed_key(self, call: Call, key: bytes) -> None:
-        began = self.member.now()
+        start_time = self.member.now()
         self._one_key(call, key)
-        self.quick_reads.sample(self.member.now() - began)
+        self.quick_reads.sample(self.member.now() - start_time)
 
-    def _awaited_key(self, call: Call, body: bytes, began: float, error: EtcdError | None) -> None:
+    def _awaited_key(self, call: Call, body: bytes, start_time: float, error: EtcdError | None) -> None:
         """Respond with the key after the linearizable wait. Errors, slow reads and authentication use the full path."""
-        seconds = self.member.now() - began
+        seconds = self.member.now() - start_time
         if error is not None or seconds > self._unusual or self.auth.enabled:
-            self._run_range(call, rpc.RangeRequest.FromString(body), began, error)
+            self._run_range(call, rpc.RangeRequest.FromString(body), start_time, error)
         elif call.open:
             quick = self.quick_reads
             quick.count += 1
@@ -143,13 +143,13 @@ class KVService:
         else:
             self.member.linearizable(read, call)
 
-    def _run_range(self, call: Call, r: rpc.RangeRequest, began: float, error: EtcdError | None) -> None:
+    def _run_range(self, call: Call, r: rpc.RangeRequest, start_time: float, error: EtcdError | None) -> None:
         if error is None:
             try:
                 caller = self.guard.reader(call, self.guard.permits.range, r)
             except EtcdError as refused:
                 error = refused
-        answer = partial(self._answer_range, call, r, began)
+        answer = partial(self._answer_range, call, r, start_time)
         if error is not None:
             answer(error)
         else:
@@ -168,8 +168,10 @@ class KVService:
                 result = error
         answer(result)
 
-    def _answer_range(self, call: Call, r: rpc.RangeRequest, began: float, result: RangeResult | EtcdError) -> None:
-        self._count("Range", call, r, began, result)
+    def _answer_range(
+        self, call: Call, r: rpc.RangeRequest, start_time: float, result: RangeResult | EtcdError
+    ) -> None:
+        self._count("Range", call, r, start_time, result)
         if isinstance(result, EtcdError):
             fail(call, result)
             return
@@ -183,10 +185,10 @@ class KVService:
             size = len(header) + kvs.size + len(tail)
             call.reply_rope(size, chain((header,), kvs.pieces(), (tail,) if tail else ()))
 
-    def _count(self, kind: str, call: Call, r: Any, began: float, outcome: Any) -> None:
+    def _count(self, kind: str, call: Call, r: Any, start_time: float, outcome: Any) -> None:
         """Record the duration of a read that is about to be answered."""
         durations = self.durations
-        seconds = self.member.now() - began
+        seconds = self.member.now() - start_time
         durations.read(kind, r, outcome, seconds)
         if self.observer is not None:
             count = outcome.count if isinstance(outcome, RangeResult) else -1
@@ -257,8 +259,8 @@ class KVService:
         else:
             self._work(call, caller, self.member.machine.read_txn(r), answer)
 
-    def _answer_read_txn(self, call: Call, r: rpc.TxnRequest, began: float, outcome: Result) -> None:
-        self._count("ReadonlyTxn", call, r, began, outcome)
+    def _answer_read_txn(self, call: Call, r: rpc.TxnRequest, start_time: float, outcome: Result) -> None:
+        self._count("ReadonlyTxn", call, r, start_time, outcome)
         self._answer(call, outcome)
 
     def compact(self, call: Call, body: bytes) -> None:

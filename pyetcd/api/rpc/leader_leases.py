@@ -46,5 +46,5 @@ class LeaderLeases:
                 found.ClearField("header")
             done(found)
 
-        asked = leases.LeaseInternalRequest(LeaseTimeToLiveRequest=request)
-        self._member.peers.ask_leader("/leases/internal", asked.SerializeToString(), answered)
+        internal_request = leases.LeaseInternalRequest(LeaseTimeToLiveRequest=request)
+        self._member.peers.ask_leader("/leases/internal", internal_request.SerializeToString(), answered)

@@ -61,8 +61,8 @@ def promote(member: Member, id: int, done: Done, call: WaitingCall, *, strict: b
     """
     if member.leader != member.id:
         headers = {"Authorization": authorization} if authorization else {}
-        answered = for_call(call, lambda reply: done(_result(reply)))
-        member.peers.ask_leader(f"/members/promote/{id}", b"", answered, headers)
+        on_response = for_call(call, lambda reply: done(_result(reply)))
+        member.peers.ask_leader(f"/members/promote/{id}", b"", on_response, headers)
     elif id in member.membership.members:
         _promote_at_leader(member, id, done, call, strict, None)
     else:  # another member may already have applied and acknowledged the addition of this learner

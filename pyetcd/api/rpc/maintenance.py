@@ -156,12 +156,12 @@ class MaintenanceService:
         run_in_slices(steps, self.member.soon, partial(self._done, call, answer, timings, self.member.now()), call)
 
     def _done(
-        self, call: Call, answer: Callable[[Call, Any], None], timings: Histogram, began: float, result: Any
+        self, call: Call, answer: Callable[[Call, Any], None], timings: Histogram, start_time: float, result: Any
     ) -> None:
         if isinstance(result, EtcdError):
             fail(call, result)
         else:
-            timings.add(self.member.now() - began)
+            timings.add(self.member.now() - start_time)
             answer(call, result)
 
     def alarm(self, call: Call, body: bytes) -> None:
@@ -184,14 +184,14 @@ class MaintenanceService:
         except EtcdError as error:
             fail(call, error)
             return
-        began = self.member.now()
+        start_time = self.member.now()
         self.durations.open_snapshots += 1
         version = "" if self.release.unversioned_storage else self._storage_version()
-        SnapshotStream(call, rows, version, self.member.soon, partial(self._snapshot_ended, began)).step()
+        SnapshotStream(call, rows, version, self.member.soon, partial(self._snapshot_ended, start_time)).step()
 
-    def _snapshot_ended(self, began: float) -> None:
+    def _snapshot_ended(self, start_time: float) -> None:
         self.durations.open_snapshots -= 1
-        self.durations.snapshots.add(self.member.now() - began)
+        self.durations.snapshots.add(self.member.now() - start_time)
 
     def defragment(self, call: Call, body: bytes) -> None:
         """Reclaim free disk space. The response is empty and has no header."""
@@ -200,10 +200,10 @@ class MaintenanceService:
             self._pause(True)
             self.space.defragment(for_call(call, partial(self._answer_defragment, call, self.member.now())))
 
-    def _answer_defragment(self, call: Call, began: float, error: BaseException | None) -> None:
+    def _answer_defragment(self, call: Call, start_time: float, error: BaseException | None) -> None:
         self.durations.defragmenting = False
         self._pause(False)
-        self.durations.defragmentations.add(self.member.now() - began)
+        self.durations.defragmentations.add(self.member.now() - start_time)
         if error is None:
             call.reply(b"")
         else:

@@ -22,14 +22,14 @@ class ServiceRouter:
         self._has_leader = has_leader
         self._versions: dict[bytes, dict[bytes, Method]] = {}
 
-    def intercept(self, place: int, paths: Iterable[bytes], interceptor: Interceptor) -> None:
+    def intercept(self, position: int, paths: Iterable[bytes], interceptor: Interceptor) -> None:
         """Pass the requests for ``paths`` through ``interceptor`` before they reach their service.
 
-        Interceptors run in ascending order of ``place``, regardless of when they were added. Each place has one
+        Interceptors run in ascending order of ``position``, regardless of when they were added. Each place has one
         interceptor. The change applies immediately, including to open connections. Unknown paths are ignored.
         """
         for path in self.methods.keys() & paths:
-            self._interceptors[path][place] = interceptor
+            self._interceptors[path][position] = interceptor
             start = self._intercepted(self.methods[path])
             for methods in (self.methods, *self._versions.values()):
                 if path in methods:

@@ -127,7 +127,7 @@ class WatchSession:
     def message(self, body: bytes) -> None:
         if not self.call.open:
             return
-        began = self._service.member.now()
+        start_time = self._service.member.now()
         request = decode(self.call, rpc.WatchRequest, body, STREAM)
         if request is None:
             self.closed()
@@ -139,7 +139,7 @@ class WatchSession:
             self.stream.cancel(request.cancel_request.watch_id)
         elif kind == "progress_request":
             self.stream.report_progress()
-        self._service.member.durations.watch_controls.add(self._service.member.now() - began)
+        self._service.member.durations.watch_controls.add(self._service.member.now() - start_time)
         if self.stream.unread_replies > UNREAD_REPLIES:
             self.fail(Code.RESOURCE_EXHAUSTED, "etcdserver: too many requests")
 
@@ -189,8 +189,8 @@ class WatchSession:
     def _tick(self) -> None:
         self._cancel_tick = None
         member = self._service.member
-        began = member.now()
+        start_time = member.now()
         self.stream.send_periodic_progress()
-        member.durations.watch_progress.add(member.now() - began)
+        member.durations.watch_progress.add(member.now() - start_time)
         if any(watcher.progress for watcher in self.stream.watchers.values()):
             self._schedule_tick()

@@ -21,7 +21,7 @@ class Requests:
     request ID.
     """
 
-    __slots__ = ("_possibly_lost", "_now", "_requests", "_term")
+    __slots__ = ("_now", "_possibly_lost", "_requests", "_term")
 
     def __init__(self) -> None:
         self._now = self._term = 0
@@ -53,11 +53,11 @@ class Requests:
         """
         if term <= self._term:
             return []
-        doubtful, self._possibly_lost = self._possibly_lost, set()
-        return [request for data in doubtful if (request := self.take(data)) is not None]
+        possibly_lost, self._possibly_lost = self._possibly_lost, set()
+        return [request for data in possibly_lost if (request := self.take(data)) is not None]
 
     def tick(self) -> None:
-        """Count a tick, and discard the requests that are older than LOST_AFTER."""
+        """Count a tick, and discard the requests that are older than LOST_AFTER_TICKS."""
         self._now += 1
         for data, (since, _) in list(self._requests.items()):
             if since > self._now - LOST_AFTER_TICKS:

@@ -15,8 +15,8 @@ class SnapshotSink(Protocol):
 
     def write(self, block: bytes) -> object: ...
 
-    def ready(self, go_on: Callable[[], object]) -> bool:
-        """Return whether more blocks may be written. If not, ``go_on`` is called when writing may resume."""
+    def ready(self, resume: Callable[[], object]) -> bool:
+        """Return whether more blocks may be written. If not, ``resume`` is called when writing may resume."""
 
     def finish(self, done: Callable[[BaseException | None], object]) -> object:
         """Mark the snapshot as complete. ``done`` receives None once it is on disk, or the error."""

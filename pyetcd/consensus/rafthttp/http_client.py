@@ -78,14 +78,14 @@ class ResponseReader:
     def ends_with_connection(self) -> bool:
         return self._answer is not None and self._length is None and self._unchunker is None
 
-    def _begin(self, answer: Answer) -> None:
-        self._answer, self._data = answer, b""
-        if answer.status == 204:
+    def _begin(self, response: Answer) -> None:
+        self._answer, self._data = response, b""
+        if response.status == 204:
             self._length = 0
-        elif answer.headers.get("transfer-encoding") == "chunked":
+        elif response.headers.get("transfer-encoding") == "chunked":
             self._unchunker = Unchunker()
-        elif "content-length" in answer.headers:
-            self._length = int(answer.headers["content-length"])
+        elif "content-length" in response.headers:
+            self._length = int(response.headers["content-length"])
 
 
 class Exchange(Protocol):
@@ -114,18 +114,18 @@ class Exchange(Protocol):
             self.transport.abortConnection()
             return
         try:
-            answer = self._reader.feed(data)
+            response = self._reader.feed(data)
         except ValueError as error:
             self._end(Failure(ConnectionError(str(error))))
         else:
-            if answer is not None:
-                self._end(answer)
+            if response is not None:
+                self._end(response)
 
     def connectionLost(self, reason: Any = None) -> None:
         self.lost = True
         self.resumeProducing()
-        answer = self._reader.end() if self._reader.ends_with_connection else None
-        self._end(answer or Failure(ConnectionError(cause_of(reason) or "unexpected EOF")))
+        response = self._reader.end() if self._reader.ends_with_connection else None
+        self._end(response or Failure(ConnectionError(cause_of(reason) or "unexpected EOF")))
 
     def abort(self) -> None:
         """Abort the connection and stop waiting for its response."""
@@ -133,9 +133,9 @@ class Exchange(Protocol):
         self.transport.abortConnection()
 
     def _end(self, result: Answer | Failure) -> None:
-        answered, self._answered = self._answered, None
-        if answered is not None:
-            answered.callback(result)
+        future, self._answered = self._answered, None
+        if future is not None:
+            future.callback(result)
 
     # -- IPushProducer ---------------------------------------------------------------------------------------------
 
@@ -176,18 +176,18 @@ class PeerConnection:
             tune(exchange.transport.getHandle())
         framing = {"Content-Length": str(len(body))} if more is None else {"Transfer-Encoding": "chunked"}
         head = request_head(method, url, path, {**headers, **framing})
-        answered = exchange.expect()
+        future = exchange.expect()
         try:
             exchange.transport.write(head + (body if more is None else chunk(body)))
             if more is not None:
                 await self._write_chunks(exchange, more)
-            answer = await (self._with_timeout(answered) if more is None else answered)
+            response = await (self._with_timeout(future) if more is None else future)
         except BaseException:
             self.close()
             raise
-        if answer.headers.get("connection") == "close":
+        if response.headers.get("connection") == "close":
             self.close()
-        return answer
+        return response
 
     @property
     def is_open(self) -> bool:
@@ -215,8 +215,8 @@ class PeerConnection:
                 await exchange.drained
         exchange.transport.write(LAST_CHUNK)
 
-    async def _with_timeout(self, answered: Deferred[Answer]) -> Answer:
+    async def _with_timeout(self, future: Deferred[Answer]) -> Answer:
         try:
-            return await answered.addTimeout(PROGRESS_TIMEOUT, self._dialer.reactor)
+            return await future.addTimeout(PROGRESS_TIMEOUT, self._dialer.reactor)
         except Late:
             raise TimeoutError from None

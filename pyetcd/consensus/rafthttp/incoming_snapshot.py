@@ -28,14 +28,14 @@ class IncomingSnapshot:
         self._body = SnapshotBody(self._begin)
         self._sink: SnapshotSink | None = None
 
-    def feed(self, data: bytes, go_on: Callable[[], object]) -> bool:
-        """Process a piece of the body. Return False if the caller must pause until ``go_on`` is called."""
+    def feed(self, data: bytes, resume: Callable[[], object]) -> bool:
+        """Process a piece of the body. Return False if the caller must pause until ``resume`` is called."""
         if self._refusal is None:
             try:
                 self._body.feed(data)
             except ValueError as error:
                 self._refusal = self._undecodable(str(error))
-        return self._sink is None or self._sink.ready(go_on)
+        return self._sink is None or self._sink.ready(resume)
 
     def end(self, done: Callable[[Refusal | None], object]) -> None:
         """Finish the body. ``done`` receives None once the snapshot is on disk and Raft has its message."""
@@ -80,9 +80,9 @@ class IncomingSnapshot:
             self._sink.abort()
         return _unsaved(error)
 
-    def _undecodable(self, why: str) -> Refusal:
+    def _undecodable(self, reason: str) -> Refusal:
         self._transfers_of(UNTOLD).failures += 1
-        return Refusal(400, f"failed to decode raft message ({why})")
+        return Refusal(400, f"failed to decode raft message ({reason})")
 
     def _count(self, arrived: bool) -> None:
         self._transfers.end(arrived, time.monotonic() - self._began)

@@ -115,7 +115,7 @@ class Peer:
     async def _post_snapshot(self, message: bytes, database: AsyncIterable[bytes]) -> None:
         connection, url = PeerConnection(self._local.dialer), self.urls.current
         headers = {"Content-Type": "application/octet-stream", **self._local.own.request_headers()}
-        transfers, arrived, began = self.status.sent_snapshots, False, time.monotonic()
+        transfers, arrived, start_time = self.status.sent_snapshots, False, time.monotonic()
         transfers.begin()
         try:
             body = encode_snapshot_message(message)
@@ -128,5 +128,5 @@ class Peer:
             self._lost()
         finally:
             connection.close()
-            transfers.end(arrived, time.monotonic() - began)
+            transfers.end(arrived, time.monotonic() - start_time)
         self._local.raft.snapshot_sent(self.status.id, arrived)

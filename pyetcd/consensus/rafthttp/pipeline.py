@@ -15,10 +15,10 @@ MOST_WAITING = 64
 _CONNECTIONS = 4
 
 
-def check_taken(answer: Answer) -> None:
+def check_taken(response: Answer) -> None:
     """Raise ConnectionError if the peer did not accept the request."""
-    if answer.status != 204:
-        raise ConnectionError(answer.body.decode("latin-1").strip() or f"unexpected http status {answer.status}")
+    if response.status != 204:
+        raise ConnectionError(response.body.decode("latin-1").strip() or f"unexpected http status {response.status}")
 
 
 class Pipeline:

@@ -37,14 +37,14 @@ class Prober:
             self._connection.close()
 
     async def _probe(self) -> None:
-        peer, log, began = f"{self._status.id:x}", self._local.log, time.monotonic()
+        peer, log, start_time = f"{self._status.id:x}", self._local.log, time.monotonic()
         try:
-            answer = await self._connection.ask("GET", self._urls.current, "/raft/probing", {})
-            drift = time.time() - datetime.fromisoformat(json.loads(answer.body)["Now"]).timestamp()
+            response = await self._connection.ask("GET", self._urls.current, "/raft/probing", {})
+            drift = time.time() - datetime.fromisoformat(json.loads(response.body)["Now"]).timestamp()
         except (OSError, ValueError, LookupError, TypeError) as error:
             log.warn("prober detected unhealthy status", remote_peer_id=peer, error=str(error))
             return
-        took = time.monotonic() - began
+        took = time.monotonic() - start_time
         self._status.round_trips.add(took)
         if abs(drift) - took > _DRIFT:
             log.warn("prober found high clock drift", remote_peer_id=peer, clock_drift=f"{drift:.3f}s")

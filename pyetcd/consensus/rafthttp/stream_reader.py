@@ -37,10 +37,10 @@ _IGNORED = {
 class StreamRejected(ConnectionError):
     """The peer responded with an error instead of a stream."""
 
-    def __init__(self, answer: Answer, text: str) -> None:
+    def __init__(self, response: Answer, text: str) -> None:
         super().__init__(text)
-        self.removed = answer.status == REMOVED.status
-        self.cluster_id = answer.headers.get("x-etcd-cluster-id", "")
+        self.removed = response.status == REMOVED.status
+        self.cluster_id = response.headers.get("x-etcd-cluster-id", "")
 
 
 class StreamAnswer(Protocol):
@@ -86,12 +86,12 @@ class StreamAnswer(Protocol):
                 raise ValueError("malformed HTTP response")
             return b""
         self._head = b""
-        answer = read_head(head)
-        if answer.status != 200:
-            raise StreamRejected(answer, body.decode("latin-1").strip() or f"unhandled status {answer.status}")
-        if not supports_streams(answer.headers):
+        response = read_head(head)
+        if response.status != 200:
+            raise StreamRejected(response, body.decode("latin-1").strip() or f"unhandled status {response.status}")
+        if not supports_streams(response.headers):
             raise ConnectionError("unsupported stream type")
-        chunked = answer.headers.get("transfer-encoding") == "chunked"
+        chunked = response.headers.get("transfer-encoding") == "chunked"
         self._unchunk = Unchunker().feed if chunked else bytes
         self._established()
         return self._unchunk(body)
@@ -141,7 +141,7 @@ class StreamReader:
     async def run(self) -> None:
         """Keep a stream open until this coroutine is canceled or the peer reports that this member was removed."""
         while True:
-            url, began = self._urls.current, time.monotonic()
+            url, start_time = self._urls.current, time.monotonic()
             try:
                 await self._read(url)
             except (OSError, ValueError) as error:
@@ -153,17 +153,17 @@ class StreamReader:
                 self._established = False
                 self._process.stream_ends()
                 self._log_event(self._local.log.warn, "lost TCP streaming connection with remote peer")
-            await deferLater(self._local.dialer.reactor, max(began + REDIAL - time.monotonic(), 0))
+            await deferLater(self._local.dialer.reactor, max(start_time + REDIAL - time.monotonic(), 0))
 
     async def _read(self, url: str) -> None:
         own, dialer = self._local.own, self._local.dialer
-        answer = await dialer.connect(url, StreamAnswer(dialer.reactor, self._decoder(), self._begins, self._status))
+        response = await dialer.connect(url, StreamAnswer(dialer.reactor, self._decoder(), self._begins, self._status))
         try:
             path = f"/raft/stream/{self._kind}/{own.id:x}"
-            answer.transport.write(request_head("GET", url, path, own.request_headers(self._status.id)))
-            await answer.ended
+            response.transport.write(request_head("GET", url, path, own.request_headers(self._status.id)))
+            await response.ended
         finally:
-            answer.transport.abortConnection()
+            response.transport.abortConnection()
 
     def _begins(self) -> None:
         self._established = True
@@ -178,16 +178,16 @@ class StreamReader:
         if isinstance(error, ConnectionRefusedError):
             self._process.refuses(url)
         self._status.deactivate(f"read {NAMES[self._kind]}", error)
-        complaint = _IGNORED.get(str(error), "")
-        if complaint and complaint != self._last_error:
+        error_text = _IGNORED.get(str(error), "")
+        if error_text and error_text != self._last_error:
             self._log_event(
                 self._local.log.warn,
-                f"request sent was ignored by remote peer due to {complaint}",
+                f"request sent was ignored by remote peer due to {error_text}",
                 local_member_cluster_id=f"{self._local.own.cluster_id:x}",
                 remote_peer_cluster_id=error.cluster_id if isinstance(error, StreamRejected) else "",
                 error=str(error),
             )
-        self._last_error = complaint
+        self._last_error = error_text
 
     def _log_event(self, write: Callable[..., None], text: str, **fields: str) -> None:
         write(

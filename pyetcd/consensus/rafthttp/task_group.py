@@ -39,10 +39,10 @@ class TaskGroup:
             running.cancel()
 
 
-async def together(works: Iterable[Coroutine[Any, Any, T]]) -> list[T]:
-    """Return the results of all ``works``. The first error is raised unwrapped, which preserves a cancellation."""
+async def together(coroutines: Iterable[Coroutine[Any, Any, T]]) -> list[T]:
+    """Return the results of all ``coroutines``. The first error is raised unwrapped, which preserves a cancellation."""
     try:
-        return await gatherResults([Deferred.fromCoroutine(work) for work in works], consumeErrors=True)
+        return await gatherResults([Deferred.fromCoroutine(work) for work in coroutines], consumeErrors=True)
     except FirstError as first:
         first.subFailure.raiseException()
 

@@ -115,16 +115,16 @@ class Transport:
 
     def judge_stream(self, path: str, headers: Mapping[str, str]) -> StreamRequest | Refusal:
         """Validate a stream request. Raises ValueError if the connection must be closed without a response."""
-        judged = judge_stream_request(path, headers, self.own, self)
-        if judged == UNKNOWN_SENDER:
+        validated = judge_stream_request(path, headers, self.own, self)
+        if validated == UNKNOWN_SENDER:
             self._register_sender(headers)
-        elif judged == OTHER_CLUSTER:
+        elif validated == OTHER_CLUSTER:
             self._mismatches.rejected(self.own, headers)
-        elif judged == REMOVED:
+        elif validated == REMOVED:
             ids = {"local-member-id": f"{self.own.id:x}", "remote-peer-id-from": path.rpartition("/")[2]}
             self._local.log.warn("rejected stream from remote peer because it was removed", ids)
         self._note_tables(headers)
-        return judged
+        return validated
 
     def open_stream(self, request: StreamRequest, channel: Channel) -> StreamWriter:
         """Send the requested stream on ``channel`` until ``close_stream`` is called."""

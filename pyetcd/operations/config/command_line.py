@@ -29,21 +29,21 @@ def parse_command_line(arguments: Sequence[str]) -> Settings:
     settings = Settings()
     position = 0
     while position < len(arguments):
-        word = arguments[position]
-        if len(word) < 2 or word[0] != "-":
+        argument = arguments[position]
+        if len(argument) < 2 or argument[0] != "-":
             break
         position += 1
-        if word == "--":
+        if argument == "--":
             break
-        position = _one_flag(settings, word, arguments, position)
+        position = _one_flag(settings, argument, arguments, position)
     settings.positional = list(arguments[position:])
     return settings
 
 
-def _one_flag(settings: Settings, word: str, arguments: Sequence[str], position: int) -> int:
-    body = word[2:] if word.startswith("--") else word[1:]
+def _one_flag(settings: Settings, argument: str, arguments: Sequence[str], position: int) -> int:
+    body = argument[2:] if argument.startswith("--") else argument[1:]
     if body[:1] in ("", "-", "="):
-        raise UsageError(f"bad flag syntax: {word}")
+        raise UsageError(f"bad flag syntax: {argument}")
     name, has_value, value = body.partition("=")
     flag = FLAGS.get(name)
     if flag is None:

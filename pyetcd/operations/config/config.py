@@ -185,11 +185,13 @@ def _keepalive(settings: Settings) -> dict[str, float]:
 
     If either the interval or the timeout is not positive, both get their defaults.
     """
-    least, idle, timeout = (settings.seconds(f"grpc-keepalive-{name}") for name in ("min-time", "interval", "timeout"))
+    min_time, idle, timeout = (
+        settings.seconds(f"grpc-keepalive-{name}") for name in ("min-time", "interval", "timeout")
+    )
     if min(idle, timeout) <= 0:
         idle, timeout = 7200.0, 20.0
     return {
-        "grpc_keepalive_min_time": least if least > 0 else 300.0,
+        "grpc_keepalive_min_time": min_time if min_time > 0 else 300.0,
         "grpc_keepalive_interval": idle,
         "grpc_keepalive_timeout": timeout,
     }

@@ -190,28 +190,30 @@ def _read_discovery(settings: Settings, value: Any) -> None:
                 settings.values["discovery-endpoints"] = tuple(str(item) for item in found)
 
 
-def _check_type(value: Any, wanted: str, place: str) -> Any:
+def _check_type(value: Any, wanted: str, field_path: str) -> Any:
     """Return the value as the Go type ``wanted``. Raises ConfigError with the message of Go's JSON decoder."""
     if wanted in ("string", "config.V2DeprecationEnum") and isinstance(value, str):
         return value
     if wanted == "bool" and isinstance(value, bool):
         return value
     if wanted == "[]string" and isinstance(value, list):
-        return [_check_type(item, "string", place) for item in value if item is not None]
+        return [_check_type(item, "string", field_path) for item in value if item is not None]
     if wanted in _BOUNDS and isinstance(value, (int, float)) and not isinstance(value, bool):
         lowest, highest = _BOUNDS[wanted]
         if value == int(value) and lowest <= value <= highest:
             return int(value)
-        raise _type_error(value, wanted, place, number=True)
-    raise _type_error(value, wanted, place)
+        raise _type_error(value, wanted, field_path, number=True)
+    raise _type_error(value, wanted, field_path)
 
 
-def _type_error(value: Any, wanted: str, place: str, *, into: str | None = None, number: bool = False) -> ConfigError:
+def _type_error(
+    value: Any, wanted: str, field_path: str, *, into: str | None = None, number: bool = False
+) -> ConfigError:
     if isinstance(value, bool):
         found = "bool"
     elif isinstance(value, (int, float)):
         found = f"number {value}" if number else "number"
     else:
         found = "array" if isinstance(value, list) else "object" if isinstance(value, dict) else "string"
-    target = place if into is not None else f"Go struct field {place} of type {wanted}"
+    target = field_path if into is not None else f"Go struct field {field_path} of type {wanted}"
     return ConfigError(f"error unmarshaling JSON: while decoding JSON: json: cannot unmarshal {found} into {target}")

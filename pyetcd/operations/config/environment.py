@@ -29,16 +29,16 @@ def apply_environment(settings: Settings, environ: Mapping[str, str], log: Logge
         # Many container images set this variable. As a flag, it would print the version and exit.
         log.warn("cannot set special environment variable", key="ETCD_VERSION", value=version)
     environ = {key: value for key, value in environ.items() if key != "ETCD_VERSION" or not value}
-    used, complaint = _read_variables(settings, environ, on_command_line, log)
+    used, error_text = _read_variables(settings, environ, on_command_line, log)
     _check_others(environ, used, on_command_line, log)
-    if complaint:
-        raise ConfigError(complaint)
+    if error_text:
+        raise ConfigError(error_text)
 
 
 def _read_variables(
     settings: Settings, environ: Mapping[str, str], skip: set[str], log: Logger
 ) -> tuple[set[str], str]:
-    used, complaint = set(), ""
+    used, error_text = set(), ""
     for name in sorted(FLAGS):
         flag = FLAGS[name]
         value = environ.get(flag.variable, "")
@@ -48,13 +48,13 @@ def _read_variables(
         try:
             settings.read(flag, value)
         except ValueSyntax as error:
-            complaint = f"invalid value {quote(value)} for {flag.variable}: {error}"
+            error_text = f"invalid value {quote(value)} for {flag.variable}: {error}"
         else:
             log.info(
                 "recognized and used environment variable",
                 {"variable-name": flag.variable, "variable-value": shown_value(name, value)},
             )
-    return used, complaint
+    return used, error_text
 
 
 def _check_others(environ: Mapping[str, str], used: set[str], on_command_line: set[str], log: Logger) -> None:

@@ -28,8 +28,8 @@ def parse_gates(text: str, current: dict[str, bool]) -> dict[str, bool]:
     wanted: dict[str, bool] = {}
     for part in text.split(","):
         if part:
-            name, given, value = part.partition("=")
-            wanted[name.strip()] = _gate_value(name.strip(), given, value.strip())
+            name, separator, value = part.partition("=")
+            wanted[name.strip()] = _gate_value(name.strip(), separator, value.strip())
     gates = dict(current)
     for name, on in wanted.items():
         if name not in DEFAULTS and name not in _STAGES:
@@ -41,8 +41,8 @@ def parse_gates(text: str, current: dict[str, bool]) -> dict[str, bool]:
     return gates
 
 
-def _gate_value(name: str, given: str, value: str) -> bool:
-    if not given:
+def _gate_value(name: str, separator: str, value: str) -> bool:
+    if not separator:
         raise ValueSyntax(f"missing bool value for {name}")
     try:
         return parse_bool(value)

@@ -38,7 +38,7 @@ def load_config(
     ``command`` is the full command line, which is logged. If ``instead`` is given, it replaces the configured logger,
     whose outputs are then not opened. If the command must exit, this logs the reason and raises FatalExit.
     """
-    log, complaint = instead or Logger(), None
+    log, config_error = instead or Logger(), None
     try:
         if settings.positional:
             raise ConfigError(f"{quote(settings.positional[0])} is not a valid flag")
@@ -52,13 +52,13 @@ def load_config(
         if settings.on("enable-distributed-tracing"):
             check_packages()
     except ConfigError as error:
-        complaint = error
+        config_error = error
     log.info("Running: ", args=without_secrets(command))
-    if complaint is not None:
-        log.warn("failed to verify flags", error=complaint)
-        if isinstance(complaint, UnsetAdvertiseClientUrls):
-            log.warn("advertise client URLs are not set", error=complaint)
-        raise FatalExit("", reason=str(complaint))
+    if config_error is not None:
+        log.warn("failed to verify flags", error=config_error)
+        if isinstance(config_error, UnsetAdvertiseClientUrls):
+            log.warn("advertise client URLs are not set", error=config_error)
+        raise FatalExit("", reason=str(config_error))
     return _build(settings, log), log
 
 

@@ -73,8 +73,8 @@ def parse_url(text: str) -> Url:
 
 
 def _split(text: str) -> tuple[str, str, str]:
-    def bad(why: str) -> ValueSyntax:
-        return ValueSyntax(f"parse {quote(text)}: {why}")
+    def bad(reason: str) -> ValueSyntax:
+        return ValueSyntax(f"parse {quote(text)}: {reason}")
 
     if re.search(r"[\x00-\x1f\x7f]", text):
         raise ValueSyntax(f"parse {quote(text)}: net/url: invalid control character in URL")

@@ -30,8 +30,8 @@ def check_settings(settings: Settings, log: Logger) -> None:
     check_tracing(settings)
     check_gates(settings, log)
     if settings.seconds("compact-hash-check-time") <= 0:
-        shown = format_duration(settings.seconds("compact-hash-check-time"))
-        raise ConfigError(f"--compact-hash-check-time must be >0 (set to {shown})")
+        duration_text = format_duration(settings.seconds("compact-hash-check-time"))
+        raise ConfigError(f"--compact-hash-check-time must be >0 (set to {duration_text})")
     if settings.text("name") == "default":
         log.warn(
             "it isn't recommended to use default name, please set a value for --name. Note that etcd might run into "
@@ -73,10 +73,10 @@ def check_advertised(settings: Settings) -> None:
 
 def check_bootstrap(settings: Settings) -> None:
     endpoints = settings.strings("discovery-endpoints")
-    ways = (settings.text("initial-cluster"), settings.text("discovery-srv"), endpoints)
+    bootstrap_flags = (settings.text("initial-cluster"), settings.text("discovery-srv"), endpoints)
     if settings.text("initial-cluster-state") not in ("new", "existing"):
         raise ConfigError(f"unexpected clusterState {quote(settings.text('initial-cluster-state'))}")
-    if sum(map(bool, ways)) > 1:
+    if sum(map(bool, bootstrap_flags)) > 1:
         raise ConfigError(
             "multiple discovery or bootstrap flags are set. "
             'Choose one of "initial-cluster", "discovery-endpoints" or "discovery-srv"'

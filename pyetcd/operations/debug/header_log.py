@@ -31,6 +31,6 @@ class HeaderLoggingRouter(ServiceRouter):
     def admit(self, metadata: Metadata, method: Method) -> tuple[int, str] | None:
         now = time.strftime("%Y/%m/%d %H:%M:%S")
         for name, value in [(b":path", metadata.path), *metadata.items()]:
-            shown = b"(hidden)" if name.endswith(TOKEN_HEADERS) else value
-            self._write(f"{now} http2: decoded hpack field header field {quoted(name)} = {quoted(shown)}\n")
+            logged_value = b"(hidden)" if name.endswith(TOKEN_HEADERS) else value
+            self._write(f"{now} http2: decoded hpack field header field {quoted(name)} = {quoted(logged_value)}\n")
         return super().admit(metadata, method)

@@ -93,10 +93,10 @@ class Profiler:
     def _end(self, profile: cProfile.Profile, done: Done) -> None:
         profile.disable()
         self._busy = False
-        shown = io.StringIO()
+        output = io.StringIO()
         if profile.getstats():
-            pstats.Stats(profile, stream=shown).sort_stats("tottime").print_stats(_MAX_LINES)
-        done(_text(shown.getvalue()))
+            pstats.Stats(profile, stream=output).sort_stats("tottime").print_stats(_MAX_LINES)
+        done(_text(output.getvalue()))
 
 
 def requested_seconds(request: Request) -> float:

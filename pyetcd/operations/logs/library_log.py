@@ -17,7 +17,9 @@ class LibraryHandler(logging.Handler):
         self._log = log
 
     def emit(self, record: logging.LogRecord) -> None:
-        level = next((ours for theirs, ours in _LEVELS if record.levelno >= theirs), Level.DEBUG)
+        level = next(
+            (own_level for library_level, own_level in _LEVELS if record.levelno >= library_level), Level.DEBUG
+        )
         if level < self._log.level:
             return
         error = record.exc_info[1] if record.exc_info else None

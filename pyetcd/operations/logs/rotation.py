@@ -73,9 +73,9 @@ def parse_rotation(text: str) -> Rotation:
 def _check(field: str, value: Any) -> None:
     wanted = "bool" if field in ("localtime", "compress") else "int"
     if type(value).__name__ != wanted:
-        shown = f"number {value}" if isinstance(value, float) else _go_kind(value)
+        description = f"number {value}" if isinstance(value, float) else _go_kind(value)
         raise ConfigError(
-            f"invalid log rotation config: json: cannot unmarshal {shown} into Go struct field "
+            f"invalid log rotation config: json: cannot unmarshal {description} into Go struct field "
             f"logRotationConfig.Logger.{field} of type {wanted}"
         )
 

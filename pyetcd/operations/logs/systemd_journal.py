@@ -48,5 +48,5 @@ class SystemdJournal:
             "PACKAGE": os.path.dirname(caller),
             "SYSLOG_IDENTIFIER": self._identifier,
         }
-        shown = "".join(f"{name}={value}\n" for name, value in fields.items())
-        return b"MESSAGE\n" + len(data).to_bytes(8, "little") + data + b"\n" + shown.encode()
+        field_lines = "".join(f"{name}={value}\n" for name, value in fields.items())
+        return b"MESSAGE\n" + len(data).to_bytes(8, "little") + data + b"\n" + field_lines.encode()

@@ -26,12 +26,16 @@ class PeerCollector(Collector):
 
     def collect(self) -> Iterator[Metric]:
         peers = {f"{peer.id:x}": peer for peer in self._peers()}
-        met = {id: peer for id, peer in peers.items() if peer.active_since is not None or peer.disconnected}
-        yield self._between("etcd_network_active_peers", {id: met[id].active_since is not None for id in met})
-        yield self._between("etcd_network_disconnected_peers_total", {id: met[id].disconnected for id in met})
+        contacted = {id: peer for id, peer in peers.items() if peer.active_since is not None or peer.disconnected}
+        yield self._between(
+            "etcd_network_active_peers", {id: contacted[id].active_since is not None for id in contacted}
+        )
+        yield self._between(
+            "etcd_network_disconnected_peers_total", {id: contacted[id].disconnected for id in contacted}
+        )
         yield _counted("etcd_network_peer_sent_bytes_total", "To", {id: peers[id].sent_bytes for id in peers})
         yield _counted("etcd_network_peer_received_bytes_total", "From", {id: peers[id].received_bytes for id in peers})
-        failures = {id: peer.sent_failures for id, peer in peers.items() if peer.sent_failures or id not in met}
+        failures = {id: peer.sent_failures for id, peer in peers.items() if peer.sent_failures or id not in contacted}
         yield numbers("etcd_network_peer_sent_failures_total", (({"To": id}, count) for id, count in failures.items()))
         yield histograms(
             "etcd_network_peer_round_trip_time_seconds",
@@ -49,8 +53,10 @@ def _counted(name: str, label: str, values: Mapping[str, int]) -> Metric:
     return numbers(name, (({label: id}, value) for id, value in values.items() if value))
 
 
-def _transfers(way: str, label: str, transfers: dict[str, Transfers], refused: Mapping[str, int]) -> Iterator[Metric]:
-    name = f"etcd_network_snapshot_{way}_"
+def _transfers(
+    direction: str, label: str, transfers: dict[str, Transfers], refused: Mapping[str, int]
+) -> Iterator[Metric]:
+    name = f"etcd_network_snapshot_{direction}_"
     used = {id: found for id, found in transfers.items() if found.in_flight or found.successes or found.failures}
     yield numbers(f"{name}inflights_total", (({label: id}, found.in_flight) for id, found in used.items()))
     yield _counted(f"{name}success", label, {id: found.successes for id, found in used.items()})

@@ -110,8 +110,8 @@ class ServerCollector(Collector):
             (({"Local": own, "Remote": f"{id:x}"}, int(present)) for id, present in server.peers.items()),
         )
         if server.cluster_version:
-            shown = server.cluster_version.rpartition(".")[0]
-            yield number("etcd_cluster_version", 1, {"cluster_version": shown})
+            short_version = server.cluster_version.rpartition(".")[0]
+            yield number("etcd_cluster_version", 1, {"cluster_version": short_version})
         yield numbers(
             "etcd_server_feature_enabled",
             (({"name": name, "stage": stage}, int(on)) for name, (on, stage) in self._gates.items()),

@@ -33,9 +33,9 @@ _OPERATIONS = {"put": "put", "txn": "transaction", "delete_range": "delete_range
 class RequestStats:
     """A CallListener that logs each slow unary request, or every unary request at the debug level."""
 
-    def __init__(self, log: Logger, patience: float) -> None:
+    def __init__(self, log: Logger, slow_threshold: float) -> None:
         self._log = log
-        self._slow_threshold = patience
+        self._slow_threshold = slow_threshold
         self.ended = log_exceptions(log, self._ended)
 
     def _ended(self, seen: ObservedCall, seconds: float, code: int, size: int, body: bytes | None) -> None:
@@ -48,7 +48,7 @@ class RequestStats:
 
 
 def _stats(seen: ObservedCall, seconds: float, size: int, body: bytes | None) -> dict[str, Any]:
-    count, asked, found, answered, content = _contents(seen, size, body)
+    count, asked, found, response_size, content = _contents(seen, size, body)
     return {
         "start time": timestamp(time.time() - seconds),
         "time spent": Seconds(seconds),
@@ -57,7 +57,7 @@ def _stats(seen: ObservedCall, seconds: float, size: int, body: bytes | None) ->
         "request count": count,
         "request size": asked,
         "response count": found,
-        "response size": answered,
+        "response size": response_size,
         "request content": content,
     }
 
@@ -128,11 +128,11 @@ class ApplyLines:
 
     def slow_read(self, kind: str, message: Any, outcome: Any, seconds: float) -> None:
         if kind == "Range":
-            shown = ""
+            summary = ""
             if isinstance(outcome, RangeResult):
                 size = outcome.kvs.size + _header_size(outcome.revision)
-                shown = f"range_response_count:{outcome.returned} size:{size}"
-            self._slow("read-only range ", text(message), shown, outcome, seconds)
+                summary = f"range_response_count:{outcome.returned} size:{size}"
+            self._slow("read-only range ", text(message), summary, outcome, seconds)
         else:
             self._slow("read-only txn ", txn_text(message), _txn_response(outcome), outcome, seconds)
 
@@ -157,8 +157,8 @@ def error_text(error: EtcdError) -> str:
 def _size(outcome: Any) -> str:
     if not isinstance(outcome, ApplyResult):
         return ""
-    behind = outcome.size if isinstance(outcome, LongApplyResult) else 0
-    return f"size:{len(outcome.body) + behind + _header_size(outcome.revision)}"
+    trailing_size = outcome.size if isinstance(outcome, LongApplyResult) else 0
+    return f"size:{len(outcome.body) + trailing_size + _header_size(outcome.revision)}"
 
 
 def _header_size(revision: int) -> int:

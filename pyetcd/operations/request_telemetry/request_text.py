@@ -55,11 +55,11 @@ def _value(field: FieldDescriptor, value: Any) -> str:
 
 def put_text(r: Any) -> str:
     """Format a PutRequest without its value."""
-    shown: list[tuple[str, Any]] = [
+    pairs: list[tuple[str, Any]] = [
         ("key", r.key), ("value_size", len(r.value)), ("lease", r.lease), ("prev_kv", r.prev_kv),
         ("ignore_value", r.ignore_value), ("ignore_lease", r.ignore_lease),
     ]  # fmt: skip
-    return _old_text(shown)
+    return _old_text(pairs)
 
 
 def txn_text(r: Any) -> str:
@@ -97,9 +97,9 @@ def _enum(field: Any, value: int) -> str:
     return "" if not value else str(value) if known is None else str(known.name)
 
 
-def _old_text(shown: list[tuple[str, Any]]) -> str:
+def _old_text(pairs: list[tuple[str, Any]]) -> str:
     parts = []
-    for name, value in shown:
+    for name, value in pairs:
         if value:
             printed = quoted(value, "\\{:03o}") if isinstance(value, bytes) else str(value)
             parts.append(f"{name}:{'true' if value is True else printed} ")

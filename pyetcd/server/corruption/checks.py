@@ -126,8 +126,8 @@ class CorruptionChecks:
         corrupt += suspects(first, second, self._member.store.revision, peers, self._log)
         for member in corrupt[:1]:
             self._raise_alarm(member)
-        answered = sum(peer is not None for peer in peers.values())
-        self._log.info("finished peer corruption check", {"number-of-peers-checked": answered})
+        response_count = sum(peer is not None for peer in peers.values())
+        self._log.info("finished peer corruption check", {"number-of-peers-checked": response_count})
         done()
 
     def _raise_alarm(self, member: int) -> None:

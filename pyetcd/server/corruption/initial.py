@@ -34,10 +34,10 @@ def differing(member: Member, config: Config, own: HashResult, log: Logger) -> i
     return count
 
 
-def _ask(urls: tuple[str, ...], revision: int, context: ClientContexts, patience: float) -> PeerHash | None:
+def _ask(urls: tuple[str, ...], revision: int, context: ClientContexts, timeout: float) -> PeerHash | None:
     for url in urls:
         try:
-            return peer_hash(get_json(url, PATH, context, patience, question(revision))[1])
+            return peer_hash(get_json(url, PATH, context, timeout, question(revision))[1])
         except NO_ANSWER:
             continue
     return None

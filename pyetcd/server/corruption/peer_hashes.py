@@ -27,9 +27,9 @@ AskHashes = Callable[[int, Callable[[PeerHashes], object]], object]
 """Requests the hash at a revision from all peers."""
 
 
-def no_peers(_revision: int, answered: Callable[[PeerHashes], object]) -> None:
+def no_peers(_revision: int, on_response: Callable[[PeerHashes], object]) -> None:
     """Implement AskHashes for a single node by responding immediately with no hashes."""
-    answered({})
+    on_response({})
 
 
 def question(revision: int) -> bytes:
@@ -37,9 +37,11 @@ def question(revision: int) -> bytes:
     return json.dumps({"revision": revision}).encode()
 
 
-def peer_hash(told: dict[str, Any]) -> PeerHash:
+def peer_hash(log_fields: dict[str, Any]) -> PeerHash:
     """Return the hash in a JSON response. Raises LookupError or TypeError."""
-    return PeerHash(told.get("hash", 0), told.get("compact_revision", 0), told["header"].get("revision", 0))
+    return PeerHash(
+        log_fields.get("hash", 0), log_fields.get("compact_revision", 0), log_fields["header"].get("revision", 0)
+    )
 
 
 def suspects(own: HashResult, now: HashResult, revision: int, peers: PeerHashes, log: Logger) -> Iterable[int]:
@@ -51,21 +53,23 @@ def suspects(own: HashResult, now: HashResult, revision: int, peers: PeerHashes,
     for member, peer in peers.items():
         if peer is None:
             continue
-        who = {"follower-peer-id": format_id(member)}
+        peer_fields = {"follower-peer-id": format_id(member)}
         if peer.revision > revision:
             revisions = {"leader-revision": revision, "follower-revision": peer.revision}
-            log.warn("revision from follower must be less than or equal to leader's", {**revisions, **who})
+            log.warn("revision from follower must be less than or equal to leader's", {**revisions, **peer_fields})
             yield member
         compacted = {
             "leader-compact-revision": now.compact_revision,
             "follower-compact-revision": peer.compact_revision,
         }
         if peer.compact_revision > now.compact_revision:
-            log.warn("compact revision from follower must be less than or equal to leader's", {**compacted, **who})
+            log.warn(
+                "compact revision from follower must be less than or equal to leader's", {**compacted, **peer_fields}
+            )
             yield member
         if peer.compact_revision == own.compact_revision and peer.hash != own.hash:
             hashes = {"leader-hash": own.hash, "follower-hash": peer.hash}
-            log.warn("same compact revision then hashes must match", {**compacted, **hashes, **who})
+            log.warn("same compact revision then hashes must match", {**compacted, **hashes, **peer_fields})
             yield member
 
 
@@ -91,8 +95,8 @@ def judge_compaction(leader: int, own: HashResult, peers: PeerHashes, log: Logge
         by_hash.setdefault(peer.hash, []).append(member)
     if len(by_hash) == 1:
         if compared == len(peers):
-            told = {"revision": own.hash_revision, "compactRevision": own.compact_revision}
-            log.info("successfully checked hash on whole cluster", {"number-of-peers-checked": compared, **told})
+            log_fields = {"revision": own.hash_revision, "compactRevision": own.compact_revision}
+            log.info("successfully checked hash on whole cluster", {"number-of-peers-checked": compared, **log_fields})
         return CompactionComparison(compared == len(peers))
     return CompactionComparison(True, _minority(leader, own, by_hash, len(peers) + 1, log))
 
@@ -100,8 +104,8 @@ def judge_compaction(leader: int, own: HashResult, peers: PeerHashes, log: Logge
 def _skipped(leader: int, own: HashResult, member: int, peer: PeerHash | None, peers: int) -> Fields:
     reason = "no response"
     if peer is not None:
-        theirs, ours = f"{peer.compact_revision}", f"{own.compact_revision}"
-        reason = f"the peer's CompactRevision {theirs} doesn't match leader's CompactRevision {ours}"
+        peer_revision, own_revision = f"{peer.compact_revision}", f"{own.compact_revision}"
+        reason = f"the peer's CompactRevision {peer_revision} doesn't match leader's CompactRevision {own_revision}"
     ids = {"leader-id": format_id(leader), "peer-id": format_id(member)}
     return {"number-of-peers": peers, **ids, "reason": reason}
 
@@ -109,7 +113,7 @@ def _skipped(leader: int, own: HashResult, member: int, peer: PeerHash | None, p
 def _minority(
     leader: int, own: HashResult, by_hash: dict[int, list[int]], members: int, log: Logger
 ) -> tuple[int, ...]:
-    told: dict[str, object] = {
+    log_fields: dict[str, object] = {
         "leader-id": format_id(leader),
         "leader-revision": own.hash_revision,
         "leader-compact-revision": own.compact_revision,
@@ -120,10 +124,10 @@ def _minority(
         log.error(
             "Detected compaction hash mismatch but cannot identify the corrupted members, "
             "so intentionally set the memberID as 0",
-            told,
+            log_fields,
         )
     others = {hash: ids for hash, ids in by_hash.items() if hash != right}
     for hash, ids in others.items():
         which = {"peer-hash": hash, "peer-ids": ",".join(map(format_id, ids)), "quorum-exist": right is not None}
-        log.error("Detected compaction hash mismatch", {**told, **which})
+        log.error("Detected compaction hash mismatch", {**log_fields, **which})
     return (0,) if right is None else tuple(id for ids in others.values() for id in ids)

@@ -85,33 +85,37 @@ class Contents(NamedTuple):
 def examine(path: str, wal_dir: str = "") -> Contents:
     """Classify a data directory without modifying it. Raises OSError if it cannot be read."""
     original, imported = os.path.join(path, "member"), os.path.join(path, OURS)
-    there = _member(path, original, wal_dir or os.path.join(original, "wal"))
-    ours = _member(path, imported, os.path.join(wal_dir, OURS) if wal_dir else os.path.join(imported, "wal"))
-    if not os.path.isdir(imported) or ours.kind in (DirKind.EMPTY, DirKind.STRANGE):
-        return _with_migration(there)
-    if there.kind is DirKind.MEMBER:
+    original_contents = _member(path, original, wal_dir or os.path.join(original, "wal"))
+    imported_contents = _member(
+        path, imported, os.path.join(wal_dir, OURS) if wal_dir else os.path.join(imported, "wal")
+    )
+    if not os.path.isdir(imported) or imported_contents.kind in (DirKind.EMPTY, DirKind.STRANGE):
+        return _with_migration(original_contents)
+    if original_contents.kind is DirKind.MEMBER:
         text = (
             f"{path} contains the data of two members, in {original} and in {imported}. Move the directory that you do "
             "not need out of the data directory"
         )
         return Contents(path, DirKind.UNCLEAR, imported, why=text)
-    return there if there.kind is DirKind.UNCLEAR else ours
+    return original_contents if original_contents.kind is DirKind.UNCLEAR else imported_contents
 
 
-def _member(path: str, folder: str, wal: str) -> Contents:
+def _member(path: str, directory: str, wal: str) -> Contents:
     """Classify one member directory."""
-    state = os.path.join(folder, "snap", "rocks")
+    state = os.path.join(directory, "snap", "rocks")
     has_state = os.path.exists(os.path.join(state, "CURRENT"))
-    if os.path.exists(os.path.join(folder, "snap", "db")):
+    if os.path.exists(os.path.join(directory, "snap", "db")):
         if not has_state:
-            return Contents(path, DirKind.OFFICIAL, folder)
-        text = f"{folder}/snap contains both an etcd database (db) and a pyetcd database (rocks)"
-        return Contents(path, DirKind.UNCLEAR, folder, why=text)
+            return Contents(path, DirKind.OFFICIAL, directory)
+        text = f"{directory}/snap contains both an etcd database (db) and a pyetcd database (rocks)"
+        return Contents(path, DirKind.UNCLEAR, directory, why=text)
     if list_segments(wal):
-        return Contents(path, DirKind.MEMBER, folder, has_member=True)
+        return Contents(path, DirKind.MEMBER, directory, has_member=True)
     if has_state and (text := _missing_wal_error(wal, state)):
-        return Contents(path, DirKind.UNCLEAR, folder, why=text)
-    return Contents(path, DirKind.STRANGE if _has_unknown_files(folder, _LEFT_BY_STARTS) else DirKind.EMPTY, folder)
+        return Contents(path, DirKind.UNCLEAR, directory, why=text)
+    return Contents(
+        path, DirKind.STRANGE if _has_unknown_files(directory, _LEFT_BY_STARTS) else DirKind.EMPTY, directory
+    )
 
 
 def _missing_wal_error(wal: str, state: str) -> str:
@@ -136,13 +140,13 @@ def without_wal(wal: str, state: str, applied: int) -> str:
     )
 
 
-def _has_unknown_files(folder: str, left: re.Pattern[str]) -> bool:
+def _has_unknown_files(directory: str, left: re.Pattern[str]) -> bool:
     """Return whether the directory contains files other than the leftovers of failed starts."""
     return any(
         not left.fullmatch(name)
-        for place, _, names in os.walk(folder)
+        for parent, _, names in os.walk(directory)
         for name in names
-        if os.path.basename(place) not in ("rocks", "wal.tmp")
+        if os.path.basename(parent) not in ("rocks", "wal.tmp")
     )
 
 
@@ -153,14 +157,14 @@ def _with_migration(found: Contents) -> Contents:
     """Refine the classification with the migration's state file (migrate/journal.py, migrate/states.py)."""
     if found.kind is DirKind.EMPTY and os.path.exists(os.path.join(found.path, REPLACEMENT)):
         return found._replace(kind=DirKind.REPLACEMENT)
-    folder = os.path.join(found.path, MIGRATION)
-    path = os.path.join(folder, "state.json")
+    directory = os.path.join(found.path, MIGRATION)
+    path = os.path.join(directory, "state.json")
     try:
         with open(path, encoding="utf-8") as file:
             record = json.load(file)
         state = record["state"]
     except FileNotFoundError:
-        is_strange = found.kind is DirKind.EMPTY and _has_unknown_files(folder, _LEFT_BY_MIGRATIONS)
+        is_strange = found.kind is DirKind.EMPTY and _has_unknown_files(directory, _LEFT_BY_MIGRATIONS)
         return found._replace(kind=DirKind.STRANGE) if is_strange else found
     except (OSError, ValueError, KeyError, TypeError) as error:
         return found._replace(kind=DirKind.UNCLEAR, why=f"cannot read the migration state from {path}: {error!r}")

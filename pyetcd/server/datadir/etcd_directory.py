@@ -194,15 +194,15 @@ def read_tail(wal: str, after: int, applied: int = 0) -> tuple[WalContents, Torn
     try:
         return read_wal(wal, after, applied), None
     except TornTail as torn:
-        with tempfile.TemporaryDirectory() as folder:
+        with tempfile.TemporaryDirectory() as directory:
             for segment in list_segments(wal):
-                os.symlink(os.path.abspath(segment.path), os.path.join(folder, os.path.basename(segment.path)))
-            mended = os.path.join(folder, os.path.basename(torn.path))
-            os.unlink(mended)
-            shutil.copyfile(torn.path, mended)
-            os.truncate(mended, torn.offset)
+                os.symlink(os.path.abspath(segment.path), os.path.join(directory, os.path.basename(segment.path)))
+            repaired = os.path.join(directory, os.path.basename(torn.path))
+            os.unlink(repaired)
+            shutil.copyfile(torn.path, repaired)
+            os.truncate(repaired, torn.offset)
             try:
-                contents = read_wal(folder, after, applied)
+                contents = read_wal(directory, after, applied)
             except TornTail:
                 raise CorruptWal(str(torn)) from None
         contents.segments = list_segments(wal)[-len(contents.segments) :]

@@ -51,9 +51,9 @@ def force_new_cluster(wal: str, backend: Backend, applied: int, files: Files) ->
         return
     rows = backend.scan(Bucket.MEMBERS, b"", None)
     members = members_after({m.id: m for m in (MemberInfo.from_json(value) for _, value in rows)}, contents.entries)
-    me = metadata.Metadata.FromString(contents.metadata).NodeID
+    own_id = metadata.Metadata.FromString(contents.metadata).NodeID
     state = raise_term(contents.hard_state, int.from_bytes(backend.get(Bucket.META, TERM) or b"", "big"))
-    entries = standalone_changes(members, me, state.term, contents.last_index)
+    entries = standalone_changes(members, own_id, state.term, contents.last_index)
     if entries:
         writer = OfflineWal(contents, files)
         try:
@@ -63,12 +63,12 @@ def force_new_cluster(wal: str, backend: Backend, applied: int, files: Files) ->
             writer.close()
 
 
-def standalone_changes(members: Iterable[int], me: int, term: int, index: int) -> list[Entry]:
-    """Return the entries after ``index`` that remove all other members and add ``me`` if it is missing."""
+def standalone_changes(members: Iterable[int], own_id: int, term: int, index: int) -> list[Entry]:
+    """Return the entries after ``index`` that remove all other members and add ``own_id`` if it is missing."""
     ids = sorted(members)
-    changes = [ConfChange(ConfChangeType.REMOVE_NODE, other) for other in ids if other != me]
-    if me not in ids:
-        changes.append(ConfChange(ConfChangeType.ADD_NODE, me, MemberInfo(me, (_PEER_URL,)).to_json()))
+    changes = [ConfChange(ConfChangeType.REMOVE_NODE, other) for other in ids if other != own_id]
+    if own_id not in ids:
+        changes.append(ConfChange(ConfChangeType.ADD_NODE, own_id, MemberInfo(own_id, (_PEER_URL,)).to_json()))
     return [
         Entry(term, at, EntryType.CONF_CHANGE, encode_conf_change(change))
         for at, change in enumerate(changes, start=index + 1)

@@ -64,41 +64,42 @@ def open_directory(data_dir: str, wal_dir: str, log: Logger, *, force_new_cluste
 
     Raises InUse, Unusable, BrokenFile, CorruptWal, DirectoryInUse, DiskFailure or OSError.
     """
-    ours = our_folder(data_dir)
+    import_dir = our_folder(data_dir)
     found = examine(data_dir, wal_dir)
     if found.kind is DirKind.UNCLEAR:
         raise Unusable(found.why)
     if found.is_plain:
         return DataDirectory(data_dir, wal_dir)
     if os.path.exists(database_of(data_dir)):
-        with OfficialDirectory(data_dir, wal_dir) as official:
+        with OfficialDirectory(data_dir, wal_dir) as etcd_directory:
             if found.kind is DirKind.OFFICIAL:
-                _import(official, data_dir, wal_dir, log, force_new_cluster)
+                _import(etcd_directory, data_dir, wal_dir, log, force_new_cluster)
             else:
-                _check_unchanged(official, ours)
-    return DataDirectory(data_dir, os.path.join(wal_dir, OURS) if wal_dir else "", member=ours)
+                _check_unchanged(etcd_directory, import_dir)
+    return DataDirectory(data_dir, os.path.join(wal_dir, OURS) if wal_dir else "", member=import_dir)
 
 
-def _check_unchanged(official: OfficialDirectory, ours: str) -> None:
-    database = official.database
+def _check_unchanged(etcd_directory: OfficialDirectory, import_dir: str) -> None:
+    database = etcd_directory.database
     try:
-        with open(os.path.join(ours, RECORD), encoding="utf-8") as file:
+        with open(os.path.join(import_dir, RECORD), encoding="utf-8") as file:
             record = json.load(file)
         imported = record["transaction"]
     except (OSError, ValueError, KeyError, TypeError) as error:
         raise Unusable(
-            f"cannot read the import record in {ours} ({error}). To import etcd's data again, remove that directory. "
+            f"cannot read the import record in {import_dir} ({error}). To import etcd's data again, remove "
+            "that directory. "
             "This discards all writes since the import"
         ) from None
     if record.get("has-others"):  # etcd cannot have applied more entries, but even a failed start changes the file
-        retire_wal(official.wal, Files())  # in case the import was interrupted before this step
+        retire_wal(etcd_directory.wal, Files())  # in case the import was interrupted before this step
         return
     with BboltReader(database) as reader:
         txid = reader.meta.txid
     if txid != imported:
         raise Unusable(
-            f"{database} has changed since it was imported into {ours}, because etcd has run on it again. "
-            f"To keep etcd's data, remove {ours}. To keep pyetcd's data, move "
+            f"{database} has changed since it was imported into {import_dir}, because etcd has run on it again. "
+            f"To keep etcd's data, remove {import_dir}. To keep pyetcd's data, move "
             f"{os.path.dirname(os.path.dirname(database))} out of the data directory"
         )
 
@@ -106,22 +107,26 @@ def _check_unchanged(official: OfficialDirectory, ours: str) -> None:
 # -- the import -----------------------------------------------------------------------------------------------------
 
 
-def _import(official: OfficialDirectory, data_dir: str, wal_dir: str, log: Logger, force_new_cluster: bool) -> None:
+def _import(
+    etcd_directory: OfficialDirectory, data_dir: str, wal_dir: str, log: Logger, force_new_cluster: bool
+) -> None:
     started = time.monotonic()
     root = HeldDirectory(data_dir)  # an import can take hours, and the path may refer to another directory by then
-    partial, ours = os.path.join(root.path, PARTIAL), our_folder(root.path)
-    ours_wal = os.path.abspath(os.path.join(wal_dir, OURS)) if wal_dir else ""
-    _remove_leftovers(partial, ours, ours_wal)
-    found = official.read()
+    partial, import_dir = os.path.join(root.path, PARTIAL), our_folder(root.path)
+    import_wal = os.path.abspath(os.path.join(wal_dir, OURS)) if wal_dir else ""
+    _remove_leftovers(partial, import_dir, import_wal)
+    found = etcd_directory.read()
     entries, state = _tail(found, force_new_cluster, log)
-    me = metadata.Metadata.FromString(found.contents.metadata).NodeID
-    has_others = members_after(found.members, entries).keys() != {me}
+    own_id = metadata.Metadata.FromString(found.contents.metadata).NodeID
+    has_others = members_after(found.members, entries).keys() != {own_id}
     if has_others:
         must_have_engine(data_dir)
     _announce(found, log)
-    target = DataDirectory(data_dir, ours_wal, member=partial)
+    target = DataDirectory(data_dir, import_wal, member=partial)
     files = Files()
-    record: dict[str, object] = {"log": ours_wal}  # identifies leftovers in that directory as belonging to this import
+    record: dict[str, object] = {
+        "log": import_wal
+    }  # identifies leftovers in that directory as belonging to this import
     try:
         files.write_file(os.path.join(partial, RECORD), json.dumps(record).encode())
         copy_rows(found.database, target.state, _Progress(found.size, log), found.members)
@@ -129,36 +134,36 @@ def _import(official: OfficialDirectory, data_dir: str, wal_dir: str, log: Logge
         record |= _record(found, state) | {"has-others": has_others}
         files.write_file(os.path.join(partial, RECORD), json.dumps(record, indent=1).encode() + b"\n")
         files.sync_directory(partial)
-        files.rename(partial, ours)
+        files.rename(partial, import_dir)
         files.sync_directory(root.path)
     except BaseException:
         shutil.rmtree(partial, ignore_errors=True)
-        if ours_wal and leads_to(data_dir, root.descriptor):
-            shutil.rmtree(ours_wal, ignore_errors=True)
+        if import_wal and leads_to(data_dir, root.descriptor):
+            shutil.rmtree(import_wal, ignore_errors=True)
         raise
     finally:
         target.close()
     if has_others:
-        retire_wal(official.wal, files)
+        retire_wal(etcd_directory.wal, files)
     took = f"{time.monotonic() - started:.3f}s"
-    log.info("imported the etcd data directory", path=readable(ours), took=took)
+    log.info("imported the etcd data directory", path=readable(import_dir), took=took)
     root.close()  # After a failure it stays open, because the error message may name paths that go through it.
 
 
-def _remove_leftovers(partial: str, ours: str, ours_wal: str) -> None:
+def _remove_leftovers(partial: str, import_dir: str, import_wal: str) -> None:
     """Remove only the leftovers of an interrupted import. Raises Unusable if a target directory has other files."""
     try:
         with open(os.path.join(partial, RECORD), encoding="utf-8") as file:
-            begun = json.load(file)["log"]
+            partial_wal = json.load(file)["log"]
     except (OSError, ValueError, KeyError):
-        begun = ""  # the import had not started to write the WAL
-    for place in filter(None, (ours, ours_wal)):
-        if place != begun and os.path.isdir(place) and os.listdir(place):
+        partial_wal = ""  # the import had not started to write the WAL
+    for target_dir in filter(None, (import_dir, import_wal)):
+        if target_dir != partial_wal and os.path.isdir(target_dir) and os.listdir(target_dir):
             raise Unusable(
-                f"cannot import etcd's data into {readable(place)}, because that directory is not empty. "
+                f"cannot import etcd's data into {readable(target_dir)}, because that directory is not empty. "
                 "If the directory contains an earlier import that you no longer need, remove it"
             )
-    for leftover in filter(None, (partial, begun)):
+    for leftover in filter(None, (partial, partial_wal)):
         shutil.rmtree(leftover, ignore_errors=True)
 
 

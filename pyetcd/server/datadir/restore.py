@@ -67,17 +67,17 @@ def restore(plan: Restore) -> None:
     members = [MemberInfo(ids[name], tuple(map(str, urls)), name) for name, urls in cluster.items()]
     _check_targets(plan)
     _check_snapshot(plan)
-    existed, made = os.path.isdir(plan.data_dir), []
+    existed, created = os.path.isdir(plan.data_dir), []
     lock = _lock(plan.data_dir)
     try:
         _check_targets(plan)  # check again, in case another process wrote there before the lock was acquired
-        made = [os.path.join(plan.data_dir, "member") if existed else plan.data_dir]
+        created = [os.path.join(plan.data_dir, "member") if existed else plan.data_dir]
         if plan.wal_dir:
             os.makedirs(plan.wal_dir, 0o700)  # fails if it exists, because it may be another member's WAL
-            made.append(plan.wal_dir)
+            created.append(plan.wal_dir)
         _write(plan, ids[plan.name], cluster_id, members)
     except BaseException:
-        for each in made if leads_to(plan.data_dir, lock) else ():  # the path may now refer to another directory
+        for each in created if leads_to(plan.data_dir, lock) else ():  # the path may now refer to another directory
             shutil.rmtree(each, ignore_errors=True)
         raise
     finally:

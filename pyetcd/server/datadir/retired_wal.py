@@ -33,19 +33,19 @@ def must_have_engine(data_dir: str) -> None:
 
 def before_retirement(wal: str) -> str:
     """Return the directory that contains the segments of ``wal``, whether or not they have been moved aside."""
-    folder = os.path.join(wal, RETIRED_DIRECTORY)
-    return folder if not list_segments(wal) and os.path.isdir(folder) else wal
+    directory = os.path.join(wal, RETIRED_DIRECTORY)
+    return directory if not list_segments(wal) and os.path.isdir(directory) else wal
 
 
 def retire_wal(wal: str, files: Files) -> None:
     """Move all segments in ``wal`` to a subdirectory, without overwriting existing files."""
-    folder = os.path.join(wal, RETIRED_DIRECTORY)
-    targets = {each.path: os.path.join(folder, os.path.basename(each.path)) for each in list_segments(wal)}
+    directory = os.path.join(wal, RETIRED_DIRECTORY)
+    targets = {each.path: os.path.join(directory, os.path.basename(each.path)) for each in list_segments(wal)}
     waiting = {path: target for path, target in targets.items() if not os.path.exists(target)}
     if not waiting:
         return
-    os.makedirs(folder, 0o700, exist_ok=True)
+    os.makedirs(directory, 0o700, exist_ok=True)
     for path, target in waiting.items():
         files.rename(path, target)
-    files.sync_directory(folder)
+    files.sync_directory(directory)
     files.sync_directory(wal)

@@ -21,27 +21,27 @@ LOOKUP_TIMEOUT: Final = 10.0
 """Timeout in seconds for a name lookup. A resolver waits five seconds for each of its servers."""
 
 
-def side_by_side(questions: Iterable[Callable[[], T]]) -> Iterator[T]:
+def side_by_side(queries: Iterable[Callable[[], T]]) -> Iterator[T]:
     """Call all functions concurrently, and yield the results as they arrive. Exceptions are propagated."""
-    answers: SimpleQueue[tuple[T | None, BaseException | None]] = SimpleQueue()
-    threads = [Thread(target=_answer, args=(each, answers), name="question", daemon=True) for each in questions]
+    results: SimpleQueue[tuple[T | None, BaseException | None]] = SimpleQueue()
+    threads = [Thread(target=_answer, args=(each, results), name="question", daemon=True) for each in queries]
     for thread in threads:
         thread.start()
     for _ in threads:
-        answer, error = answers.get()
+        answer, error = results.get()
         if error is not None:
             raise error
         yield answer  # type: ignore[misc]  # not None if there is no error
 
 
-def addresses(host: str, patience: float = LOOKUP_TIMEOUT) -> list[str]:
+def addresses(host: str, timeout: float = LOOKUP_TIMEOUT) -> list[str]:
     """Return the addresses of a host in the order in which to try them. Raises OSError."""
     if _is_address(host):
         return [host]
-    answers: SimpleQueue[tuple[list[str] | None, BaseException | None]] = SimpleQueue()
-    Thread(target=_answer, args=(lambda: _look_up(host), answers), name="lookup", daemon=True).start()
+    results: SimpleQueue[tuple[list[str] | None, BaseException | None]] = SimpleQueue()
+    Thread(target=_answer, args=(lambda: _look_up(host), results), name="lookup", daemon=True).start()
     try:
-        found, error = answers.get(timeout=patience)
+        found, error = results.get(timeout=timeout)
     except Empty:
         raise TimeoutError(f"lookup {host}: i/o timeout") from None
     if found is None:
@@ -56,10 +56,10 @@ class Lookups:
     """
 
     def __init__(
-        self, hosts: Iterable[str], patience: float = LOOKUP_TIMEOUT, resolve: Callable[[str], str] = resolve_host
+        self, hosts: Iterable[str], timeout: float = LOOKUP_TIMEOUT, resolve: Callable[[str], str] = resolve_host
     ) -> None:
         self._hosts = {host for host in hosts if not _is_address(host)}
-        self._timeout = patience
+        self._timeout = timeout
         self._resolve = resolve
         self._found: dict[str, str] = {}
         self._threads: dict[str, Thread] = {}
@@ -79,11 +79,11 @@ class Lookups:
         self._found[host] = self._resolve(host)
 
 
-def _answer(question: Callable[[], T], answers: SimpleQueue[tuple[T | None, BaseException | None]]) -> None:
+def _answer(query: Callable[[], T], results: SimpleQueue[tuple[T | None, BaseException | None]]) -> None:
     try:
-        answers.put((question(), None))
+        results.put((query(), None))
     except BaseException as error:
-        answers.put((None, error))
+        results.put((None, error))
 
 
 def _look_up(host: str) -> list[str]:

@@ -46,10 +46,10 @@ def read_resolvers(path: str) -> Resolvers:
             lines = [line.split() for line in file if line[:1] not in "#;"]
     except OSError:
         lines = []
-    servers = [words[1] for words in lines if words[:1] == ["nameserver"] and _is_address(words[1:2])]
-    searches = [words[1:] for words in lines if words[:1] in (["search"], ["domain"])]
+    servers = [fields[1] for fields in lines if fields[:1] == ["nameserver"] and _is_address(fields[1:2])]
+    searches = [fields[1:] for fields in lines if fields[:1] in (["search"], ["domain"])]
     search = [domain.strip(".") for domain in (searches or [[]])[-1] if domain != "."]
-    options = dict(word.partition(":")[::2] for words in lines if words[:1] == ["options"] for word in words[1:])
+    options = dict(token.partition(":")[::2] for fields in lines if fields[:1] == ["options"] for token in fields[1:])
     default = Resolvers()
     return Resolvers(
         servers[:MAX_SERVERS] or default.servers,
@@ -60,10 +60,10 @@ def read_resolvers(path: str) -> Resolvers:
     )
 
 
-def _is_address(words: Sequence[str]) -> bool:
+def _is_address(fields: Sequence[str]) -> bool:
     """Return whether the word is an IP address. Go ignores name servers that are given by name."""
     try:
-        return bool(words and ipaddress.ip_address(words[0]))
+        return bool(fields and ipaddress.ip_address(fields[0]))
     except ValueError:
         return False
 
@@ -74,6 +74,6 @@ def _own_domain() -> list[str]:
     return [domain] if domain else []
 
 
-def _number(options: Mapping[str, str], name: str, default: int, least: int) -> int:
-    given = options.get(name, "")
-    return max(int(given), least) if given.isdecimal() else default
+def _number(options: Mapping[str, str], name: str, default: int, minimum: int) -> int:
+    option = options.get(name, "")
+    return max(int(option), minimum) if option.isdecimal() else default

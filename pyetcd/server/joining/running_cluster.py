@@ -114,10 +114,10 @@ def _match(
     return own
 
 
-def _fetch_members(url: str, context: ClientContexts, patience: float) -> tuple[int, list[MemberInfo]] | None:
+def _fetch_members(url: str, context: ClientContexts, timeout: float) -> tuple[int, list[MemberInfo]] | None:
     """Request the cluster ID and the members from ``url``. Return None if there is no valid response."""
     try:
-        headers, body = get_json(url, "/members", context, patience)
+        headers, body = get_json(url, "/members", context, timeout)
         return int(headers["x-etcd-cluster-id"], 16), [MemberInfo.from_json(json.dumps(row).encode()) for row in body]
     except NO_ANSWER:
         return None
@@ -149,8 +149,8 @@ def _fetch_version(member: MemberInfo, context: ClientContexts) -> ClusterVersio
 def _is_downgrading(members: Sequence[MemberInfo], context: ClientContexts) -> bool:
     """Return whether a downgrade is enabled, according to the first member that responds."""
     urls = [url for member in members for url in member.peer_urls]
-    answers = side_by_side(partial(_fetch_downgrade, url, context) for url in urls)
-    return next((answer for answer in answers if answer is not None), False)
+    responses = side_by_side(partial(_fetch_downgrade, url, context) for url in urls)
+    return next((response for response in responses if response is not None), False)
 
 
 def _fetch_downgrade(url: str, context: ClientContexts) -> bool | None:
@@ -161,35 +161,35 @@ def _fetch_downgrade(url: str, context: ClientContexts) -> bool | None:
 
 
 def get_json(
-    url: str, path: str, context: ClientContexts, patience: float = _PATIENCE, body: bytes | None = None
+    url: str, path: str, context: ClientContexts, timeout: float = _PATIENCE, body: bytes | None = None
 ) -> tuple[Mapping[str, str], Any]:
     """Send a GET request, and return the response headers with lowercase names and the JSON body.
 
-    This blocks, and raises one of NO_ANSWER. ``patience`` is the timeout in seconds, which applies separately to the
+    This blocks, and raises one of NO_ANSWER. ``timeout`` is the timeout in seconds, which applies separately to the
     name lookup, the connection and the response.
     """
     parts = urlsplit(url)
     kind = http.client.HTTPSConnection if parts.scheme == "https" else http.client.HTTPConnection
-    connection = kind(parts.netloc, timeout=patience)
-    connection.sock = _connect(parts.hostname or "", connection.port, patience)
+    connection = kind(parts.netloc, timeout=timeout)
+    connection.sock = _connect(parts.hostname or "", connection.port, timeout)
     try:
         if parts.scheme == "https":
             connection.sock = context.current().wrap_socket(connection.sock, server_hostname=parts.hostname)
         connection.request("GET", path, body)
-        answer = connection.getresponse()
-        if answer.status != 200:
-            raise ConnectionError(f"{url}{path} returned HTTP status {answer.status}")
-        return {name.lower(): value for name, value in answer.getheaders()}, json.load(answer)
+        response = connection.getresponse()
+        if response.status != 200:
+            raise ConnectionError(f"{url}{path} returned HTTP status {response.status}")
+        return {name.lower(): value for name, value in response.getheaders()}, json.load(response)
     finally:
         connection.close()
 
 
-def _connect(host: str, port: int, patience: float) -> socket.socket:
+def _connect(host: str, port: int, timeout: float) -> socket.socket:
     """Connect to the first reachable address of ``host``. The name lookup in http.client has no timeout."""
     failure: OSError = ConnectionError(f"no IP address found for {host}")
-    for address in addresses(host, patience):
+    for address in addresses(host, timeout):
         try:
-            return socket.create_connection((address, port), patience)
+            return socket.create_connection((address, port), timeout)
         except OSError as error:
             failure = error
     raise failure

@@ -107,52 +107,52 @@ def _lookup_one(name: str, resolvers: Resolvers) -> list[tuple[str, int]]:
     """Query the records of exactly this name. Raises NotFound with the server and the reason."""
     problem = ""
     for server in [*resolvers.servers] * resolvers.attempts:
-        asked = f"[{server}]" if ":" in server else server
+        server_label = f"[{server}]" if ":" in server else server
         try:
             records = _records(_query(server, name, resolvers.patience))
         except OSError as error:
             reason = "i/o timeout" if isinstance(error, TimeoutError) else error.strerror or str(error)
-            problem = f" on {asked}:{PORT}: {reason}"
+            problem = f" on {server_label}:{PORT}: {reason}"
             continue
         if not records:
-            raise NotFound(f" on {asked}:{PORT}: no such host")
+            raise NotFound(f" on {server_label}:{PORT}: no such host")
         return records
     raise NotFound(problem)
 
 
-def _records(answer: dns.Message) -> list[tuple[str, int]]:
+def _records(response: dns.Message) -> list[tuple[str, int]]:
     """Return the targets in a response, or an empty list for an unknown name.
 
     Raises OSError if another server should be tried.
     """
-    if answer.rCode not in (dns.OK, dns.ENAME):
+    if response.rCode not in (dns.OK, dns.ENAME):
         raise OSError("server misbehaving")
-    if answer.rCode == dns.OK and not (answer.answers or answer.additional or answer.auth or answer.recAv):
+    if response.rCode == dns.OK and not (response.answers or response.additional or response.auth or response.recAv):
         raise OSError("lame referral")
-    records = [row.payload for row in answer.answers if isinstance(row.payload, dns.Record_SRV)]
+    records = [row.payload for row in response.answers if isinstance(row.payload, dns.Record_SRV)]
     records.sort(key=lambda record: (record.priority, -record.weight))
     return [(record.target.name.decode(), record.port) for record in records]
 
 
-def _query(server: str, name: str, patience: float) -> dns.Message:
+def _query(server: str, name: str, timeout: float) -> dns.Message:
     """Send the query over UDP, and repeat it over TCP if the response is truncated. Raises OSError."""
-    question = dns.Message(id=secrets.randbelow(1 << 16), recDes=1)
-    question.addQuery(name.encode(), dns.SRV, dns.IN)
-    data = question.toStr()
+    query = dns.Message(id=secrets.randbelow(1 << 16), recDes=1)
+    query.addQuery(name.encode(), dns.SRV, dns.IN)
+    data = query.toStr()
     with socket.socket(socket.AF_INET6 if ":" in server else socket.AF_INET, socket.SOCK_DGRAM) as udp:
         udp.connect((server, PORT))
         udp.send(data)
-        answer = _await_response(udp, question.id, patience)
-    if not answer.trunc:
-        return answer
-    with socket.create_connection((server, PORT), patience) as tcp, tcp.makefile("rb") as file:
+        response = _await_response(udp, query.id, timeout)
+    if not response.trunc:
+        return response
+    with socket.create_connection((server, PORT), timeout) as tcp, tcp.makefile("rb") as file:
         tcp.sendall(struct.pack(">H", len(data)) + data)
-        return _read(file.read(int.from_bytes(file.read(2))), question.id)
+        return _read(file.read(int.from_bytes(file.read(2))), query.id)
 
 
-def _await_response(udp: socket.socket, id: int, patience: float) -> dns.Message:
+def _await_response(udp: socket.socket, id: int, timeout: float) -> dns.Message:
     """Wait for the response. Datagrams that do not match the query are ignored, because anyone can send them."""
-    end = time.monotonic() + patience
+    end = time.monotonic() + timeout
     while (left := end - time.monotonic()) > 0:
         udp.settimeout(left)
         with suppress(InvalidResponse):
@@ -161,11 +161,11 @@ def _await_response(udp: socket.socket, id: int, patience: float) -> dns.Message
 
 
 def _read(data: bytes, id: int) -> dns.Message:
-    answer = dns.Message()
+    response = dns.Message()
     try:
-        answer.decode(BytesIO(data))
+        response.decode(BytesIO(data))
     except (EOFError, ValueError, struct.error) as error:
         raise InvalidResponse(f"cannot decode the DNS response: {error}") from None
-    if answer.id != id:
+    if response.id != id:
         raise InvalidResponse("the ID of the DNS response does not match the query")
-    return answer
+    return response

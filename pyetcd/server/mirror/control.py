@@ -177,12 +177,12 @@ class MirrorControl:
 
     def slow(self, per_second: float) -> None:
 
-        def pass_some(owed: float = 0.0) -> None:
+        def pass_some(budget: float = 0.0) -> None:
             gate = self._mirror.gate
             if gate.state is WritePolicy.SLOW:
-                owed += per_second * PACE_SECONDS
-                gate.allow(int(owed))
-                self._loop.later(PACE_SECONDS, partial(pass_some, owed - int(owed)))
+                budget += per_second * PACE_SECONDS
+                gate.allow(int(budget))
+                self._loop.later(PACE_SECONDS, partial(pass_some, budget - int(budget)))
 
         self.fence("slow")
         self._do(pass_some)

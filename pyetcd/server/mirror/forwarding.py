@@ -34,7 +34,7 @@ Answered = Callable[[bytes, int, str], object]
 class Outbound(SourceCluster, Protocol):
     """The connection to the source cluster."""
 
-    def send(self, path: str, message: bytes, answered: Answered) -> Callable[[], None]:
+    def send(self, path: str, message: bytes, on_response: Answered) -> Callable[[], None]:
         """Send one request, and return a function that cancels it."""
 
 
@@ -60,14 +60,14 @@ class Forwarding:
         if self.member.auth.enabled:
             fail(call, Fenced())
             return
-        answered = for_call(call, partial(self._answered, call))
-        cancel = self.outbound.send(path.decode(), message, partial(self._loop.from_thread, answered))
+        on_response = for_call(call, partial(self._answered, call))
+        cancel = self.outbound.send(path.decode(), message, partial(self._loop.from_thread, on_response))
         self._in_flight[call] = (path, cancel)
         call.on_cancel = cancel
 
-    def send_renewal(self, path: str, message: bytes, answered: Answered) -> None:
-        """Forward one request of a keep-alive stream. ``answered`` is called on the event loop."""
-        self.outbound.send(path, message, partial(self._loop.from_thread, answered))
+    def send_renewal(self, path: str, message: bytes, on_response: Answered) -> None:
+        """Forward one request of a keep-alive stream. ``on_response`` is called on the event loop."""
+        self.outbound.send(path, message, partial(self._loop.from_thread, on_response))
 
     def stream(self, call: Call, path: bytes) -> KeepAlives:
         """Forward a lease keep-alive stream. No other streams are forwarded."""

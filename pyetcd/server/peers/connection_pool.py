@@ -46,10 +46,10 @@ class OpenConnections:
     async def _request(
         self, connection: PeerConnection, method: str, url: str, path: str, headers: Mapping[str, str], body: bytes
     ) -> Answer:
-        answer = await connection.ask(method, url, path, headers, body)
+        response = await connection.ask(method, url, path, headers, body)
         idle = self._idle.setdefault(url, [])
         if connection.is_open and not self._closed and len(idle) < MAX_IDLE:
             idle.append(connection)
         else:
             connection.close()
-        return answer
+        return response

@@ -44,11 +44,11 @@ class LogTail:
         if last < self._cut + self._every:
             return None
         if self._waiting:
-            there = matched()
+            match_indexes = matched()
             self._waiting = {
                 member: until
                 for member, until in self._waiting.items()
-                if now < until and there.get(member, last) < last
+                if now < until and match_indexes.get(member, last) < last
             }
             if self._waiting:
                 return None

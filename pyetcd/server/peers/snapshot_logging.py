@@ -66,8 +66,10 @@ class IncomingState(ReceivedSnapshot):
     ) -> None:
         decoded = raft_pb2.Message.FromString(message)
         index = decoded.snapshot.metadata.index
-        is_ours = decoded.snapshot.data == FORMAT.encode()
-        super().__init__(directory, index, files, worker, TableFolder(directory, index, files) if is_ours else None)
+        has_table_format = decoded.snapshot.data == FORMAT.encode()
+        super().__init__(
+            directory, index, files, worker, TableFolder(directory, index, files) if has_table_format else None
+        )
         self._log = log
         self._verify = verify
         self._ended = ended

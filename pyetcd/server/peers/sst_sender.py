@@ -27,32 +27,32 @@ class Copied(NamedTuple):
     tables: SentTables
 
 
-def copy_state(backend: RocksBackend, folder: str, message: bytes) -> Copied:
+def copy_state(backend: RocksBackend, directory: str, message: bytes) -> Copied:
     """Copy the state into a new directory.  This blocks, and may run on any thread.
 
     Entries are applied in the meantime, so the returned message can have a higher index than ``message``.  Raises
     DiskFailure, or LookupError if the membership has changed.
     """
-    shutil.rmtree(folder, ignore_errors=True)
+    shutil.rmtree(directory, ignore_errors=True)
     try:
-        backend.checkpoint(folder)
-        return Copied(_with_position(message, folder), SentTables(folder))
+        backend.checkpoint(directory)
+        return Copied(_with_position(message, directory), SentTables(directory))
     except BaseException:
-        shutil.rmtree(folder, ignore_errors=True)
+        shutil.rmtree(directory, ignore_errors=True)
         raise
 
 
-def _with_position(message: bytes, folder: str) -> bytes:
-    """Return the message with the index and term of the copy in ``folder``, and remove the copy's unused tables."""
-    state = RocksBackend(folder, read_only=True)
+def _with_position(message: bytes, directory: str) -> bytes:
+    """Return the message with the index and term of the copy in ``directory``, and remove the copy's unused tables."""
+    state = RocksBackend(directory, read_only=True)
     try:
         index, term, members = (state.get(Bucket.META, key) or b"" for key in (CONSISTENT_INDEX, TERM, CONF_STATE))
         used = state.table_names()
     finally:
         state.abandon()
-    for name in os.listdir(folder):
+    for name in os.listdir(directory):
         if name.endswith(".sst") and name not in used:
-            os.unlink(os.path.join(folder, name))
+            os.unlink(os.path.join(directory, name))
     decoded = raft_pb2.Message.FromString(message)
     metadata = decoded.snapshot.metadata
     found = json.loads(members or b"{}")

@@ -207,11 +207,11 @@ class Listeners:
 
     def _secure_clients(self, listeners: list[BoundListener], info: TLSInfo) -> None:
         contexts = self._serving_contexts(info)
-        complaint = http2_complaint(info.cipher_suites, info.min_version)
+        error_text = http2_complaint(info.cipher_suites, info.min_version)
         for listener in listeners:
-            if complaint is not None and (listener.http_only or not self.split):
-                self._log.error("Configure https server failed", error=complaint)
-                raise ServingError(complaint)
+            if error_text is not None and (listener.http_only or not self.split):
+                self._log.error("Configure https server failed", error=error_text)
+                raise ServingError(error_text)
             listener.contexts = contexts
 
     def _serving_contexts(self, info: TLSInfo) -> ServerContexts:
@@ -257,9 +257,9 @@ class Listeners:
         from pyetcd.transport.tls.files import TLSProblem
         from pyetcd.transport.tls.self_signed import self_signed
 
-        folder = Path(self._config.data_dir) / "fixtures" / side
+        directory = Path(self._config.data_dir) / "fixtures" / side
         try:
-            cert, key = self_signed(folder, _hosts(urls), self._config.self_signed_cert_validity, self._log)
+            cert, key = self_signed(directory, _hosts(urls), self._config.self_signed_cert_validity, self._log)
         except TLSProblem as problem:
             raise OwnCertificateError(f"failed to get {side} self-signed certs", str(problem)) from None
         return TLSInfo(
@@ -281,10 +281,10 @@ class Listeners:
 
 
 class OwnCertificateError(ListenError):
-    """The certificate for --auto-tls cannot be created. ``message`` and ``why`` are logged as the fatal error."""
+    """The certificate for --auto-tls cannot be created. ``message`` and ``reason`` are logged as the fatal error."""
 
-    def __init__(self, message: str, why: str) -> None:
-        super().__init__(why)
+    def __init__(self, message: str, reason: str) -> None:
+        super().__init__(reason)
         self.message = message
 
 

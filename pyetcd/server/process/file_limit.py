@@ -13,13 +13,13 @@ _OPEN_MAX = 10_240
 
 def raise_file_limit(log: Logger) -> bool:
     """Raise the limit. If it is still too low for a member, log etcd's message and return False."""
-    _, most = resource.getrlimit(resource.RLIMIT_NOFILE)
+    _, hard_limit = resource.getrlimit(resource.RLIMIT_NOFILE)
     try:
-        resource.setrlimit(resource.RLIMIT_NOFILE, (most, most))
+        resource.setrlimit(resource.RLIMIT_NOFILE, (hard_limit, hard_limit))
     except ValueError:
-        resource.setrlimit(resource.RLIMIT_NOFILE, (_OPEN_MAX, most))
-    enough = most == resource.RLIM_INFINITY or most > MIN_OPEN_FILES
+        resource.setrlimit(resource.RLIMIT_NOFILE, (_OPEN_MAX, hard_limit))
+    enough = hard_limit == resource.RLIM_INFINITY or hard_limit > MIN_OPEN_FILES
     if not enough:
         text = "file descriptor limit of etcd process is too low; please set higher"
-        log.fatal(text, limit=most, recommended_limit=MIN_OPEN_FILES)
+        log.fatal(text, limit=hard_limit, recommended_limit=MIN_OPEN_FILES)
     return enough

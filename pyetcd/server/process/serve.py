@@ -119,18 +119,18 @@ class Process:
 
     def _fail(self, error: Exception) -> None:
         """Prepare the final log message. etcd uses one of three messages, depending on the stage that failed."""
-        message, shown = messages.START_FAILED, readable(error)
+        message, error_text = messages.START_FAILED, readable(error)
         if isinstance(error, ServingError):
-            self.log.error("setting up serving from embedded etcd failed.", error=shown)
+            self.log.error("setting up serving from embedded etcd failed.", error=error_text)
             message = messages.LISTEN_FAILED
         elif isinstance(error, OwnCertificateError):
             message = error.message
-        foreseen = isinstance(error, (ListenError, StartError, OSError, DiskFailure))
+        is_expected = isinstance(error, (ListenError, StartError, OSError, DiskFailure))
         self.exit_status = 1
         help = {"flags": error.flags} if isinstance(error, ListenError) and error.flags else None
 
         def last_words() -> None:
-            self.log.fatal(message, help, error=shown if foreseen else error)
+            self.log.fatal(message, help, error=error_text if is_expected else error)
             self._failed(error)
 
         self._final_log = last_words

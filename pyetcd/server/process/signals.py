@@ -49,12 +49,12 @@ def on_stop_signals(stop: Callable[[int], object]) -> None:
         signal.signal(number, handle)
 
 
-def end_within(seconds: float, status: Callable[[], int], tell: Callable[[], object]) -> None:
-    """After ``seconds``, call ``tell`` and exit the process, even if a thread or the disk hangs."""
+def end_within(seconds: float, status: Callable[[], int], on_timeout: Callable[[], object]) -> None:
+    """After ``seconds``, call ``on_timeout`` and exit the process, even if a thread or the disk hangs."""
 
     def end() -> None:
         try:
-            tell()
+            on_timeout()
         finally:
             end_process(status())
 

@@ -144,10 +144,10 @@ class AuthApplier:
 
     def handlers(self) -> dict[str, Callable[[Any, float], ApplyResult]]:
         """Return the handlers for the state machine's table, by the entry's field."""
-        return {field: self._handler(verb) for field, verb in self._verbs.items()}
+        return {field: self._handler(operation) for field, operation in self._verbs.items()}
 
-    def _handler(self, verb: Callable[[Any], bytes | None]) -> Callable[[Any, float], ApplyResult]:
-        return lambda r, now: ApplyResult(self.store.revision, verb(r) or b"")
+    def _handler(self, operation: Callable[[Any], bytes | None]) -> Callable[[Any, float], ApplyResult]:
+        return lambda r, now: ApplyResult(self.store.revision, operation(r) or b"")
 
     def authenticate(self, r: internal.InternalAuthenticateRequest, index: int) -> ApplyResult | EtcdError:
         """Return a response with a new token. On every member, a simple token ends with ``index`` - 1."""

@@ -81,10 +81,10 @@ def txn_cost(r: Txn) -> int:
                 break
         else:
             outer.pop()
-            dearer = max(innermost.costs)
+            max_cost = max(innermost.costs)
             if not outer:
-                return dearer
-            outer[-1].costs[innermost.branch] += dearer
+                return max_cost
+            outer[-1].costs[innermost.branch] += max_cost
 
 
 class _Transaction:

@@ -376,8 +376,8 @@ class Execution:
 
 def encode_header(revision: int) -> bytes:
     """Return an encoded ``header`` field that contains only a revision."""
-    shown = varint(revision)
-    return b"\x0a" + bytes((len(shown) + 1,)) + b"\x18" + shown
+    encoded = varint(revision)
+    return b"\x0a" + bytes((len(encoded) + 1,)) + b"\x18" + encoded
 
 
 def tagged(tag: bytes, message: bytes) -> bytes:

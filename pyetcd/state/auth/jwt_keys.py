@@ -58,13 +58,13 @@ def _key_kind(method: str) -> str:
 def _load(kind: str, public: bytes, private: bytes) -> tuple[Any, Any]:
     """Return the private key (or None) and the public one; if both are given they must belong together."""
     secret = _load_private(kind, private) if private else None
-    shown = _load_public(kind, public) if public else None
-    if secret is None and shown is None:
+    given_public_key = _load_public(kind, public) if public else None
+    if secret is None and given_public_key is None:
         raise BadTokenOptions(_MISSING)
     if secret is None:
-        return None, shown
+        return None, given_public_key
     own = secret.public_key()
-    if shown is not None and shown != own:
+    if given_public_key is not None and given_public_key != own:
         raise BadTokenOptions("auth: public and private keys don't match")
     return secret, own
 

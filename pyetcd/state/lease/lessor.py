@@ -294,7 +294,7 @@ class Lessor:
         """
         for lease in list(self._leases.values()):
             lease.deadline = inf
-        gone, self._leases, self._lease_of = self._leases, {}, {}
+        old_leases, self._leases, self._lease_of = self._leases, {}, {}
         self.primary = False
         self._expiries.clear()
         self._checkpoints.clear()
@@ -304,7 +304,7 @@ class Lessor:
         for key, id in attachments:
             if id in self._leases:
                 self.attach(id, key)
-        for lease in gone.values():
+        for lease in old_leases.values():
             lease.settle()
 
     # -- internals --------------------------------------------------------------------------------------------

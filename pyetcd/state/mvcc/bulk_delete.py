@@ -103,8 +103,8 @@ def erase_keys_steps(index: Index, keys: Iterable[bytes], deleted: Deletions) ->
         if not at % SORTED:
             yield
     mark = SLICE
-    for place in sorted(by_leaf):
-        _erase_names(index, sorted(by_leaf.pop(place)), deleted)
+    for leaf_index in sorted(by_leaf):
+        _erase_names(index, sorted(by_leaf.pop(leaf_index)), deleted)
         if len(deleted) >= mark:
             mark = len(deleted) + SLICE
             yield
@@ -120,10 +120,10 @@ def _erase_names(index: Index, names: list[bytes], deleted: Deletions) -> None:
         live.cut((i, a), (i, b))
         return
     chosen = set(names)
-    gone = [key in chosen for key in leaf.keys]
-    revs, prevs = list(compress(leaf.revs, gone)), list(compress(leaf.framed, gone))
-    _write_tombstones(index, list(compress(leaf.keys, gone)), revs, prevs, 0, deleted)
-    live.thin(i, gone)
+    is_deleted = [key in chosen for key in leaf.keys]
+    revs, prevs = list(compress(leaf.revs, is_deleted)), list(compress(leaf.framed, is_deleted))
+    _write_tombstones(index, list(compress(leaf.keys, is_deleted)), revs, prevs, 0, deleted)
+    live.thin(i, is_deleted)
 
 
 def _write_tombstones(

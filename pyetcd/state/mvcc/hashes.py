@@ -190,12 +190,12 @@ def live_at(index: Index, revision: int) -> Generator[None, None, bool]:
         yield
 
 
-def hash_buckets(moment: Callable[[], Rows]) -> Iterator[int | None]:
+def hash_buckets(open_rows: Callable[[], Rows]) -> Iterator[int | None]:
     """Yield None between slices, and then the CRC-32C of all bucket names, keys and values, in bucket name order.
 
-    ``moment`` is called in the first step and returns a snapshot of all buckets.
+    ``open_rows`` is called in the first step and returns a snapshot of all buckets.
     """
-    crc, rows_of = 0, moment()
+    crc, rows_of = 0, open_rows()
     for bucket in sorted(Bucket, key=lambda b: b.value):
         crc = google_crc32c.extend(crc, bucket.value.encode())
         rows = iter(rows_of(bucket))

@@ -29,8 +29,8 @@ def put_new(index: Index, rows: Sequence[PutRow], main: int, sub: int) -> list[C
     Return None without changing anything if the keys are not such a run.
     """
     keys = [row[0] for row in rows]
-    place = index.live.gap(keys[0], keys[-1])
-    if place is None or not all(map(lt, keys, keys[1:])):
+    position = index.live.gap(keys[0], keys[-1])
+    if position is None or not all(map(lt, keys, keys[1:])):
         return None
     history = index.history
     parts = history.revs.parts
@@ -40,7 +40,7 @@ def put_new(index: Index, rows: Sequence[PutRow], main: int, sub: int) -> list[C
     framed = list(map(frame, bodies))
     first = main << MAIN_SHIFT | sub << 1
     revs = list(range(first, first + 2 * len(rows), 2))
-    index.live.insert_all(place, keys, framed, revs)
+    index.live.insert_all(position, keys, framed, revs)
     history.changed_revs += revs
     history.changed_keys += keys
     index.backend.put_all(Bucket.KEY, put_keys(main, sub, len(rows)), bodies)

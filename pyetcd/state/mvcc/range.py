@@ -185,9 +185,9 @@ def _piece(index: Index, i: int, a: int, b: int, dead_keys: list[bytes], revisio
         framed if rev < bound else at(key, revision)
         for key, framed, rev in zip(keys, leaf.framed[a:b], leaf.revs[a:b], strict=True)
     ]
-    ghosts = [(key, rev) for key in dead_keys if (rev := at(key, revision))]
-    if ghosts:
-        merged = sorted([*zip(keys, entries, strict=True), *ghosts], key=lambda pair: pair[0])
+    deleted_entries = [(key, rev) for key in dead_keys if (rev := at(key, revision))]
+    if deleted_entries:
+        merged = sorted([*zip(keys, entries, strict=True), *deleted_entries], key=lambda pair: pair[0])
         entries = [entry for _, entry in merged]
     return [entry for entry in entries if entry]
 

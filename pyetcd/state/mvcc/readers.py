@@ -34,11 +34,11 @@ class Reader:
     generators do not run ``finally`` blocks in that case.
     """
 
-    __slots__ = ("_number", "_active")
+    __slots__ = ("_active", "_number")
 
-    def __init__(self, number: int, under_way: dict[int, None]) -> None:
+    def __init__(self, number: int, active: dict[int, None]) -> None:
         self._number = number
-        self._active = under_way
+        self._active = active
 
     def __enter__(self) -> None:
         """Do nothing, because the read was registered when this object was created."""

@@ -99,9 +99,9 @@ class _Loader:
         return len(seen) == len(self.keys) + len(keys)
 
     def _place(self, newest: dict[bytes, int], start: int, keys: list[bytes], revs: list[int]) -> None:
-        places = list(range(start, start + len(keys)))
-        found = list(map(newest.setdefault, keys, places))
-        for key, at, old, rev in zip(keys, places, found, revs, strict=True):
+        positions = list(range(start, start + len(keys)))
+        found = list(map(newest.setdefault, keys, positions))
+        for key, at, old, rev in zip(keys, positions, found, revs, strict=True):
             if at != old or rev & TOMBSTONE:
                 self._add_repeated(newest, key, at, rev)
 
@@ -121,11 +121,11 @@ class _Loader:
     def fill(self, index: Index) -> None:
         """Move the collected data into the index. The loader's lists become the store's list of changes."""
         history, newest = self._history, self._newest
-        places = range(len(self.keys)) if newest is None else newest.values()
+        positions = range(len(self.keys)) if newest is None else newest.values()
         if newest is not None:
             history.dead.fill(sorted(key for key in history.revs if key not in newest))
-        order = sorted(places, key=self.keys.__getitem__)
-        del places, newest
+        order = sorted(positions, key=self.keys.__getitem__)
+        del positions, newest
         self._seen, self._newest = set(), None
         framed = list(map(self.framed.__getitem__, order))
         self.framed.clear()

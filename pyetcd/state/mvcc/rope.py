@@ -42,9 +42,9 @@ EMPTY: Final = Rope(0, ())
 
 def _chunk_pieces(chunk: Chunk) -> Iterator[bytes]:
     """Join entries into pieces, estimating from the first entry's size. Entries in a leaf have similar sizes."""
-    at, aim = 0, PIECE * 3 // 4
+    at, target_size = 0, PIECE * 3 // 4
     while at < len(chunk):
-        run = chunk[at : at + max(aim // len(chunk[at]), 1)]
+        run = chunk[at : at + max(target_size // len(chunk[at]), 1)]
         at += len(run)
         yield from _run_pieces(run)
 

@@ -225,10 +225,10 @@ class LiveTree:
         self.counts[i] -= end - begin
         del leaf.keys[begin:end], leaf.framed[begin:end], leaf.revs[begin:end]
 
-    def thin(self, i: int, gone: list[bool]) -> None:
+    def thin(self, i: int, is_deleted: list[bool]) -> None:
         """Remove the marked keys from a leaf. At least one key must remain."""
         leaf = self.leaves[i]
-        stays = [not each for each in gone]
+        stays = [not each for each in is_deleted]
         keys, framed, revs = compress(leaf.keys, stays), compress(leaf.framed, stays), compress(leaf.revs, stays)
         rest = Leaf(list(keys), list(framed), list(revs))
         self.leaves[i] = rest

@@ -15,7 +15,7 @@ BATCH: Final = 1000
 
 
 def changes(
-    index: Index, start: int, end: int, limit: int, with_prev: bool, sub: int = 0, most: int = 0
+    index: Index, start: int, end: int, limit: int, with_prev: bool, sub: int = 0, max_changes: int = 0
 ) -> tuple[list[tuple[int, list[Change]]], int]:
     """Implement Store.changes_in_parts."""
     if start < index.compact_revision:
@@ -35,8 +35,8 @@ def changes(
                     return found, 0
                 found.append((main, []))
             found[-1][1].append(_change(index, rev, body, with_prev))
-            most -= 1
-            if not most:
+            max_changes -= 1
+            if not max_changes:
                 return found, sub_of(rev) + 1
         if len(batch) < size:
             return found, 0

@@ -41,11 +41,11 @@ class CatchUp:
         """Queue a watcher for the next pass. With ``urgent``, the pass starts sooner."""
         watcher.state = WatcherState.UNSYNCED
         sooner = urgent and self._period > URGENT_PERIOD
-        news = sooner or not self.waiting
+        needs_wakeup = sooner or not self.waiting
         self.waiting[watcher] = None
         if sooner:
             self._period = URGENT_PERIOD
-        if news:
+        if needs_wakeup:
             self._registry.wake()
 
     def remove(self, watcher: Watcher) -> None:
@@ -97,8 +97,8 @@ class CatchUp:
         return len(self.waiting) + sum(map(len, self.passes))
 
     def check(self) -> None:
-        everyone = [*self.waiting, *(watcher for each in self.passes for watcher in each)]
-        assert len(everyone) == len(set(everyone))
-        assert all(watcher.state is WatcherState.UNSYNCED for watcher in everyone)
+        all_watchers = [*self.waiting, *(watcher for each in self.passes for watcher in each)]
+        assert len(all_watchers) == len(set(all_watchers))
+        assert all(watcher.state is WatcherState.UNSYNCED for watcher in all_watchers)
         for each in self.passes:
             each.check()

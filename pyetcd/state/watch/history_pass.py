@@ -89,18 +89,18 @@ class HistoryPass:
             self._forget_part()  # the compaction may have removed part of the revision, so read it again
         self._compacted = store.compact_revision
         # Read twice as many revisions as were written since the last step, so that the pass catches up.
-        asked = max(self._slice, min(2 * (store.revision - self._seen), MAX_REVISIONS))
+        revision_limit = max(self._slice, min(2 * (store.revision - self._seen), MAX_REVISIONS))
         self._seen = store.revision
         end = store.revision + 1 if self._batches else 0
         try:
-            most = max(asked, SLICE_CHANGES)
+            max_changes = max(revision_limit, SLICE_CHANGES)
             history, sub = store.changes_in_parts(
-                self._cursor, end, asked, with_prev=self._with_prev, sub=self._sub, most=most
+                self._cursor, end, revision_limit, with_prev=self._with_prev, sub=self._sub, most=max_changes
             )
         except DamagedState as error:
             self._cancel_unreadable(error)
             return not self._batches
-        present = len(history) < asked and not sub
+        present = len(history) < revision_limit and not sub
         work, following = 0, history[-1][0] + 1 if history else self._cursor
         if self._sub:
             self._read_on(history, sub)

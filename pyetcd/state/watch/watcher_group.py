@@ -51,19 +51,19 @@ class Intervals:
         self._by_end: dict[bytes, _IntervalSet] = {}
 
     def add(self, watcher: Watcher) -> None:
-        place = (watcher.key, watcher.end or None)
-        interval = self._intervals.get(place)
+        key_range = (watcher.key, watcher.end or None)
+        interval = self._intervals.get(key_range)
         if interval is None:
-            interval = self._intervals[place] = _Interval(*place)
+            interval = self._intervals[key_range] = _Interval(*key_range)
             self._insert(interval)
         interval.members[watcher] = None
 
     def remove(self, watcher: Watcher) -> None:
-        place = (watcher.key, watcher.end or None)
-        interval = self._intervals[place]
+        key_range = (watcher.key, watcher.end or None)
+        interval = self._intervals[key_range]
         del interval.members[watcher]
         if not interval.members:
-            del self._intervals[place]
+            del self._intervals[key_range]
             self._delete(interval)
 
     def covering(self, key: bytes) -> tuple[_Interval, ...]:
@@ -150,7 +150,7 @@ class Intervals:
         return answer
 
     def check(self) -> None:
-        assert self.bounds == sorted({b for place in self._intervals for b in place if b is not None})
+        assert self.bounds == sorted({b for key_range in self._intervals for b in key_range if b is not None})
         assert self._cached == sum(len(answer) for answer in self._answers if answer)
         for bound, answer in zip(self.bounds, self._answers, strict=True):
             inside = {i for i in self._intervals.values() if i.start <= bound and (i.end is None or bound < i.end)}

@@ -15,16 +15,16 @@ _FIRST_DATA_PAGE: Final = 2
 def read_meta(fd: int) -> Meta:
     """Return the current meta page. Raises ValueError with the reason if neither meta page is valid."""
     size = os.fstat(fd).st_size
-    first, trouble = _try(fd, 0)
-    places = [first.page_size] if first is not None else _PAGE_SIZES
+    first, error_text = _try(fd, 0)
+    offsets = [first.page_size] if first is not None else _PAGE_SIZES
     second = None
-    for place in places:
-        second, _ = _try(fd, place)
-        if second is not None and second.page_size == place:
+    for offset in offsets:
+        second, _ = _try(fd, offset)
+        if second is not None and second.page_size == offset:
             break
         second = None
     if first is None and second is None:
-        raise ValueError(f"meta page 0: {trouble}; meta page 1 is also invalid")
+        raise ValueError(f"meta page 0: {error_text}; meta page 1 is also invalid")
     meta = max((meta for meta in (first, second) if meta is not None), key=lambda meta: meta.txid)
     _check(meta, size)
     return meta

@@ -39,10 +39,10 @@ def _first_error(value: bytes, padded: bool) -> int | None:
 
 
 def _padding_error(value: bytes, offset: int) -> int | None:
-    place = offset % 4
-    if place < 2:
+    position = offset % 4
+    if position < 2:
         return offset
-    if place == 2:
+    if position == 2:
         offset += 1
         if offset == len(value):
             return len(value)

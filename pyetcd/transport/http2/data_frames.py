@@ -63,10 +63,10 @@ def _charge_frame(state: ConnectionState, call: Stream, size: int, data_size: in
     if not ended and call.received > window // 2:
         state.output.put(window_frame(call.stream, call.received))
         call.received = 0
-    owed = state.lengths.get(call.stream)
-    if owed is not None:
-        state.lengths[call.stream] = owed = owed - data_size
-        if owed < 0:
+    remaining = state.lengths.get(call.stream)
+    if remaining is not None:
+        state.lengths[call.stream] = remaining = remaining - data_size
+        if remaining < 0:
             stream_error(state, call, ErrorCode.PROTOCOL_ERROR)
             return False
     return True

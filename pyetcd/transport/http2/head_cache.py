@@ -67,7 +67,7 @@ class HeadCache:
         return head
 
 
-def _keep(known: dict[Any, RequestHead], key: object, head: RequestHead, most: int) -> None:
-    if len(known) >= most:
+def _keep(known: dict[Any, RequestHead], key: object, head: RequestHead, limit: int) -> None:
+    if len(known) >= limit:
         known.clear()
     known[key] = head

@@ -143,7 +143,7 @@ def _record_content_length(state: ConnectionState, stream: int, length: int) -> 
     lengths = state.lengths
     lengths[stream] = length
     if len(lengths) > 64 + 2 * len(state.streams):
-        state.lengths = {known: owed for known, owed in lengths.items() if known in state.streams}
+        state.lengths = {known: remaining for known, remaining in lengths.items() if known in state.streams}
 
 
 def _on_late_block(state: ConnectionState, stream: int, ended: bool, block: bytes) -> None:

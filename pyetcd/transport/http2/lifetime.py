@@ -27,10 +27,10 @@ Checking one stream takes about a tenth of this time, so the scans use at most 1
 
 def deadline(state: ConnectionState, timeout: float) -> float:
     """Return the deadline of a call with ``timeout`` seconds, and schedule the connection to wake by then."""
-    moment = state.now + timeout
-    if moment < state.wake_at:
-        state.wake_at = moment
-    return moment
+    timestamp = state.now + timeout
+    if timestamp < state.wake_at:
+        state.wake_at = timestamp
+    return timestamp
 
 
 def age(state: ConnectionState) -> None:
@@ -82,12 +82,12 @@ def _expire(state: ConnectionState) -> float:
     timed = [call for call in state.streams.values() if call.deadline is not None and call.open]
     earliest = NEVER
     for call in timed:
-        moment = call.deadline
-        assert moment is not None
-        if moment <= now:
+        timestamp = call.deadline
+        assert timestamp is not None
+        if timestamp <= now:
             call.abandon(Code.DEADLINE_EXCEEDED, "context deadline exceeded")
-        elif moment < earliest:
-            earliest = moment
+        elif timestamp < earliest:
+            earliest = timestamp
     return max(earliest, now + len(timed) * _TICK_PER_STREAM)
 
 

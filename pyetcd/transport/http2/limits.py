@@ -117,9 +117,9 @@ class TokenBucket:
         self._filled_at = now
         self._worked = 0
 
-    def spend(self, now: float, work: int = 0, price: int = 1) -> None:
+    def spend(self, now: float, work: int = 0, cost: int = 1) -> None:
         """Charge for one frame, or raise ConnectionFault. ``work`` is the connection's total of legitimate work."""
-        self._tokens -= price
+        self._tokens -= cost
         if self._tokens >= 0:
             return
         earned = (now - self._filled_at) * self._rate + (work - self._worked) * WORK

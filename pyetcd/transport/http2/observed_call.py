@@ -32,11 +32,11 @@ class ObservedCall:
 
     __slots__ = ("_observer", "began", "call", "count", "message", "method")
 
-    def __init__(self, observer: CallObserver, call: Call, began: float, message: Any) -> None:
+    def __init__(self, observer: CallObserver, call: Call, start_time: float, message: Any) -> None:
         self._observer = observer
         self.call = call
         self.method = call.method
-        self.began = began
+        self.began = start_time
         self.message = message
         self.count = -1
 
@@ -49,12 +49,12 @@ class ObservedCall:
 
 
 class CallObserver:
-    """Observes calls and reports them to its sinks. A read is slow after ``patience`` seconds."""
+    """Observes calls and reports them to its sinks. A read is slow after ``slow_threshold`` seconds."""
 
-    def __init__(self, now: Callable[[], float], patience: float = 0.3) -> None:
+    def __init__(self, now: Callable[[], float], slow_threshold: float = 0.3) -> None:
         self.now = now
         self.sinks: list[CallListener] = []
-        self._patience = patience
+        self._patience = slow_threshold
 
     def add(self, sink: CallListener) -> None:
         self.sinks.append(sink)

@@ -127,7 +127,7 @@ class RequestResolver:
             head.abort = rejection_block(415, Code.INVALID_ARGUMENT, content_type)
             return
         try:
-            shown = self._values(head, fields if timeout is None else (*fields, (b"grpc-timeout", timeout)))
+            visible = self._values(head, fields if timeout is None else (*fields, (b"grpc-timeout", timeout)))
         except ValueError as problem:
             head.abort = rejection_block(400, Code.INTERNAL, str(problem), content_type)
             return
@@ -136,12 +136,12 @@ class RequestResolver:
             head.abort = rejection_block(405, Code.INTERNAL, text, content_type)
             return
         authority = pseudo.get(b":authority") or (hosts[0] if hosts else b"")
-        self._route(head, Metadata(pseudo[b":path"], authority, shown), content_type, fields)
+        self._route(head, Metadata(pseudo[b":path"], authority, visible), content_type, fields)
 
     @staticmethod
     def _values(head: RequestHead, fields: tuple[Field, ...]) -> tuple[Field, ...]:
         """Return the fields a handler sees, binary ones decoded; raises ValueError for the last bad value."""
-        shown: list[Field] = []
+        visible: list[Field] = []
         error: ValueError | None = None
         for name, value in fields:
             if name == b"grpc-timeout":
@@ -151,15 +151,15 @@ class RequestResolver:
                     error = ValueError(f"malformed grpc-timeout: {problem}")
             elif name.endswith(b"-bin"):
                 try:
-                    shown.append((name, decode_binary(value)))
+                    visible.append((name, decode_binary(value)))
                 except ValueError as problem:
                     where = f"malformed binary metadata {quoted(value)} in header {quoted(name)}"
                     error = ValueError(f"{where}: {problem}")
             elif name == b":authority" or not (name[:1] == b":" or name in _HIDDEN or name == b"host"):
-                shown.append((name, value))
+                visible.append((name, value))
         if error is not None:
             raise error
-        return tuple(shown)
+        return tuple(visible)
 
     def _route(self, head: RequestHead, metadata: Metadata, content_type: bytes, fields: tuple[Field, ...]) -> None:
         method = self._router.methods.get(metadata.path)

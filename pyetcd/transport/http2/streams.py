@@ -17,12 +17,12 @@ _NO_MESSAGE: Final = "cardinality violation: received no request message from no
 # -- rules -------------------------------------------------------------------------------------------------------------
 
 
-def charge(state: ConnectionState, price: int = 1) -> None:
+def charge(state: ConnectionState, cost: int = 1) -> None:
     """Charge the client for a frame that makes no progress.
 
     Requests and response DATA frames count as legitimate work, which earns tokens for such frames.
     """
-    state.control.spend(state.now, state.last_stream // 2 + state.output.data_frames, price)
+    state.control.spend(state.now, state.last_stream // 2 + state.output.data_frames, cost)
 
 
 def state_of(state: ConnectionState, stream: int) -> StreamState:
@@ -36,10 +36,10 @@ def state_of(state: ConnectionState, stream: int) -> StreamState:
     return StreamState.CLOSED
 
 
-def judge(state: ConnectionState, stream: int, given: StreamInput) -> bool:
+def judge(state: ConnectionState, stream: int, stream_input: StreamInput) -> bool:
     """Apply a frame to the state table. Return False to drop it. A connection error raises ConnectionFault."""
     call = state.streams.get(stream)
-    outcome = TABLE[call.state if call is not None else state_of(state, stream), given]
+    outcome = TABLE[call.state if call is not None else state_of(state, stream), stream_input]
     verdict = outcome.verdict
     if verdict is Verdict.MOVE:
         if call is not None:
@@ -52,7 +52,7 @@ def judge(state: ConnectionState, stream: int, given: StreamInput) -> bool:
         else:
             state.output.reset_stream(stream, outcome.code)
     elif verdict is Verdict.CONNECTION_ERROR:
-        raise ConnectionFault(outcome.code, f"{given.name} on a stream that is {outcome.state.name}")
+        raise ConnectionFault(outcome.code, f"{stream_input.name} on a stream that is {outcome.state.name}")
     return False
 
 

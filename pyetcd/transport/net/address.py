@@ -70,8 +70,8 @@ def bind(
         raise CannotListen(f"listen tcp: lookup {address.host}: {str(error.strerror).lower()}") from None
     except OSError as error:
         host = f"[{address.host}]" if ":" in address.host else address.host
-        shown = f"{'127.0.0.1' if host == 'localhost' else host}:{address.port}"
-        raise CannotListen(f"listen tcp {shown}: bind: {reason(error)}") from None
+        address_text = f"{'127.0.0.1' if host == 'localhost' else host}:{address.port}"
+        raise CannotListen(f"listen tcp {address_text}: bind: {reason(error)}") from None
 
 
 def _bind_host(address: Address, reuse_port: bool, listen: bool) -> socket.socket:

@@ -65,12 +65,12 @@ class TimerWheel:
 
     def _arm(self) -> None:
         """Set the loop's one timer to the first bucket."""
-        moment = self._order[0] * GRANULARITY if self._order else inf
-        if moment >= self._armed:
+        timestamp = self._order[0] * GRANULARITY if self._order else inf
+        if timestamp >= self._armed:
             return
         self._cancel()
-        self._armed = moment
-        self._cancel = self._loop.later(max(0.0, moment - self._loop.now()), self._fire)
+        self._armed = timestamp
+        self._cancel = self._loop.later(max(0.0, timestamp - self._loop.now()), self._fire)
 
     def _fire(self) -> None:
         self._armed = inf

@@ -37,8 +37,8 @@ def check_revoked(path: str, chain: Iterable[x509.Certificate]) -> None:
     for certificate in chain:
         serial = certificate.serial_number
         if serial in revoked:
-            shown = serial.to_bytes((serial.bit_length() + 7) // 8, "big").hex()
-            raise TLSProblem(f"transport: certificate serial {shown} revoked")
+            serial_hex = serial.to_bytes((serial.bit_length() + 7) // 8, "big").hex()
+            raise TLSProblem(f"transport: certificate serial {serial_hex} revoked")
 
 
 def _revoked(path: str, content: bytes) -> frozenset[int]:
@@ -71,22 +71,22 @@ def check_address(certificate: Certificate, address: str) -> tuple[str, ...]:
 
 def check_names(address: str, names: tuple[str, ...]) -> None:
     """Raise TLSProblem unless DNS associates one of ``names`` with ``address``. This blocks."""
-    trouble = ""
+    error_text = ""
     try:
         if _named(socket.gethostbyaddr(address), names):
             return
     except OSError:
-        trouble = f" (lookup {address}: no such host)"
+        error_text = f" (lookup {address}: no such host)"
     for name in names:
         try:
             found = {str(entry[4][0]) for entry in socket.getaddrinfo(name, None)}
         except (OSError, UnicodeError):
-            trouble = f" (lookup {name}: no such host)"
+            error_text = f" (lookup {name}: no such host)"
             continue
         if address in found:
             return
     listed = " ".join(f'"{name}"' for name in names)
-    raise TLSProblem(f'tls: "{address}" does not match any of DNSNames [{listed}]{trouble}')
+    raise TLSProblem(f'tls: "{address}" does not match any of DNSNames [{listed}]{error_text}')
 
 
 def _named(found: tuple[str, list[str], list[str]], names: tuple[str, ...]) -> bool:

@@ -104,12 +104,12 @@ def _normalized_file(path: str) -> Iterator[str]:
     If a copy is needed, it is kept in memory where the operating system supports that.
     """
     content = read_file(path)
-    tidy = b"".join(text for _, text in blocks(content))
-    if tidy == content:
+    normalized = b"".join(text for _, text in blocks(content))
+    if normalized == content:
         yield path
         return
     with open(os.memfd_create("pem"), "wb") if hasattr(os, "memfd_create") else NamedTemporaryFile() as file:
-        file.write(tidy)
+        file.write(normalized)
         file.flush()
         yield f"/proc/self/fd/{file.name}" if isinstance(file.name, int) else file.name
 

@@ -20,8 +20,8 @@ _DIRECTORY_MODE, _KEY_MODE = 0o700, 0o600
 _PEM = serialization.Encoding.PEM
 
 
-def self_signed(folder: Path, hosts: Iterable[str], years: int, log: LineLog) -> tuple[str, str]:
-    """Return the paths of the certificate and the key in ``folder``, creating them if they do not exist.
+def self_signed(directory: Path, hosts: Iterable[str], years: int, log: LineLog) -> tuple[str, str]:
+    """Return the paths of the certificate and the key in ``directory``, creating them if they do not exist.
 
     ``hosts`` are the names and addresses for the certificate. Raises TLSProblem.
     """
@@ -29,8 +29,8 @@ def self_signed(folder: Path, hosts: Iterable[str], years: int, log: LineLog) ->
         problem = "selfSignedCertValidity is invalid,it should be greater than 0"
         log.warn("cannot generate cert", error=problem)
         raise TLSProblem(problem)
-    folder.mkdir(parents=True, exist_ok=True, mode=_DIRECTORY_MODE)
-    cert, key = folder.absolute() / "cert.pem", folder.absolute() / "key.pem"
+    directory.mkdir(parents=True, exist_ok=True, mode=_DIRECTORY_MODE)
+    cert, key = directory.absolute() / "cert.pem", directory.absolute() / "key.pem"
     if not (cert.exists() and key.exists()):
         _make(cert, key, hosts, years, log)
     return str(cert), str(key)
@@ -39,8 +39,8 @@ def self_signed(folder: Path, hosts: Iterable[str], years: int, log: LineLog) ->
 def _make(cert: Path, key: Path, hosts: Iterable[str], years: int, log: LineLog) -> None:
     begin = datetime.datetime.now(datetime.UTC)
     end = begin + datetime.timedelta(days=365 * years)
-    shown = end.isoformat(timespec="milliseconds").replace("+00:00", "Z")
-    log.warn("automatically generate certificates", certificate_validity_bound_not_after=shown)
+    not_after = end.isoformat(timespec="milliseconds").replace("+00:00", "Z")
+    log.warn("automatically generate certificates", certificate_validity_bound_not_after=not_after)
     private = ec.generate_private_key(ec.SECP521R1())
     with naming(cert):
         cert.write_bytes(_certificate(private, hosts, begin, end).public_bytes(_PEM))

@@ -33,9 +33,9 @@ class GatewayCall(Call):
     """A call from a JSON client. Call documents the attributes and methods."""
 
     __slots__ = (
-        "_responder",
         "_cancel_timer",
         "_on_error",
+        "_responder",
         "_traffic",
         "metadata",
         "method",
@@ -51,7 +51,7 @@ class GatewayCall(Call):
         method: Method,
         metadata: Metadata,
         peer: str,
-        answerer: Responder,
+        responder: Responder,
         traffic: Traffic,
         on_error: Callable[[Exception], object],
     ) -> None:
@@ -64,7 +64,7 @@ class GatewayCall(Call):
         self.on_drain: Callable[[], None] | None = None
         self.inbound: Inbound | None = None
         self.observed: Observed | None = None
-        self._responder = answerer
+        self._responder = responder
         self._traffic = traffic
         self._on_error = on_error
         self._cancel_timer: Callable[[], object] | None = None

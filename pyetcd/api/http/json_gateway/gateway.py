@@ -92,14 +92,14 @@ class JSONGateway:
         seconds = timeout(request.headers)
         fields = metadata(method.path, request.headers, writer.peer.rpartition(":")[0])
         trailers = "trailers" in request.headers.get("te", "").lower()
-        answerer: Responder
+        responder: Responder
         if method.kind is Kind.UNARY:
-            answerer = SingleAnswer(writer, route.response, self._loop.soon, trailers)
+            responder = SingleAnswer(writer, route.response, self._loop.soon, trailers)
         else:
-            answerer = LineAnswer(writer, route.response)
+            responder = LineAnswer(writer, route.response)
             trailers = False
         peer = str(writer.peer)  # drops the certificate's name, which grants no permissions through the gateway
-        call = GatewayCall(method, fields, peer, answerer, self._traffic, self._on_error)
+        call = GatewayCall(method, fields, peer, responder, self._traffic, self._on_error)
         writer.on_lost = call.cancel
         writer.on_end = call.client_ended
         writer.on_drain = call.drained

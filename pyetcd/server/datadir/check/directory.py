@@ -125,16 +125,16 @@ def _locked(path: str, member: str) -> Iterator[None]:
 def _check_etcd(path: str, wal_dir: str, progress: Progress) -> Report:
     report = Report(path, "official etcd")
     try:
-        official = OfficialDirectory(path, wal_dir)
+        etcd_directory = OfficialDirectory(path, wal_dir)
     except Unusable as error:
         raise CannotCheck(str(error)) from None
-    official.wal = before_retirement(official.wal)
-    with official, tempfile.TemporaryDirectory() as scratch:
-        contents = check_wal(official.wal, report.part("log"), official.applied())
-        check_snapshots(official.snap, report.part("snapshot files"))
+    etcd_directory.wal = before_retirement(etcd_directory.wal)
+    with etcd_directory, tempfile.TemporaryDirectory() as scratch:
+        contents = check_wal(etcd_directory.wal, report.part("log"), etcd_directory.applied())
+        check_snapshots(etcd_directory.snap, report.part("snapshot files"))
         part = report.part("state")
         try:
-            database = official.read().database if contents is not None else official.database
+            database = etcd_directory.read().database if contents is not None else etcd_directory.database
             copy_rows(database, os.path.join(scratch, "rocks"), _Pages(part, progress))
         except (BrokenFile, CorruptWal, Unusable) as error:
             part.problem(str(error))
@@ -211,9 +211,9 @@ def _check_members(
     part.detail = f"{len(members)} ({names})"
     applied = _number(backend, CONSISTENT_INDEX)
     if contents is not None and applied:
-        me = metadata.Metadata.FromString(contents.metadata).NodeID
-        if me not in members:
-            part.problem(f"the WAL belongs to member {me:x}, which is not in the member list")
+        own_id = metadata.Metadata.FromString(contents.metadata).NodeID
+        if own_id not in members:
+            part.problem(f"the WAL belongs to member {own_id:x}, which is not in the member list")
     stored = backend.get(Bucket.META, CONF_STATE)
     if stored is not None:
         voters = set(json.loads(stored).get("voters") or ())

@@ -19,7 +19,7 @@ class Part:
     detail: str = ""
     problems: list[str] = field(default_factory=list)
     notes: list[str] = field(default_factory=list)  # informational, not problems
-    more: int = 0  # problems beyond MOST_PROBLEMS
+    more: int = 0  # problems beyond MAX_PROBLEMS
 
     def problem(self, text: str) -> None:
         """Record a problem."""

@@ -51,9 +51,9 @@ class Attempt:
     def _opened(self, opening: asyncio.Task[object]) -> None:
         error = None if opening.cancelled() else opening.exception()
         if error is not None:
-            shown = getConnectError(error) if isinstance(error, OSError) else error
-            shown.__cause__ = error if shown is not error else None
-            self._connector.connectionFailed(Failure(shown))
+            connect_error = getConnectError(error) if isinstance(error, OSError) else error
+            connect_error.__cause__ = error if connect_error is not error else None
+            self._connector.connectionFailed(Failure(connect_error))
 
     def failIfNotConnected(self, error: BaseException) -> None:
         if not self._opening.done():

@@ -59,11 +59,11 @@ class LoopReactor(AsyncioSelectorReactor):
         super().stop()  # type: ignore[no-untyped-call]
         self.soon(self.runUntilCurrent)  # Twisted relies on its own timers to fire the shutdown event
 
-    def on_uncaught(self, tell: Callable[[str, BaseException | None], object]) -> None:
-        """Call ``tell`` with a short message and the exception whenever a callback raises."""
+    def on_uncaught(self, report: Callable[[str, BaseException | None], object]) -> None:
+        """Call ``report`` with a short message and the exception whenever a callback raises."""
 
         def handle(_loop: object, context: dict[str, Any]) -> None:
-            tell(str(context.get("message") or "unhandled exception in the event loop"), context.get("exception"))
+            report(str(context.get("message") or "unhandled exception in the event loop"), context.get("exception"))
 
         self.loop.set_exception_handler(handle)
 

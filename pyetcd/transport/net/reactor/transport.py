@@ -95,23 +95,23 @@ class LoopTransport(asyncio.Protocol):
         producer, self._producer = self._producer, None
         if producer is not None:
             producer.stopProducing()
-        why = Failure(ConnectionDone() if problem is None else ConnectionLost(reason(problem)))
+        failure = Failure(ConnectionDone() if problem is None else ConnectionLost(reason(problem)))
         protocol, self.protocol = self.protocol, None  # break the reference cycle
         if protocol is not None:
-            protocol.connectionLost(why)
-        self._lost(why)
+            protocol.connectionLost(failure)
+        self._lost(failure)
 
     # -- reading ---------------------------------------------------------------------------------------------------
 
     def _read_on(self) -> None:
         """Pass a large read, which may contain thousands of requests, to the protocol in pieces.
 
-        After PATIENCE seconds, the rest is deferred to the next event loop iteration.
+        After TIME_SLICE_SECONDS seconds, the rest is deferred to the next event loop iteration.
         """
         self._reads_soon = False
         data, at, size = self._unread, 0, PIECE
-        before = began = perf_counter()  # the loop's own clock does not advance during an iteration
-        while at < len(data) and self._takes_more() and before < began + TIME_SLICE_SECONDS:
+        before = start_time = perf_counter()  # the loop's own clock does not advance during an iteration
+        while at < len(data) and self._takes_more() and before < start_time + TIME_SLICE_SECONDS:
             piece = data[at : at + size]
             at += size
             self.protocol.dataReceived(piece)
