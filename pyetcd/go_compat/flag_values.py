@@ -77,7 +77,7 @@ def parse_uint32(text: str) -> int:
 def duration_nanoseconds(text: str) -> int:
     """Return ``"1h30m"``, ``"1.5s"``, ``"-2ms"`` or ``"0"`` in nanoseconds.
 
-    Raises ValueSyntax with the error messages of time.ParseDuration.
+    Raises ValueSyntaxError with the error messages of time.ParseDuration.
     """
     body = text[1:] if text[:1] in ("+", "-") else text
     if body == "0":

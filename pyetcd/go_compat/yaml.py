@@ -93,14 +93,14 @@ class PlainScalar(str):
 
 
 def parse_yaml(data: bytes) -> Any:
-    """Return the first document. Raises YamlSyntax."""
+    """Return the first document. Raises YamlSyntaxError."""
     with suppress(ValueError, RecursionError):
         return _parse_json(data)
     return next(_documents(data, _value), None)
 
 
 def parse_as_written(data: bytes) -> list[Any]:
-    """Return every document, with a Word for each JSON number and each plain YAML scalar. Raises YamlSyntax."""
+    """Return every document. JSON numbers and plain YAML scalars become PlainScalar objects. Raises YamlSyntaxError."""
     with suppress(ValueError, RecursionError):
         return [_parse_json(data, PlainScalar)]
     return list(_documents(data, PlainScalar))

@@ -126,7 +126,7 @@ class Reads:
             left = waiting[0].deadline - now
             if left <= self._timeout - RETRY_SECONDS:
                 retry = {
-                    "sent-request-id": self._consensus.engine.last_question,
+                    "sent-request-id": self._consensus.engine.last_read_index_id,
                     "retry-timeout": format_duration(RETRY_SECONDS),
                 }
                 self._log.warn(_SLOW, retry)

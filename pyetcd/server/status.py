@@ -16,7 +16,7 @@ HEALTH = rpc.RangeRequest(key=b"health")
 
 
 class MemberStatus:
-    """Implements http.member_view.StatusSource, metrics.server_collectors.ServerSource and TroubleSource."""
+    """Implements http.member_view.StatusSource, metrics.server_collectors.ServerSource and RareEventSource."""
 
     def __init__(self, member: Member, *, unversioned_storage: bool = False) -> None:
         self.member = member

@@ -218,8 +218,8 @@ class ClusterEngine:
         self._reads.add(context)
 
     @property
-    def last_question(self) -> int:
-        return self._reads.last_question
+    def last_read_index_id(self) -> int:
+        return self._reads.last_read_index_id
 
     def transfer_leader(self, member: int) -> None:
         if member != self.node_id and self.role is Role.LEADER:

@@ -55,7 +55,7 @@ class Engine(Protocol):
         """Request a read index for a linearizable read. A later Ready returns it in ``reads``. Raises NoLeader."""
 
     @property
-    def last_question(self) -> int:
+    def last_read_index_id(self) -> int:
         """The ID of the latest ReadIndex request that ``read_index`` caused, or 0 before the first request."""
 
     def matched(self) -> dict[int, int]:

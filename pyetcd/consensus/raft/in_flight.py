@@ -121,7 +121,7 @@ class SharedReads:
         return self._new_context(batch)
 
     @property
-    def last_question(self) -> int:
+    def last_read_index_id(self) -> int:
         """Both parts of the last context as one number, for log lines."""
         context = self._last_context
         return (int.from_bytes(context[:8]) + int.from_bytes(context[8:])) % (1 << 64)

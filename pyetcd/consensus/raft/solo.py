@@ -113,7 +113,7 @@ class SoloEngine:
         self._require_leader()
         self._append(EntryType.CONF_CHANGE, data, request)
 
-    last_question = 0  # a single node sends no ReadIndex requests
+    last_read_index_id = 0  # a single node sends no ReadIndex requests
 
     def read_index(self, context: object) -> None:
         """Queue a read. The first ready() after an entry of this term is committed returns the commit index for it.

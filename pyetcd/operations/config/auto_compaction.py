@@ -21,7 +21,7 @@ _REVISION_INTERVAL = 300.0
 
 
 def parse_retention(mode: str, text: str) -> Retention:
-    """Parse a retention: ``"5"`` is five hours or five revisions, and ``"30m"`` is a duration. Raises ValueSyntax.
+    """Parse a retention: ``"5"`` is five hours or five revisions, and ``"30m"`` is a duration. Raises ValueSyntaxError.
 
     As in etcd, a duration in revision mode is used as its number of nanoseconds.
     """

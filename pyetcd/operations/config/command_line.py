@@ -25,7 +25,7 @@ class HelpWanted(Exception):
 
 
 def parse_command_line(arguments: Sequence[str]) -> Settings:
-    """Read the arguments (without the program's name).  Raises UsageError or HelpWanted."""
+    """Read the arguments (without the program's name).  Raises UsageError or HelpRequested."""
     settings = Settings()
     position = 0
     while position < len(arguments):

@@ -24,7 +24,7 @@ KNOWN_GATES = ("AllAlpha", "AllBeta", *sorted(DEFAULTS))
 
 
 def parse_gates(text: str, current: dict[str, bool]) -> dict[str, bool]:
-    """Return ``current`` updated from a text such as ``"A=true,B=false"``. Raises ValueSyntax with etcd's message."""
+    """Return ``current`` updated from a text such as ``"A=true,B=false"``. Raises ValueSyntaxError."""
     wanted: dict[str, bool] = {}
     for part in text.split(","):
         if part:

@@ -27,7 +27,7 @@ class Support(Enum):
 
 
 class ValueKind(NamedTuple):
-    """The type of a flag. ``read(text, current)`` parses a value and raises ValueSyntax if the text is invalid."""
+    """The type of a flag. ``read(text, current)`` parses a value and raises ValueSyntaxError if the text is invalid."""
 
     name: str
     read: Callable[[str, Value], Value]

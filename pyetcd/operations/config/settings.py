@@ -35,7 +35,7 @@ class Settings:
     positional: list[str] = field(default_factory=list)
 
     def read(self, flag: Flag, text: str) -> None:
-        """Set a flag from its text. Raises ValueSyntax."""
+        """Set a flag from its text. Raises ValueSyntaxError."""
         self.values[flag.name] = flag.kind.read(text, self.values[flag.name])
         self.given.add(flag.name)
 

@@ -57,7 +57,7 @@ def split_host_port(address: str) -> tuple[str, str]:
 
 
 def parse_url(text: str) -> Url:
-    """Parse one URL. Raises ValueSyntax with the message of Go's url.Parse or of etcd's validation."""
+    """Parse one URL. Raises ValueSyntaxError with the message of Go's url.Parse or of etcd's validation."""
     text = text.strip()
     scheme, host, rest = _split(text)
     if scheme in ("http", "https"):
@@ -128,14 +128,14 @@ def is_ip(host: str) -> bool:
 
 
 def check_bind_urls(urls: Iterable[Url]) -> None:
-    """Raise ValueSyntax if a listen URL has a host name instead of an IP address, except for ``localhost``."""
+    """Raise ValueSyntaxError if a listen URL has a host name instead of an IP address, except for ``localhost``."""
     for url in urls:
         if not url.is_socket and url.hostname != "localhost" and not is_ip(url.hostname):
             raise ValueSyntax(f"expected IP in URL for binding ({url})")
 
 
 def check_host_urls(urls: Iterable[Url]) -> None:
-    """Raise ValueSyntax if an advertised URL has no host."""
+    """Raise ValueSyntaxError if an advertised URL has no host."""
     for url in urls:
         if not url.is_socket and url.hostname == "":
             raise ValueSyntax(f"unexpected empty host ({url})")

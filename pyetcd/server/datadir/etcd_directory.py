@@ -47,7 +47,10 @@ def database_of(data_dir: str) -> str:
 
 
 class OfficialDirectory:
-    """A locked etcd data directory. Call read() to load it. The constructor raises InUse, Unusable or OSError."""
+    """A locked etcd data directory. Call read() to load it.
+
+    The constructor raises InUse, UnusableDirectory or OSError.
+    """
 
     def __init__(self, data_dir: str, wal_dir: str = "") -> None:
         self.snap = os.path.join(data_dir, "member", "snap")
@@ -66,7 +69,7 @@ class OfficialDirectory:
         self.close()
 
     def read(self) -> ImportedMemberInfo:
-        """Read everything except the rows. Raises BrokenFile, CorruptWal, Unusable or OSError."""
+        """Read everything except the rows. Raises BrokenFile, CorruptWal, UnusableDirectory or OSError."""
         if not list_segments(self.wal):
             raise Unusable(
                 f"no WAL found in {self.wal} for the database {self.database}. If etcd used --wal-dir, pass "

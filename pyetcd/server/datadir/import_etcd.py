@@ -62,7 +62,7 @@ def our_folder(data_dir: str) -> str:
 def open_directory(data_dir: str, wal_dir: str, log: Logger, *, force_new_cluster: bool = False) -> DataDirectory:
     """Open the data directory. If it contains etcd's data, open the import of that data, importing it if necessary.
 
-    Raises InUse, Unusable, BrokenFile, CorruptWal, DirectoryInUse, DiskFailure or OSError.
+    Raises InUse, UnusableDirectory, BrokenFile, CorruptWal, DirectoryInUse, DiskFailure or OSError.
     """
     import_dir = our_folder(data_dir)
     found = examine(data_dir, wal_dir)
@@ -151,7 +151,7 @@ def _import(
 
 
 def _remove_leftovers(partial: str, import_dir: str, import_wal: str) -> None:
-    """Remove only the leftovers of an interrupted import. Raises Unusable if a target directory has other files."""
+    """Remove only the leftovers of an interrupted import. Raises UnusableDirectory if a target has other files."""
     try:
         with open(os.path.join(partial, RECORD), encoding="utf-8") as file:
             partial_wal = json.load(file)["log"]

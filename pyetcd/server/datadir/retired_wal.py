@@ -18,7 +18,7 @@ RETIRED_DIRECTORY = "before-pyetcd"
 
 
 def must_have_engine(data_dir: str) -> None:
-    """Raise Unusable if the Raft extension, which a multi-node cluster requires, is missing or stale."""
+    """Raise UnusableDirectory if the Raft extension, which a multi-node cluster requires, is missing or stale."""
     try:
         check_extension()
     except StaleExtension as error:

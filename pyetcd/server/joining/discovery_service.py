@@ -195,7 +195,7 @@ def _uses_tls(config: Config) -> bool:
 
 
 def _credentials(config: Config) -> grpc.ChannelCredentials:
-    """Create credentials from the same files that etcd accepts. Raises TLSProblem with etcd's message."""
+    """Create credentials from the same files that etcd accepts. Raises TLSError with etcd's message."""
     ca, certificate, key = config.discovery_cacert, config.discovery_cert, config.discovery_key
     if certificate or key:
         check_settings(TLSInfo(cert_file=certificate, key_file=key))

@@ -165,7 +165,7 @@ def get_json(
 ) -> tuple[Mapping[str, str], Any]:
     """Send a GET request, and return the response headers with lowercase names and the JSON body.
 
-    This blocks, and raises one of NO_ANSWER. ``timeout`` is the timeout in seconds, which applies separately to the
+    This blocks, and raises one of REQUEST_ERRORS. ``timeout`` is in seconds, and applies separately to the
     name lookup, the connection and the response.
     """
     parts = urlsplit(url)

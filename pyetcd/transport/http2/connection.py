@@ -2,7 +2,7 @@
 
 ``receive`` parses frames directly from the buffer. Two fast paths handle nearly all traffic: a HEADERS frame with a
 cached block, and a DATA frame that contains exactly one message. Every other frame goes to the function for its type. A
-protocol violation raises ConnectionFault, which this module turns into GOAWAY.
+protocol violation raises HTTP2ConnectionError, which this module turns into GOAWAY.
 """
 
 from __future__ import annotations

@@ -80,7 +80,7 @@ class ConnectionState:
         """Whether new calls need a limit check, because of too many streams, too much buffered data, or draining."""
         self.max_streams = min(settings.max_concurrent_streams, MAX_WINDOW)
         self.lasting = self.recent = -1
-        """Open streams up to ``lasting`` are long-lived (limits.LASTING).
+        """Open streams up to ``lasting`` are long-lived (limits.LONG_LIVED_SECONDS).
 
         Streams up to ``recent`` will be at ``aging_at``.
         """

@@ -98,7 +98,7 @@ def _read(state: ConnectionState, call: Stream, data: bytes) -> None:
 
 
 def _on_message(state: ConnectionState, call: Stream, message: bytes) -> None:
-    """Deliver one request message, or keep it until its call can start. Raises StatusFault for an extra message."""
+    """Deliver one request message, or keep it until its call can start. Raises GrpcStatusError for an extra message."""
     kind = call.method.kind
     if kind is Kind.BIDI:
         call.method.received += 1

@@ -118,7 +118,7 @@ class TokenBucket:
         self._worked = 0
 
     def spend(self, now: float, work: int = 0, cost: int = 1) -> None:
-        """Charge for one frame, or raise ConnectionFault. ``work`` is the connection's total of legitimate work."""
+        """Charge for one frame, or raise HTTP2ConnectionError. ``work`` is the connection's total legitimate work."""
         self._tokens -= cost
         if self._tokens >= 0:
             return

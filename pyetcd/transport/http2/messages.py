@@ -49,7 +49,7 @@ class MessageReader:
         self._buffer += data
 
     def next(self) -> bytes | None:
-        """Return the next whole message, None when more bytes are needed.  Raises StatusFault."""
+        """Return the next whole message, None when more bytes are needed.  Raises GrpcStatusError."""
         buffer = self._buffer
         if len(buffer) < self._need:
             return None
@@ -78,7 +78,7 @@ def decompressor_missing(encoding: bytes) -> tuple[int, str]:
 
 
 def gunzip(body: bytes, limit: int) -> bytes:
-    """Uncompress a message, never inflating more than ``limit`` + 1 bytes.  Raises StatusFault."""
+    """Uncompress a message, never inflating more than ``limit`` + 1 bytes.  Raises GrpcStatusError."""
     if len(body) < 10:
         raise StatusFault(
             Code.INTERNAL, f"grpc: failed to decompress the message: {'unexpected EOF' if body else 'EOF'}"

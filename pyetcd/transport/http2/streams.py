@@ -37,7 +37,7 @@ def state_of(state: ConnectionState, stream: int) -> StreamState:
 
 
 def judge(state: ConnectionState, stream: int, stream_input: StreamInput) -> bool:
-    """Apply a frame to the state table. Return False to drop it. A connection error raises ConnectionFault."""
+    """Apply a frame to the state table. Return False to drop it. A connection error raises HTTP2ConnectionError."""
     call = state.streams.get(stream)
     outcome = TABLE[call.state if call is not None else state_of(state, stream), stream_input]
     verdict = outcome.verdict

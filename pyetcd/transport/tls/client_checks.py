@@ -18,7 +18,7 @@ _cached_lists: dict[str, tuple[bytes, frozenset[int]]] = {}
 
 
 def check_allowed(certificate: Certificate, cns: tuple[str, ...], hostnames: tuple[str, ...]) -> None:
-    """Raise TLSProblem if the certificate has none of the allowed names.
+    """Raise TLSError if the certificate has none of the allowed names.
 
     The names come from --client-cert-allowed-hostname, --peer-cert-allowed-cn and --peer-cert-allowed-hostname.
     """
@@ -29,7 +29,7 @@ def check_allowed(certificate: Certificate, cns: tuple[str, ...], hostnames: tup
 
 
 def check_revoked(path: str, chain: Iterable[x509.Certificate]) -> None:
-    """Raise TLSProblem if a certificate of ``chain`` is on the revocation list at ``path``.
+    """Raise TLSError if a certificate of ``chain`` is on the revocation list at ``path``.
 
     The list is read at every handshake. It must be DER, because etcd does not accept a PEM revocation list.
     """
@@ -54,7 +54,7 @@ def _revoked(path: str, content: bytes) -> frozenset[int]:
 
 
 def check_address(certificate: Certificate, address: str) -> tuple[str, ...]:
-    """Raise TLSProblem unless a peer's or metrics scraper's certificate can be valid for its source address.
+    """Raise TLSError unless a peer's or metrics scraper's certificate can be valid for its source address.
 
     Return the names that still have to be resolved, or an empty tuple if the check is complete.
     """
@@ -70,7 +70,7 @@ def check_address(certificate: Certificate, address: str) -> tuple[str, ...]:
 
 
 def check_names(address: str, names: tuple[str, ...]) -> None:
-    """Raise TLSProblem unless DNS associates one of ``names`` with ``address``. This blocks."""
+    """Raise TLSError unless DNS associates one of ``names`` with ``address``. This blocks."""
     error_text = ""
     try:
         if _named(socket.gethostbyaddr(address), names):

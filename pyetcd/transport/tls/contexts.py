@@ -30,7 +30,7 @@ class ServerContexts:
     """The contexts for the handshakes of one listener."""
 
     def __init__(self, info: TLSInfo, log: LineLog) -> None:
-        """Read all files.  Raises TLSProblem when they or the settings cannot be used."""
+        """Read all files.  Raises TLSError when they or the settings cannot be used."""
         self.info = info
         self._log = log
         check_settings(info)
@@ -42,7 +42,7 @@ class ServerContexts:
     def current(self) -> ssl.SSLContext:
         """Return the context for a new handshake.
 
-        If the files have become unusable, the error is logged and TLSProblem is raised.
+        If the files have become unusable, the error is logged and TLSError is raised.
         """
         info = self.info
         try:
@@ -88,7 +88,7 @@ def _no_password() -> str:
 
 
 def load_pair(context: ssl.SSLContext, cert_file: str, key_file: str) -> None:
-    """Load the certificate and key that this side presents. Raises TLSProblem."""
+    """Load the certificate and key that this side presents. Raises TLSError."""
     refuse: Callable[[], str] = _no_password
     try:
         with _normalized_file(cert_file) as cert, _normalized_file(key_file) as key:
@@ -115,7 +115,7 @@ def _normalized_file(path: str) -> Iterator[str]:
 
 
 def choose_suites(context: ssl.SSLContext, info: TLSInfo) -> None:
-    """Set the protocol versions and cipher suites from the flags. Raises TLSProblem."""
+    """Set the protocol versions and cipher suites from the flags. Raises TLSError."""
     context.minimum_version = _VERSIONS[info.min_version or "TLS1.2"]
     context.maximum_version = _VERSIONS[info.max_version]
     names = openssl_names(info.cipher_suites) if info.cipher_suites else list(USUAL)
@@ -128,13 +128,13 @@ def choose_suites(context: ssl.SSLContext, info: TLSInfo) -> None:
 
 
 def check_settings(info: TLSInfo) -> None:
-    """Raise TLSProblem for settings that cannot be used, whatever the files hold."""
+    """Raise TLSError for settings that cannot be used, whatever the files hold."""
     if not info.key_file or not info.cert_file:
         raise TLSProblem(f"KeyFile and CertFile must both be present[key: {info.key_file}, cert: {info.cert_file}]")
 
 
 def check_client_pair(info: TLSInfo) -> None:
-    """Raise TLSProblem if the certificate and key that this side presents as a client are unusable.
+    """Raise TLSError if the certificate and key that this side presents as a client are unusable.
 
     It is also an error to set both allowed common names and allowed host names.
     """

@@ -25,7 +25,7 @@ class FileMissing(TLSProblem):
 
 
 def read_file(path: str) -> bytes:
-    """Return the contents of a file. Raises TLSProblem with Go's error message."""
+    """Return the contents of a file. Raises TLSError with Go's error message."""
     try:
         with open(path, "rb") as file:
             return file.read()
@@ -52,7 +52,7 @@ def _listed(types: list[str]) -> str:
 
 
 def certificates(pem: bytes) -> list[x509.Certificate]:
-    """Return the chain of a certificate file, leaf first.  Raises TLSProblem."""
+    """Return the chain of a certificate file, leaf first.  Raises TLSError."""
     found, skipped = [], []
     for kind, text in blocks(pem):
         if kind == "CERTIFICATE":
@@ -102,7 +102,7 @@ def _key_block(pem: bytes) -> bytes:
 
 
 def check_pair(cert_pem: bytes, key_pem: bytes) -> None:
-    """Raise TLSProblem unless both can be read and belong together."""
+    """Raise TLSError unless both can be read and belong together."""
     leaf = certificates(cert_pem)[0]
     block = _key_block(key_pem)
     try:
@@ -117,7 +117,7 @@ def check_pair(cert_pem: bytes, key_pem: bytes) -> None:
 
 
 def read_pair(cert_file: str, key_file: str) -> tuple[bytes, bytes]:
-    """Read certificate and key, and check them against each other.  Raises TLSProblem."""
+    """Read certificate and key, and check them against each other.  Raises TLSError."""
     pair = read_file(cert_file), read_file(key_file)
     check_pair(*pair)
     return pair

@@ -72,7 +72,7 @@ class Security:
         self._versions = frozenset(range(lowest, highest + 1))
 
     def begin(self, hello: ClientHello) -> ssl.SSLContext:
-        """Return the context for a client that sent ``hello``. Raises ClientRefused."""
+        """Return the context for a client that sent ``hello``. Raises ClientRejected."""
         if hello.versions and self._versions.isdisjoint(hello.versions):
             raise ClientRefused(unsupported_versions(hello.versions), ALERT_PROTOCOL_VERSION)
         if hello.protocols and not {"h2", "http/1.1"} & set(hello.protocols):
@@ -87,7 +87,7 @@ class Security:
     ) -> None:
         """Check the client after a completed handshake.
 
-        ``done`` receives the client's certificate, None if it presented no certificate, or a ClientRefused.
+        ``done`` receives the client's certificate, None if it presented no certificate, or a ClientRejected.
         """
         leaf = tls.getpeercert(binary_form=True) if self._info.demands_certificate else None
         if leaf is None:

@@ -23,7 +23,7 @@ _PEM = serialization.Encoding.PEM
 def self_signed(directory: Path, hosts: Iterable[str], years: int, log: LineLog) -> tuple[str, str]:
     """Return the paths of the certificate and the key in ``directory``, creating them if they do not exist.
 
-    ``hosts`` are the names and addresses for the certificate. Raises TLSProblem.
+    ``hosts`` are the names and addresses for the certificate. Raises TLSError.
     """
     if years == 0:
         problem = "selfSignedCertValidity is invalid,it should be greater than 0"

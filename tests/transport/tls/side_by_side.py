@@ -75,7 +75,7 @@ class Secure(Server):
         return found
 
     def etcdctl(self, url: str, *arguments: str, patience: str = "60s") -> subprocess.CompletedProcess[str]:
-        """Run etcdctl with the timeout ``patience``. Use KNOCKS for a client that is always rejected."""
+        """Run etcdctl with the timeout ``patience``. Use REJECTION_TIMEOUT for a client that is always rejected."""
         command = [str(FOLDER / "etcdctl"), f"--endpoints={url.format(**self.ports)}", "--dial-timeout=60s"]
         command += [f"--command-timeout={patience}"]
         return subprocess.run([*command, *arguments], capture_output=True, text=True, timeout=120, env={})

@@ -47,7 +47,7 @@ def _number(part: tuple[int, bytes]) -> int:
 def decode(value: bytes, schema: MessageSchema) -> bytes:
     """Return the encoded message for ``value``, which is well-formed JSON without surrounding whitespace.
 
-    Raises ValueFault.
+    Raises JSONValueError.
     """
     tokens = TokenReader(value)
     _open_object(tokens)

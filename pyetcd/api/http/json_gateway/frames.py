@@ -34,7 +34,7 @@ def close_frame(code: int, text: str) -> bytes:
 
 
 def close_answer(body: bytes) -> bytes:
-    """Return the response to a close frame with this body. Raises FrameFault if the body is invalid."""
+    """Return the response to a close frame with this body. Raises WebSocketError if the body is invalid."""
     if len(body) < 2:
         return frame(CLOSE, b"")
     code = int.from_bytes(body[:2], "big")
@@ -71,7 +71,7 @@ class FrameReader:
         self._buffer += data
 
     def next(self) -> tuple[int, bytes] | None:
-        """Return the kind and body of the next message, or None if more bytes are needed. Raises FrameFault."""
+        """Return the kind and body of the next message, or None if more bytes are needed. Raises WebSocketError."""
         while (found := self._frame()) is not None:
             kind, final, body = found
             if kind >= CLOSE:
@@ -109,7 +109,7 @@ class FrameReader:
         return kind, final, body
 
     def _check(self, first: int, second: int) -> None:
-        """Raise FrameFault if the first two bytes of a frame are invalid."""
+        """Raise WebSocketError if the first two bytes of a frame are invalid."""
         kind, final = first & 0x0F, first & 0x80
         wrong = [f"RSV{number} set" for number, bit in ((1, 0x40), (2, 0x20), (3, 0x10)) if first & bit]
         if kind in (CLOSE, PING, PONG):

@@ -61,7 +61,7 @@ class Scanner:
         """Return the next value without surrounding whitespace, or None if more bytes are needed or the input has
         ended.
 
-        Raises SyntaxFault. After an error, every call raises the same exception.
+        Raises JSONSyntaxError. After an error, every call raises the same exception.
         """
         if self._fault is not None:
             raise self._fault
@@ -120,7 +120,7 @@ class Scanner:
 
 
 State = Callable[[Scanner, int], "bool | None"]
-"""Consumes one byte, and returns True if a value ended before that byte. Raises SyntaxFault."""
+"""Consumes one byte, and returns True if a value ended before that byte. Raises JSONSyntaxError."""
 
 
 def syntax_error(byte: int, context: str) -> SyntaxFault:

@@ -48,7 +48,7 @@ class TokenReader:
         return self.value[start : start + 1]
 
     def read(self) -> Token:
-        """Return the next token. Raises ValueFault for a string that is not valid Unicode."""
+        """Return the next token. Raises JSONValueError for a string that is not valid Unicode."""
         found = self._match(self.value, self._next)
         assert found is not None
         self._next = found.end()
