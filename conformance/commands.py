@@ -55,7 +55,7 @@ def run(arguments: argparse.Namespace) -> int:
 
 
 def _run_all(arguments: argparse.Namespace, cases: list[Case], target: Target, console: Console) -> list[CaseResult]:
-    """Run all cases. Raises CannotJudge if the server stops responding."""
+    """Run all cases. Raises CannotTest if the server stops responding."""
     jobs = arguments.jobs if target.managed else 1
     results: list[CaseResult] = []
     for result in _progress(console, cases, lambda case: play(case, target, kubernetes=arguments.kubernetes), jobs):

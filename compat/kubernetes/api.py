@@ -41,7 +41,7 @@ class Api:
         return response.status, _decoded(text)
 
     def get(self, path: str, **query: str) -> Json:
-        """Return the body of a read that must succeed.  Raises Refused."""
+        """Return the body of a read that must succeed.  Raises RequestRejected."""
         return self._call_or_raise("GET", path, None, **query)
 
     def create(self, path: str, body: Json) -> Json:

@@ -33,7 +33,7 @@ class ControlPlane:
         self.api: Api
 
     def start(self) -> float:
-        """Start the API server, and return the seconds until /readyz first succeeded. Raises Broken."""
+        """Start the API server, and return the seconds until /readyz first succeeded. Raises ScenarioFailed."""
         self.server.start()
         certificate = self._access.certificate
         wait_until(certificate.exists, "the API server has written its certificate", START_SECONDS)

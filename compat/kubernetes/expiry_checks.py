@@ -51,7 +51,7 @@ def garbage(run: Run) -> None:
 def _delete_owner(run: Run, policy: str, left: int) -> tuple[int, float]:
     """Delete an owner, and return the response status and the seconds until ``left`` dependents remained.
 
-    Raises Broken.
+    Raises ScenarioFailed.
     """
     path, name, prefix = config_maps("four"), f"owner-{policy.lower()}", f"dependent-{policy.lower()}-"
     owner = run.api.create(path, config_map(name))

@@ -18,7 +18,7 @@ class Broken(RuntimeError):
 
 
 def wait_until(holds: Callable[[], bool], what: str, seconds: float, pause: float = 0.1) -> float:
-    """Wait until ``holds`` returns true, and return the elapsed seconds. Raises Broken after ``seconds``."""
+    """Wait until ``holds`` returns true, and return the elapsed seconds. Raises ScenarioFailed after ``seconds``."""
     started_at = time.monotonic()
     while not holds():
         if time.monotonic() - started_at > seconds:

@@ -70,7 +70,7 @@ class Member(Process):
         self.url = place.client
 
     def wait(self) -> None:
-        """Wait until the member is healthy. Raises Broken."""
+        """Wait until the member is healthy. Raises ScenarioFailed."""
         wait_until(self._healthy, f"{self.command[0]} is healthy", HEALTHY_SECONDS, 0.02)
 
     def leads(self) -> bool:

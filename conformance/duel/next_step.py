@@ -55,7 +55,7 @@ class Grammar(Draw):
         return [line for name in STREAMS if self.streams for line in self.open(name)]
 
     def next(self) -> Lines:
-        """Return the lines of the next move. Raises CannotJudge if the selected groups have no permitted move."""
+        """Return the lines of the next move. Raises CannotTest if the selected groups have no permitted move."""
         if self._permits is None:
             return self._draw()
         for _ in range(MAX_ATTEMPTS):

@@ -44,7 +44,7 @@ Members update their versions only every few seconds.
 
 
 def recorded(names: list[str], seed: int, servers: ServerPair, console: Console) -> bool:
-    """Run the named cases, and return whether any of them differs. Raises CannotJudge if the run is inconclusive."""
+    """Run the named cases, and return whether any of them differs. Raises CannotTest if the run is inconclusive."""
     with _with_shared_clusters(servers) as kept:
         outcomes = {case.name: _outcome(case, seed, kept, console) for case in load_all(only=names)}
     if DIFFERENT in outcomes.values():

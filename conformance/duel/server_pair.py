@@ -79,7 +79,7 @@ def script_case(name: str) -> Case:
 
 
 def undisturbed(play: Callable[[], Result], name: str, console: Console | None) -> Result:
-    """Call ``play``, and retry if it raises UnexpectedElection. Raises CannotJudge if every attempt does."""
+    """Call ``play``, and retry if it raises UnexpectedElection. Raises CannotTest if every attempt does."""
     for _ in range(TRIES):
         with suppress(UnexpectedElection):
             return play()

@@ -24,7 +24,7 @@ from .verdict import Verdict
 
 
 def hunt(arguments: argparse.Namespace) -> int:
-    """Return 0 if all guarantees held and 1 otherwise.  Raises CannotJudge."""
+    """Return 0 if all guarantees held and 1 otherwise.  Raises CannotTest."""
     plan = _plan(arguments)
     enter("pyetcd.conformance.cli", arguments.words, network=plan.members > 1)
     known, verdict = KnownViolations(arguments.known), Verdict(arguments.title or ", ".join(plan.servers))
@@ -38,7 +38,7 @@ def hunt(arguments: argparse.Namespace) -> int:
 
 
 def _plan(given: argparse.Namespace) -> Plan:
-    """Validate the arguments and return the plan. Raises CannotJudge."""
+    """Validate the arguments and return the plan. Raises CannotTest."""
     members, faults = given.members or len(given.server), tuple(dict.fromkeys(given.only))
     if unknown := set(faults) - set(FAULTS):
         raise CannotJudge(f"unknown fault {min(unknown)}; choose from {', '.join(FAULTS)}")

@@ -13,7 +13,7 @@ from .guarantees import MEANINGS
 class KnownViolations:
     """Each line names a guarantee, and optionally the fault after which it may be violated.
 
-    Raises CannotJudge for an unknown name, and OSError.
+    Raises CannotTest for an unknown name, and OSError.
     """
 
     def __init__(self, file: str) -> None:

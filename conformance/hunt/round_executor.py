@@ -49,7 +49,7 @@ class RoundExecutor:
         return test_round
 
     def _ready(self, plan: Plan) -> Cluster:
-        """Return the current cluster or a new one.  Raises CannotJudge if the servers fail their first start."""
+        """Return the current cluster or a new one.  Raises CannotTest if the servers fail their first start."""
         if self._cluster is None or not self._healthy:
             self.close()
             self._cluster, self._healthy = Cluster(plan.commands, self._site.places), True

@@ -56,7 +56,7 @@ def stress(arguments: argparse.Namespace) -> int:
 
 
 def _target(arguments: argparse.Namespace) -> tuple[Target, list[str]]:
-    """Return the target, and the addresses of all its members that were given.  Raises CannotJudge."""
+    """Return the target, and the addresses of all its members that were given.  Raises CannotTest."""
     if arguments.server:
         return ManagedTarget(arguments.server, arguments.server), []
     targets = remote_targets(arguments.endpoint.split(","), arguments)

@@ -15,7 +15,7 @@ PLACEHOLDER = re.compile(r"\{(port|peer|data|host|name|cluster)\}")
 
 
 def has_own_flags(command: str) -> bool:
-    """Return whether the command has placeholders. Raises CannotJudge if a required placeholder is missing."""
+    """Return whether the command has placeholders. Raises CannotTest if a required placeholder is missing."""
     named = set(PLACEHOLDER.findall(command))
     if named and (missing := {"port", "data"} - named):
         raise CannotJudge(

@@ -129,7 +129,7 @@ class RemoteSession:
         return self.address
 
     def before(self, step: Step, client: str) -> None:
-        """Raise CannotJudge for a step that is forbidden on this server, regardless of which command sends it."""
+        """Raise CannotTest for a step that is forbidden on this server, regardless of which command sends it."""
         if reason := forbidden(self._external.survey, step):
             raise CannotJudge(f"{step.method} was not sent because {reason}")
         if advice := self._external.sent(step):
@@ -145,7 +145,7 @@ class RemoteSession:
         return False
 
     def close(self) -> None:
-        """Empty the server. Raises CannotJudge if that fails."""
+        """Empty the server. Raises CannotTest if that fails."""
         self._external.tidy()
 
 
@@ -166,7 +166,7 @@ class RemoteTarget:
     def check(self, allow_dirty: bool) -> Probe:
         """Survey the endpoint without writing to it.
 
-        Raises CannotJudge for an alarm, or for data without ``allow_dirty``.
+        Raises CannotTest for an alarm, or for data without ``allow_dirty``.
         """
         found = survey(self.address, self.credentials or PLAIN, self.login)
         if found.standing.alarms:
@@ -209,7 +209,7 @@ def _targets(urls: Sequence[str], credentials: Credentials) -> list[RemoteTarget
 def given_back(*targets: Target) -> Iterator[None]:
     """Describe the external servers, and check at the end, even after Ctrl-C, that their state is unchanged.
 
-    Raises CannotJudge.
+    Raises CannotTest.
     """
     external_servers = [
         each.borrowed for each in targets if isinstance(each, RemoteTarget) and each.borrowed is not None
@@ -244,14 +244,14 @@ def uninterrupted() -> Iterator[None]:
 
 
 def version_of(target: ManagedTarget) -> str:
-    """Start a server and return its version. Raises CannotJudge."""
+    """Start a server and return its version. Raises CannotTest."""
     with started(target) as channel:
         return probe(channel).version
 
 
 @contextmanager
 def started(target: ManagedTarget) -> Iterator[grpc.Channel]:
-    """Start a temporary server, and yield a channel to it. Raises CannotJudge."""
+    """Start a temporary server, and yield a channel to it. Raises CannotTest."""
     try:
         with Launched(target.command) as server, connect(server.endpoint) as channel:
             yield channel

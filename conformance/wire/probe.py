@@ -44,7 +44,7 @@ class Probe:
 
 
 def probe(channel: grpc.Channel) -> Probe:
-    """Query the endpoint without modifying it. Raises CannotJudge if it does not respond like an etcd member."""
+    """Query the endpoint without modifying it. Raises CannotTest if it does not respond like an etcd member."""
     everything = rpc_pb2.RangeRequest(key=b"\0", count_only=True)
     try:
         auth = ask(channel, "Auth/AuthStatus", rpc_pb2.AuthStatusRequest(), rpc_pb2.AuthStatusResponse, none_if=MISSING)

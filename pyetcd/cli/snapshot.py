@@ -46,7 +46,7 @@ def main(arguments: Sequence[str]) -> int:
 
 
 def _plain_switches(arguments: Sequence[str]) -> list[str]:
-    """Convert ``--switch=true`` to ``--switch`` and drop ``--switch=false``, for argparse. Raises ValueSyntax."""
+    """Convert ``--switch=true`` to ``--switch`` and drop ``--switch=false``. Raises ValueSyntaxError."""
     argv = []
     for argument in arguments:
         name, _, value = argument.partition("=")

@@ -8,7 +8,7 @@ from pathlib import Path
 from pyetcd.launch.etcd_process import PYETCD
 from tests.backup.archiver import Archiver
 from tests.backup.restored_data import restore, values_in
-from tests.migrate.test_connection_options import Guarded
+from tests.migrate.source_clusters import Guarded
 
 
 def test_backup_of_secured_cluster_works_only_with_credentials(tmp_path: Path) -> None:
@@ -19,7 +19,7 @@ def test_backup_of_secured_cluster_works_only_with_credentials(tmp_path: Path) -
         files = [flag for flag in guarded.flags() if not flag.startswith(("--user", "--password"))]
         argv = [*PYETCD, "backup", "run", f"--from={url}", str(archive), *files]
         refused = subprocess.run(argv, capture_output=True, text=True, timeout=120)
-        assert refused.returncode == 1 and "give --user NAME of a user with the role root" in refused.stderr
+        assert refused.returncode == 1 and "pass --user with a user that has the root role" in refused.stderr
         assert not archive.exists()
         with Archiver(url, archive, guarded.flags()) as archiver:
             guarded.etcdctl("put", "k", "2")

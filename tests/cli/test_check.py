@@ -68,7 +68,7 @@ def test_intact_directory_is_reported_as_consistent(data_dir: Path, capsys: pyte
     assert main([str(data_dir)]) == CONSISTENT
     reported = capsys.readouterr().out
     assert reported.endswith("\nconsistent\n") and "FAILED" not in reported
-    assert "revisions       4 rows, 2 live keys, revision 5" in reported and "1 leases, 1 keys on them" in reported
+    assert "revisions       4 rows, 2 live keys, revision 5" in reported and "1 leases, 1 attached keys" in reported
     assert fingerprint(data_dir / "member" / "wal") == before
 
 
@@ -145,7 +145,7 @@ def test_missing_or_locked_directory_is_not_checked(
     tmp_path: Path, data_dir: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
     assert main([str(tmp_path)]) == main([str(tmp_path / "none")]) == main([]) == NOT_CHECKED
-    assert "is no data directory" in capsys.readouterr().err
+    assert "is not a data directory" in capsys.readouterr().err
     running = DataDirectory(str(data_dir))
     assert main([str(data_dir)]) == NOT_CHECKED
     running.close()
@@ -153,31 +153,31 @@ def test_missing_or_locked_directory_is_not_checked(
 
 
 EDITS: dict[str, tuple[Edit, str]] = {
-    "invalid revision key": (lambda b: b.put(Bucket.KEY, b"x" * 17, b""), "is no revision"),
+    "invalid revision key": (lambda b: b.put(Bucket.KEY, b"x" * 17, b""), "is not a valid revision"),
     "record with a different revision": (
         lambda b: b.put(Bucket.KEY, main_key(5), encode_kv(b"c", 4, 4, 1, b"")),
-        "revision 5.0, key 'c': the record is one of revision 4",
+        "revision 5.0, key 'c': the record has an empty key or a wrong mod revision (mod revision 4)",
     ),
     "skipped version": (
         lambda b: b.put(Bucket.KEY, main_key(6), encode_kv(b"b", 3, 6, 3, b"")),
-        "version 3 since 3 follows version 1 since 3",
+        "version 3 (create revision 3) cannot follow version 1 (create revision 3)",
     ),
     "tombstone with a value": (
         lambda b: b.put(Bucket.KEY, to_key(pack(4, 0, True)), encode_kv(b"a", 2, 2, 1, b"")),
-        "revision 4.0(t): a tombstone holds nothing but a key",
+        "revision 4.0(t): invalid tombstone: expected a key and no other fields",
     ),
     "tombstone of a missing key": (
         lambda b: b.put(Bucket.KEY, to_key(pack(6, 0, True)), encode_tombstone(b"a")),
         "revisions: ",
     ),
-    "truncated record": (lambda b: b.put(Bucket.KEY, main_key(5), b"\x0a"), "revision 5.0: its record cannot be read"),
+    "truncated record": (lambda b: b.put(Bucket.KEY, main_key(5), b"\x0a"), "revision 5.0: cannot decode the record"),
     "missing lease": (
         lambda b: b.delete(Bucket.LEASE, (7).to_bytes(8, "big")),
-        "leases: key 'c' is bound to lease 7, which does not exist",
+        "leases: key 'c' is attached to lease 7, which does not exist",
     ),
     "lease stored under a different ID": (
         lambda b: b.put(Bucket.LEASE, (8).to_bytes(8, "big"), leasepb.Lease(ID=7, TTL=60).SerializeToString()),
-        "leases: lease 0000000000000008: the record is of lease 7",
+        "leases: lease 0000000000000008: the record has a wrong ID or an invalid TTL (ID 7,",
     ),
     "missing role": (
         lambda b: b.put(Bucket.AUTH_USERS, b"bob", authpb.User(name=b"bob", roles=["gone"]).SerializeToString()),
@@ -185,17 +185,20 @@ EDITS: dict[str, tuple[Edit, str]] = {
     ),
     "authentication enabled without a root user": (
         lambda b: b.put(Bucket.AUTH, b"authEnabled", b"\x01"),
-        "auth: authentication is on",
+        "auth: authentication is enabled",
     ),
-    "unreadable alarm": (lambda b: b.put(Bucket.ALARM, b"\xff", b""), "alarms: alarm ff cannot be read"),
-    "wrong member ID": (lambda b: b.put(Bucket.MEMBERS, b"1", b'{"id":2}'), "members: member '1': the record is of"),
+    "unreadable alarm": (lambda b: b.put(Bucket.ALARM, b"\xff", b""), "alarms: alarm ff: cannot decode the record"),
+    "wrong member ID": (
+        lambda b: b.put(Bucket.MEMBERS, b"1", b'{"id":2}'),
+        "members: member '1': the record belongs to",
+    ),
     "removed member still listed": (
         lambda b: b.put(Bucket.MEMBERS_REMOVED, b.scan(Bucket.MEMBERS, b"", None)[0][0], b"removed"),
-        "was removed and is still there",
+        "is listed both as a current member and as a removed member",
     ),
     "database ahead of the WAL": (
         lambda b: b.put(Bucket.META, b"consistent_index", (99).to_bytes(8, "big")),
-        "position: the state is at entry 99, but the log ends at 1",
+        "position: the database is at entry 99, but the WAL ends at entry 1",
     ),
 }
 
@@ -243,7 +246,7 @@ def test_etcd_directory_is_consistent_before_and_after_import(
     report = json.loads(capsys.readouterr().out)
     assert report["kind"] == "official etcd" and fingerprint(tmp_path / "data") == before
     assert [part["notes"] for part in report["parts"] if part["name"] == "alarms"] == [
-        ["alarm NOSPACE of member 4d is set"]
+        ["alarm NOSPACE of member 4d is active"]
     ]
     server = Server(our_command(), tmp_path, FLAGS)
     server.start()
@@ -282,6 +285,8 @@ def test_wal_gap_covered_by_received_snapshot_is_not_an_error(tmp_path: Path) ->
     part = Part("log")
     contents = check_wal(wal, part, applied=11)
     assert part.holds and contents is not None and [entry.index for entry in contents.entries] == [12]
-    assert part.notes == ["entries before 12 have a gap: a snapshot was received in their place"]
+    assert part.notes == [
+        "the WAL has a gap before entry 12, because a snapshot from the leader replaced those entries"
+    ]
     behind = Part("log")
     assert check_wal(wal, behind) is None and not behind.holds

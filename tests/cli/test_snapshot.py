@@ -64,7 +64,7 @@ def test_server_does_not_start_on_interrupted_restore(snapshot: Path, tmp_path: 
     server = Server(our_command(), tmp_path)
     arguments = ["restore", str(snapshot), f"--data-dir={server.data_dir}", *ME]
     assert subprocess.run([sys.executable, "-c", program, *arguments]).returncode == 9
-    with pytest.raises(NotReady, match=r"has no log, but the state .* begin a restore that was interrupted anew"):
+    with pytest.raises(NotReady, match=r"no WAL found in .* If a restore was interrupted, repeat the restore"):
         server.start()
 
 
@@ -191,7 +191,7 @@ def test_status_rejects_invalid_revision_key(tmp_path: Path, capsys: pytest.Capt
     path = tmp_path / "db"
     path.write_bytes(b"".join(made.pages()))
     assert main(["status", str(path)]) == FAILED
-    assert f"bucket key: {raw.hex()} is no revision of a key" in capsys.readouterr().err
+    assert f"bucket key: row {raw.hex()} is not a valid key revision" in capsys.readouterr().err
 
 
 def test_missing_file_fails_status_and_restore(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:

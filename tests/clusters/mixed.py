@@ -138,7 +138,7 @@ def outcomes(release: str, led_by: str, folder: Path) -> Iterable[str]:
     with MixedCluster(release, led_by, folder) as cluster:
         for step in STEPS:
             if step is downgrade and release not in BELOW:
-                yield "not in this release"
+                yield "not supported by this version"
                 continue
             began = time.monotonic()
             try:
@@ -167,7 +167,7 @@ def main() -> int:
     options = parser.parse_args()
     releases = [options.only] if options.only else list(KINDS)
     pairs = [(release, led_by) for release in releases for led_by in (OURS, release)]
-    head = ("official members", "led by", *(step.__name__ for step in STEPS))
+    head = ("etcd version", "Leader", *(step.__name__ for step in STEPS))
     with ThreadPoolExecutor(AT_ONCE) as pool:
         lines = [head, ["---"] * len(head), *pool.map(row, pairs)]
     table = "\n".join(f"| {' | '.join(line)} |" for line in lines)

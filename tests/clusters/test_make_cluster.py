@@ -47,7 +47,7 @@ def test_member_whose_address_is_in_use_is_not_reported_ready(tmp_path: Path) ->
     members = new_members()
     with socket.create_server(("127.0.0.1", int(members[0].client_url.rpartition(":")[2]))):
         said = run_until_ready(members, tmp_path)
-    assert "infra1 | ended with status 1" in said and "infra1 is ready" not in said
+    assert "infra1 | exited with status 1" in said and "infra1 is ready" not in said
     assert "infra2 is ready" in said and "infra3 is ready" in said
 
 
@@ -55,7 +55,7 @@ def test_make_cluster_starts_and_stops_three_members(tmp_path: Path) -> None:
     members = new_members()
     said = run_until_ready(members, tmp_path)
     assert all(f"{member.name} is ready at {member.client_url}" in said for member in members)
-    assert said.count("(leader)") == 1 and "ended with" not in said
+    assert said.count("(leader)") == 1 and "exited with status" not in said
     assert etcdctl(members[0].client_url, "--dial-timeout=1s", "--command-timeout=1s", "get", "key").returncode != 0
 
 

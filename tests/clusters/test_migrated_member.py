@@ -100,4 +100,4 @@ def test_mirror_does_not_start_once_it_has_other_members(cluster: Migrated) -> N
     mirror = Mirror([cluster.source.endpoint], cluster.folder / "a", *cluster.members["a"].flags)
     mirror.launch()
     assert mirror.process is not None and mirror.process.wait(60) == 1
-    assert "has other members" in mirror.log_text(mirror.log_start)
+    assert "on a member of a multi-node cluster" in mirror.log_text(mirror.log_start)

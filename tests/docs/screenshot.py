@@ -13,7 +13,7 @@ from pathlib import Path
 
 from pyetcd.launch.etcd_process import PYETCD
 from tests.backup.recorded import NOON, Recording, Source
-from tests.backup.test_ui import drag, press
+from tests.backup.ui_actions import drag, press
 from tests.browser import Browser, need_chromium
 from tests.doc_pages import DOCS
 

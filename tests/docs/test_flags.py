@@ -12,8 +12,8 @@ from itertools import takewhile
 from pyetcd.cli.main import main
 from pyetcd.operations.config.flags import FLAGS
 from tests.doc_pages import blocks
-from tests.repository.test_citations import FENCED
-from tests.repository.test_tracked_files import ROOT, tracked
+from tests.repository.headings import FENCED
+from tests.repository.source_files import ROOT, tracked
 
 COMMAND = re.compile(r"^(?:\$ )?pyetcd +([^#\n]*)", re.MULTILINE)
 ELSEWHERE = re.compile(r"(?:^    |`)pyetcd +([^#`\n]*)", re.MULTILINE)

@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from collections.abc import Iterator
 
-from tests.repository.test_tracked_files import ROOT, tracked
+from tests.repository.source_files import ROOT, tracked
 
 TARGETS = re.compile(r"^([\w. -]+):(?!=)", re.MULTILINE)
 MAKE_COMMAND = re.compile(r"(?:`|^    |^ *\$ )make ([a-z][\w-]*)", re.MULTILINE)

@@ -13,7 +13,7 @@ from pyetcd.grpc_client.https import https_context
 from pyetcd.launch.certificates import Authority
 from pyetcd.testing import Etcd
 from tests.grpc_client.strict_ssl import strict  # noqa: F401  # pytest fixture
-from tests.repository.test_architecture import ROOT, modules
+from tests.repository.source_files import ROOT, modules
 
 OWN_AUTHORITY = {"compat/kubernetes/api.py", "pyetcd/launch/kube_apiserver.py"}
 """These modules connect to an API server that has just generated its own certificate."""

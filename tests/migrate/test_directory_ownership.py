@@ -97,12 +97,12 @@ def test_export_requires_a_state_directory_of_its_own(source: Server, tmp_path: 
         first.kill()
         first.wait()
     status, told = run(*start_words(source, state))
-    assert status == 1 and "holds what pyetcd migrate export remembers" in told
+    assert status == 1 and "contains the state of 'pyetcd migrate export'" in told
     status, told = run(*words, f"--data-dir={source.data_dir}")
     assert status == 1 and f"in use by process {source.pid}" in told
     source.stop()
     status, told = run(*words, f"--data-dir={source.data_dir}")
-    assert status == 1 and "holds a member that is no mirror" in told
+    assert status == 1 and "contains the data of a member that is not a mirror" in told
     source.start()  # fails if the export left a fence marker in the directory
 
 
@@ -121,7 +121,10 @@ def test_migration_rejects_directory_of_imported_member(source: Server, tmp_path
     shutil.copytree(source.data_dir / "member", data_dir / "pyetcd")
     before = fingerprint(data_dir)
     status, told = run(*start_words(source, data_dir))
-    assert status == 1 and f"{data_dir} holds a member that is no mirror: choose an empty directory" in told
+    assert (
+        status == 1
+        and f"{data_dir} contains the data of a member that is not a mirror: choose an empty directory" in told
+    )
     assert fingerprint(data_dir) == before
 
 
@@ -138,7 +141,7 @@ def test_mirror_with_emptied_member_directory_is_copied_again(
     assert Client(mirror.endpoint).get_all().kvs == Client(source.endpoint).get_all().kvs
     mirror.kill()
     shutil.rmtree(mirror.data_dir / "member")
-    with pytest.raises(NotReady, match="mirrors another cluster"):
+    with pytest.raises(NotReady, match="contains a mirror of another cluster"):
         Server(our_command(), mirror.folder).start()
 
 

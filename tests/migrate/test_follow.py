@@ -81,7 +81,7 @@ def test_fenced_mirror_rejects_writes_and_ordinary_start(source: Server, mirror:
     assert here.get_all().kvs == client.get_all().kvs
     mirror.kill()
     plain = Server(our_command(), mirror.folder)
-    with pytest.raises(RuntimeError, match="mirrors another cluster"):
+    with pytest.raises(RuntimeError, match="contains a mirror of another cluster"):
         plain.start()
 
 

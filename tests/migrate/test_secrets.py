@@ -11,7 +11,7 @@ import pytest
 from pyetcd.migrate.status import without_passwords
 
 from pyetcd.pb import rpc_pb2 as rpc
-from tests.cli.test_argv_secrets import shown_by
+from tests.cli.exposed_arguments import shown_by
 from tests.migrate.auth_client import User, add_user, ask
 from tests.migrate.migration_process import Mirror, official, verb
 from tests.migrate.workload import Client, until

@@ -66,7 +66,7 @@ def test_api_requires_the_access_token(owner: Visitor) -> None:
     assert stranger.ask("GET", "/")[0] == 200
     for method, path in (("GET", "/events"), ("GET", "/plan/auth"), ("POST", "/do/verify")):
         status, text = stranger.ask(method, path)
-        assert (status, "key" in text) == (403, True)
+        assert (status, "access token" in text) == (403, True)
     assert owner.ask("GET", "/plan/auth")[0] == 200
 
 
@@ -148,7 +148,7 @@ def test_password_is_absent_from_event_stream_and_log(owner: Visitor, waiting: M
     assert "secret-word" not in waiting.log.read_text()
 
 
-@pytest.mark.parametrize(("address", "says"), [("8080", "wants [HOST]"), (":99999", "wants"), (":{taken}", "in use")])
+@pytest.mark.parametrize(("address", "says"), [("8080", "[HOST]:PORT"), (":99999", "requires"), (":{taken}", "in use")])
 def test_invalid_or_busy_ui_address_fails_startup(owner: Visitor, tmp_path: Path, address: str, says: str) -> None:
     mirror = Mirror([NOBODY], tmp_path, f"--ui={address.format(taken=owner.port)}")
     mirror.launch()

@@ -57,7 +57,7 @@ def test_relative_links_in_release_notes_point_to_the_tag(clone: Path, monkeypat
 
 @pytest.mark.parametrize("tag", ["v1.2.4", "1.2.3", "v1.2", "v1.2.3-rc1", ""])
 def test_tag_that_does_not_match_package_version_is_rejected(tag: str, clone: Path) -> None:
-    with pytest.raises(SystemExit, match=r"pyproject\.toml has version 1\.2\.3: its tag is v1\.2\.3"):
+    with pytest.raises(SystemExit, match=r"pyproject\.toml has version 1\.2\.3, so the tag must be v1\.2\.3"):
         notes(tag, clone)
 
 
@@ -72,7 +72,7 @@ def test_tag_that_does_not_match_package_version_is_rejected(tag: str, clone: Pa
 )
 def test_version_without_changelog_section_is_rejected(changelog: str, clone: Path) -> None:
     (clone / "CHANGELOG.md").write_text(changelog)
-    with pytest.raises(SystemExit, match=r"CHANGELOG\.md has nothing under"):
+    with pytest.raises(SystemExit, match=r"CHANGELOG\.md has no entries under"):
         notes("v1.2.3", clone)
 
 
@@ -143,7 +143,7 @@ def test_nothing_is_published_before_all_tests_have_passed() -> None:
 
 
 def test_every_python_that_is_tested_gets_a_compiled_wheel() -> None:
-    from tests.clusters.test_wheel import PYTHONS
+    from tests.clusters.python_versions import PYTHONS
 
     built = tomllib.loads((ROOT / "pyproject.toml").read_text())["tool"]["cibuildwheel"]["build"]
     assert built == [f"cp{version.replace('.', '')}-*" for version in PYTHONS]

@@ -10,7 +10,7 @@ import pytest
 
 from pyetcd.launch.etcd_process import LOCALHOST, EtcdProcess
 from tests.backup.archiver import Archiver, backup, key_flags
-from tests.backup.test_recorder import restore, values_in
+from tests.backup.restored_data import restore, values_in
 from tests.migrate.workload import Client
 from tests.unpacking import unpack
 from tests.upgrades.record_archive import ARCHIVES, STATES, key_of
@@ -39,7 +39,7 @@ def archive(version: str, tmp_path: Path) -> Path:
 def test_archive_of_earlier_version_restores_every_revision(archive: Path, key: list[str]) -> None:
     assert {revision: values_in(restore(archive, f"--revision={revision}", *key)) for revision in STATES} == STATES
     checked = backup("check", str(archive), *key)
-    assert checked.returncode == 0 and "1 restored states have the hashes that the cluster gave" in checked.stdout
+    assert checked.returncode == 0 and "1 restored revisions match the hashes" in checked.stdout
 
 
 def test_backup_continues_archive_of_earlier_version(

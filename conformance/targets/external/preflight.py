@@ -77,7 +77,7 @@ class Survey:
 def survey(address: str, credentials: Credentials, login: Callable[[], UserLogin] = UserLogin) -> Survey:
     """Survey an endpoint without modifying it. ``login`` is called if authentication is enabled.
 
-    Raises CannotJudge, BadCertificate or OSError.
+    Raises CannotTest, BadCertificate or OSError.
     """
     with connect(address, credentials) as channel:
         auth_enabled = _is_auth_enabled(channel)
@@ -100,7 +100,7 @@ def _is_auth_enabled(channel: grpc.Channel) -> bool:
 
 
 def _as_root(address: str, credentials: Credentials, login: Callable[[], UserLogin]) -> tuple[Credentials, str]:
-    """Return credentials with root permissions, and their user name. Raises CannotJudge."""
+    """Return credentials with root permissions, and their user name. Raises CannotTest."""
     name = _certificate_user(credentials)
     try:
         user_login = login()

@@ -43,7 +43,7 @@ class ExternalServer:
         self._begun = self._unreachable = False
 
     def begin(self) -> NumberMapping:
-        """Prepare for a case. Raises InUse if other clients have written since the last case, or CannotJudge."""
+        """Prepare for a case. Raises ServerInUse if other clients have written since the last case, or CannotTest."""
         return self._with_retries(self._begin)
 
     def _begin(self, channel: grpc.Channel) -> NumberMapping:
@@ -62,7 +62,7 @@ class ExternalServer:
         return probe(channel).numbers
 
     def _check_no_other_writers(self, channel: grpc.Channel) -> None:
-        """Raise InUse if another client has written to the store."""
+        """Raise ServerInUse if another client has written to the store."""
         now = read_store(channel)
         if now.contents:
             self._baseline = replace(self._baseline, keys=now.keys, leases=now.leases)
@@ -96,7 +96,7 @@ class ExternalServer:
         return shlex.join(["etcdctl", f"--endpoints={self.survey.url}", *([f"--cacert={ca}"] if ca else []), *words])
 
     def tidy(self) -> None:
-        """Delete everything that a case has left behind. Raises CannotJudge."""
+        """Delete everything that a case has left behind. Raises CannotTest."""
         self._with_retries(self._clean_up)
 
     def _clean_up(self, channel: grpc.Channel) -> None:
@@ -117,7 +117,7 @@ class ExternalServer:
     def give_back(self) -> str:
         """Check that the server is in its original state, even after an interrupted case, and return a summary.
 
-        Raises CannotJudge if the state differs.
+        Raises CannotTest if the state differs.
         """
         if not (self._begun or self._in_use):
             return f"{self.survey.address}: nothing was written"
@@ -129,7 +129,7 @@ class ExternalServer:
         return f"{self.survey.address}: members, users, roles and alarms are unchanged, and the store {store}"
 
     def _with_retries(self, work: Callable[[grpc.Channel], Result]) -> Result:
-        """Run ``work``, and retry it if the server is restarting. Raises CannotJudge."""
+        """Run ``work``, and retry it if the server is restarting. Raises CannotTest."""
         end = time.monotonic() + (0 if self._unreachable else RESTART_SECONDS)
         while True:
             try:

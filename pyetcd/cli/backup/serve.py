@@ -108,7 +108,7 @@ def _load(archive: Archive, args: argparse.Namespace) -> tuple[int, MemoryState]
 
 
 def _config(args: argparse.Namespace) -> tuple[Config, Logger]:
-    """Return the configuration and logger of a single-node server. Raises UsageError, HelpWanted or FatalExit."""
+    """Return the configuration and logger of a single node. Raises UsageError, HelpRequested or FatalExit."""
     urls = args.listen_client_urls
     peers = [f"--listen-peer-urls={PEERS}", f"--initial-advertise-peer-urls={PEERS}", f"--initial-cluster=past={PEERS}"]
     clients = [f"--listen-client-urls={urls}", f"--advertise-client-urls={urls}"]

@@ -19,7 +19,7 @@ from tests.backup.storage.bad_gateway import BadGateway
 from tests.backup.storage.object_store import ObjectStore
 from tests.migrate.cluster_contents import Bystander, furnish
 from tests.migrate.proxy import Proxy
-from tests.migrate.test_three_members import cluster
+from tests.migrate.source_clusters import cluster
 from tests.migrate.workload import Client
 from tests.servers import OFFICIAL, Server
 

@@ -8,7 +8,7 @@ from pyetcd.migrate.replace.member_http import clock_offset, command_of
 from pyetcd.remote_cluster.client import Access
 from pyetcd.testing import Etcd
 from tests.clusters.cluster import eventually
-from tests.grpc_client.test_https import strict
+from tests.grpc_client.strict_ssl import strict
 
 __all__ = ["strict"]
 

@@ -19,7 +19,7 @@ from pyetcd.storage.directory import DataDirectory
 from pyetcd.storage.rocks import RocksBackend
 from pyetcd.storage.wal import create_wal
 from pyetcd.storage.wal_reader import segment_name
-from tests.cli.test_snapshot import image, restore
+from tests.cli.snapshot_files import image, restore
 from tests.server.history import fingerprint
 
 
