@@ -21,7 +21,7 @@ from threading import RLock
 from typing import Any
 from weakref import finalize
 
-from pyetcd.durable_files import replace, sync_folder, write_whole
+from pyetcd.durable_files import replace, sync_directory, write_atomically
 from pyetcd.errors import naming
 
 from .errors import MigrateError
@@ -82,11 +82,11 @@ class Journal:
             record = {name: value for name, value in {**self._record, **values}.items() if value is not None}
             fenced, takes_writes = self.folder / FENCED, State(record["state"]) in TAKES_WRITES
             if not takes_writes and not fenced.exists():  # create the marker before the state that needs it
-                write_whole(fenced, "")
+                write_atomically(fenced, "")
             with naming(self.path):
                 replace(self.path, json.dumps(record, indent=1, sort_keys=True))
                 self._record = record
-                sync_folder(self.folder)
+                sync_directory(self.folder)
             if takes_writes:
                 fenced.unlink(missing_ok=True)
 

@@ -8,11 +8,11 @@ from pathlib import Path
 from .errors import naming
 
 
-def write_whole(path: Path, text: str) -> None:
+def write_atomically(path: Path, text: str) -> None:
     """Replace a file atomically and durably. Raises OSError with the file name."""
     with naming(path):
         replace(path, text)
-        sync_folder(path.parent)
+        sync_directory(path.parent)
 
 
 def replace(path: Path, text: str) -> None:
@@ -37,7 +37,7 @@ def append_line(path: Path, text: str) -> None:
         file.write(text + "\n")
 
 
-def sync_folder(path: Path) -> None:
+def sync_directory(path: Path) -> None:
     """Sync a directory, so that renames in it are durable."""
     descriptor = os.open(path, os.O_RDONLY)
     try:

@@ -8,7 +8,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path
 
-from pyetcd.durable_files import sync_folder
+from pyetcd.durable_files import sync_directory
 from pyetcd.errors import naming
 
 from ..errors import ArchiveInUse, FileGone
@@ -93,13 +93,13 @@ class Folder:
                 scratch.unlink(missing_ok=True)
                 raise
             if is_durable:
-                sync_folder(self.path)
+                sync_directory(self.path)
 
     def take(self, file: Path, name: str) -> None:
         with naming(self.path / name):
             file.chmod(0o600)
             os.replace(file, self.path / name)
-            sync_folder(self.path)
+            sync_directory(self.path)
 
     def remove(self, name: str) -> None:
         (self.path / name).unlink(missing_ok=True)

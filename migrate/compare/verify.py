@@ -10,7 +10,7 @@ import time
 from functools import partial
 from typing import Any
 
-from pyetcd.durable_files import write_whole
+from pyetcd.durable_files import write_atomically
 from pyetcd.remote_cluster.auth import auth_status
 from pyetcd.remote_cluster.error_tracker import ErrorTracker
 from pyetcd.remote_cluster.errors import SourceLost
@@ -145,12 +145,12 @@ class Verification:
         if time.monotonic() - self._saved_at > KEEP_SECONDS:
             self._saved_at = time.monotonic()
             progress = json.dumps({"progress": diff.as_dict()})
-            self.troubles.attempt(NOTES, partial(write_whole, self.path, progress))
+            self.troubles.attempt(NOTES, partial(write_atomically, self.path, progress))
 
     def _save(self, found: dict[str, Any]) -> None:
         """Save the result or progress. If the write fails, retry it in the background."""
         self._last = found
-        until_done(NOTES, lambda: write_whole(self.path, json.dumps(self._last, indent=1)), self.troubles)
+        until_done(NOTES, lambda: write_atomically(self.path, json.dumps(self._last, indent=1)), self.troubles)
 
     def _leases(self) -> dict[str, Any]:
         """Compare the leases several times. Leases change constantly, so only a persistent difference counts."""

@@ -12,7 +12,7 @@ import time
 from collections.abc import Callable
 
 import grpc
-from pyetcd.durable_files import sync_folder
+from pyetcd.durable_files import sync_directory
 from pyetcd.remote_cluster.client import ELSEWHERE, ClusterClient, details
 from pyetcd.remote_cluster.errors import SourceLost
 from pyetcd.remote_cluster.leases import granted_seconds
@@ -91,7 +91,7 @@ def move_in(journal: Journal) -> None:
             os.replace(member, old)
         (journal.folder / VERIFIED).unlink(missing_ok=True)  # that verification was for the old data
         os.replace(fresh, member)
-        sync_folder(journal.data_dir)
+        sync_directory(journal.data_dir)
     journal.note(next_ready=None, moved_in=True)
     shutil.rmtree(old, ignore_errors=True)
     shutil.rmtree(journal.folder / "next", ignore_errors=True)

@@ -13,7 +13,7 @@ from contextlib import suppress
 from threading import Event
 from typing import Any, Protocol
 
-from pyetcd.durable_files import write_whole
+from pyetcd.durable_files import write_atomically
 from pyetcd.pb import auth_pb2 as authpb
 from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.remote_cluster.auth import AUTH, auth_status
@@ -202,7 +202,7 @@ class AuthFence:
                 "user; choose another --fence"
             )
         password = secrets.token_urlsafe(24)
-        write_whole(self.journal.folder / PASSWORD, password)
+        write_atomically(self.journal.folder / PASSWORD, password)
         self.journal.note(fence={"kind": "auth", "password": password})
         self._request("UserAdd", rpc.AuthUserAddRequest(name=ROOT, password=password))
         self._request("UserGrantRole", rpc.AuthUserGrantRoleRequest(user=ROOT, role=ROOT))

@@ -10,7 +10,7 @@ from collections.abc import Callable, Sequence
 from pathlib import Path
 from typing import Any
 
-from pyetcd.durable_files import write_whole
+from pyetcd.durable_files import write_atomically
 
 from ..errors import MigrateError
 from .cluster_view import MemberAddress
@@ -85,7 +85,7 @@ class Launcher:
     def _save_command(self, place: MemberAddress, words: Sequence[str]) -> None:
         """Write the member's command line to a file, for later use in a process supervisor."""
         if self._saved_command(place) != shown(words) + "\n":
-            write_whole(self._directory / f"{place.name}.command", shown(words))
+            write_atomically(self._directory / f"{place.name}.command", shown(words))
 
     def _saved_command(self, place: MemberAddress) -> str:
         file = self._directory / f"{place.name}.command"

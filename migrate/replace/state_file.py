@@ -16,7 +16,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
-from pyetcd.durable_files import write_whole
+from pyetcd.durable_files import write_atomically
 from pyetcd.remote_cluster.client import plain
 
 from ..errors import MigrateError
@@ -49,7 +49,7 @@ class ReplaceRecord:
 
     def write(self) -> None:
         """Write the file durably. Raises OSError."""
-        write_whole(self.path, json.dumps(self.as_dict(), indent=1))
+        write_atomically(self.path, json.dumps(self.as_dict(), indent=1))
 
     def as_dict(self) -> dict[str, Any]:
         return {

@@ -5,7 +5,7 @@ from __future__ import annotations
 import secrets
 from pathlib import Path
 
-from pyetcd.durable_files import write_whole
+from pyetcd.durable_files import write_atomically
 
 
 def lasting_key(folder: Path) -> str:
@@ -15,5 +15,5 @@ def lasting_key(folder: Path) -> str:
     """
     path = folder / "ui-key"
     if not (path.exists() and path.read_text().strip()):  # an empty token would disable access control
-        write_whole(path, secrets.token_urlsafe(24))
+        write_atomically(path, secrets.token_urlsafe(24))
     return path.read_text().strip()

@@ -10,7 +10,7 @@ from collections.abc import Sequence
 from pyetcd.cli.server_help import USAGE, help_text, overview_text, version_text
 from pyetcd.cli.startup_error import end_as, end_with, end_with_failure, is_mistyped_command, of_usage, of_word
 from pyetcd.emulated_versions import RELEASES
-from pyetcd.operations.config.command_line import HelpWanted, UsageError, parse_command_line
+from pyetcd.operations.config.command_line import HelpRequested, UsageError, parse_command_line
 from pyetcd.operations.config.settings import FatalExit, Settings
 
 
@@ -21,7 +21,7 @@ def run_server(program: str, arguments: Sequence[str]) -> int:
     """
     try:
         settings = parse_command_line(arguments)
-    except HelpWanted:  # As in etcd, the usage goes to standard error and the rest to standard output.
+    except HelpRequested:  # As in etcd, the usage goes to standard error and the rest to standard output.
         sys.stderr.write(USAGE + "\n")
         sys.stdout.write(overview_text() + help_text())
         return 0
@@ -49,13 +49,13 @@ def _start(command: Sequence[str], settings: Settings) -> int:
 
     end_at_once()
     from pyetcd.operations.config.load import load_config
-    from pyetcd.server.datadir.layout import claim, with_data_dir
-    from pyetcd.server.process.unused_libraries import leave_out_unused_libraries
+    from pyetcd.server.datadir.layout import lock_and_check, with_data_dir
+    from pyetcd.server.process.unused_libraries import block_unused_libraries
 
-    leave_out_unused_libraries()
+    block_unused_libraries()
     config, log = load_config(command, settings, os.environ)
     config = with_data_dir(config, log)
-    claim(config, log)  # The directory stays locked until the process exits.
+    lock_and_check(config, log)  # The directory stays locked until the process exits.
     from pyetcd.server.process.serve import serve
 
     end_process(serve(config, log, failed=end_with_failure))

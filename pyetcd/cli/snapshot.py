@@ -12,9 +12,9 @@ from collections.abc import Callable, Sequence
 
 from pyetcd.command_line.parser import CommandParser
 from pyetcd.errors import ConfigError, DiskFailure, sentence
-from pyetcd.go_compat.flag_values import ValueSyntax, parse_bool, parse_uint
+from pyetcd.go_compat.flag_values import ValueSyntaxError, parse_bool, parse_uint
 from pyetcd.go_compat.sizes import human_bytes
-from pyetcd.operations.config.initial_cluster import initial_cluster_of
+from pyetcd.operations.config.initial_cluster import single_node_cluster
 from pyetcd.operations.config.urls import parse_url, parse_urls
 from pyetcd.server.datadir.restore import Restore, RestoreError, restore
 from pyetcd.storage.bbolt.reader import BrokenFile
@@ -32,7 +32,7 @@ def main(arguments: Sequence[str]) -> int:
         args = parser.parse_args(_plain_switches(arguments))
     except SystemExit as ending:
         return BAD_ARGUMENTS if ending.code else 0
-    except ValueSyntax as error:
+    except ValueSyntaxError as error:
         print(f"Error: {error}", file=sys.stderr)
         return BAD_ARGUMENTS
     try:
@@ -40,7 +40,7 @@ def main(arguments: Sequence[str]) -> int:
         return run(args)
     except BrokenPipeError:  # cli/main.py handles a closed pipe.
         raise
-    except (BrokenFile, RestoreError, ConfigError, ValueSyntax, DiskFailure, OSError) as error:
+    except (BrokenFile, RestoreError, ConfigError, ValueSyntaxError, DiskFailure, OSError) as error:
         print(f"Error: {sentence(error)}", file=sys.stderr)
         return FAILED
 
@@ -107,7 +107,7 @@ def _add_restore(group: CommandParser) -> None:
     add("--name", default=DEFAULT_NAME, help="Name of the restored member (default: %(default)s).")
     add(
         "--initial-cluster",
-        default=initial_cluster_of(DEFAULT_NAME, [parse_url(DEFAULT_PEER_URL)]),
+        default=single_node_cluster(DEFAULT_NAME, [parse_url(DEFAULT_PEER_URL)]),
         metavar="NAME=URL[,NAME=URL]",
         help="Names and peer URLs of all members of the new cluster (default: %(default)s).",
     )

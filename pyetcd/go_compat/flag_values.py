@@ -26,7 +26,7 @@ _PART = re.compile(r"([0-9]+)?(?:\.([0-9]*))?(ns|us|µs|μs|ms|s|m|h)")
 _MAX_INT64 = (1 << 63) - 1
 
 
-class ValueSyntax(ValueError):
+class ValueSyntaxError(ValueError):
     """The value cannot be parsed. The message is what Go prints after the flag's name."""
 
 
@@ -35,7 +35,7 @@ def parse_bool(text: str) -> bool:
         return True
     if text in _FALSE:
         return False
-    raise ValueSyntax("parse error")
+    raise ValueSyntaxError("parse error")
 
 
 def _magnitude(text: str) -> int:
@@ -43,7 +43,7 @@ def _magnitude(text: str) -> int:
         if digits.fullmatch(text):
             body = text.replace("_", "")
             return int(body, base) if base in (10, 2, 16) else int(body.lower().replace("o", ""), 8)
-    raise ValueSyntax("parse error")
+    raise ValueSyntaxError("parse error")
 
 
 def parse_int(text: str) -> int:
@@ -51,7 +51,7 @@ def parse_int(text: str) -> int:
     sign = -1 if text.startswith("-") else 1
     value = sign * _magnitude(text[1:] if text[:1] in ("+", "-") else text)
     if not -(1 << 63) <= value <= _MAX_INT64:
-        raise ValueSyntax("value out of range")
+        raise ValueSyntaxError("value out of range")
     return value
 
 
@@ -59,7 +59,7 @@ def parse_uint(text: str) -> int:
     """Return an unsigned 64-bit integer, written without any sign."""
     value = _magnitude(text)
     if value >= 1 << 64:
-        raise ValueSyntax("value out of range")
+        raise ValueSyntaxError("value out of range")
     return value
 
 
@@ -67,10 +67,10 @@ def parse_uint32(text: str) -> int:
     """Return an unsigned 32-bit integer. etcd's only flag of this type reports strconv's own error messages."""
     try:
         value = _magnitude(text)
-    except ValueSyntax:
-        raise ValueSyntax(f"strconv.ParseUint: parsing {quote(text)}: invalid syntax") from None
+    except ValueSyntaxError:
+        raise ValueSyntaxError(f"strconv.ParseUint: parsing {quote(text)}: invalid syntax") from None
     if value >= 1 << 32:
-        raise ValueSyntax(f"strconv.ParseUint: parsing {quote(text)}: value out of range")
+        raise ValueSyntaxError(f"strconv.ParseUint: parsing {quote(text)}: value out of range")
     return value
 
 
@@ -86,14 +86,14 @@ def duration_nanoseconds(text: str) -> int:
     while position < len(body):
         part = _PART.match(body, position)
         if part is None or (part[1] is None and not part[2]):
-            raise ValueSyntax(_duration_error(text, body[position:]))
+            raise ValueSyntaxError(_duration_error(text, body[position:]))
         unit = _NANOSECONDS[part[3]]
         total += int(part[1] or 0) * unit
         if part[2]:
             total += int(part[2]) * unit // 10 ** len(part[2])
         position = part.end()
     if not body or total > _MAX_INT64:
-        raise ValueSyntax(f"time: invalid duration {quote(text)}")
+        raise ValueSyntaxError(f"time: invalid duration {quote(text)}")
     return -total if text.startswith("-") else total
 
 
@@ -114,8 +114,8 @@ def parse_duration(text: str) -> float:
     """Return the seconds of a duration flag."""
     try:
         return duration_nanoseconds(text) / 1e9
-    except ValueSyntax:
-        raise ValueSyntax("parse error") from None
+    except ValueSyntaxError:
+        raise ValueSyntaxError("parse error") from None
 
 
 def format_duration(seconds: float) -> str:

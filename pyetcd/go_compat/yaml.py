@@ -14,7 +14,7 @@ from typing import Any, Final
 
 import yaml
 
-from pyetcd.go_compat.flag_values import ValueSyntax, parse_int, parse_uint
+from pyetcd.go_compat.flag_values import ValueSyntaxError, parse_int, parse_uint
 from pyetcd.go_compat.json import go_json
 
 _TRUE = ("y", "Y", "yes", "Yes", "YES", "true", "True", "TRUE", "on", "On", "ON")
@@ -30,7 +30,7 @@ _TAG: Final = "tag:yaml.org,2002:"
 _PLAIN: Final = "plain"
 
 
-class YamlSyntax(ValueError):
+class YamlSyntaxError(ValueError):
     """The input is not valid YAML. The message gives the line and the reason."""
 
 
@@ -80,7 +80,7 @@ def _value(word: str) -> Any:
         return word
     digits = word.replace("_", "")
     for read in (parse_int, parse_uint):
-        with suppress(ValueSyntax):
+        with suppress(ValueSyntaxError):
             return read(digits)
     number = float(digits) if _FLOAT.fullmatch(digits) else float("inf")
     return word if number in (float("inf"), float("-inf")) else number
@@ -114,7 +114,7 @@ def _documents(data: bytes, meaning: Callable[[str], Any]) -> Iterator[Any]:
         while loader.check_data():
             yield loader.get_data()
     except yaml.YAMLError as error:
-        raise YamlSyntax(_error_message(error)) from None
+        raise YamlSyntaxError(_error_message(error)) from None
     finally:
         loader.dispose()
 

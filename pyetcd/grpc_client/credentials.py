@@ -6,7 +6,7 @@ from pathlib import Path
 
 import grpc
 
-from pyetcd.transport.tls.files import TLSProblem, blocks, certificates, check_pair
+from pyetcd.transport.tls.files import TLSError, blocks, certificates, check_pair
 
 File = str | Path | None
 
@@ -43,7 +43,7 @@ def _read_ca_file(file: Path) -> bytes:
     pem = file.read_bytes()
     try:
         certificates(pem)
-    except TLSProblem as problem:
+    except TLSError as problem:
         raise BadCertificate(f"{file}: {problem}") from None
     return _clean(pem)
 
@@ -57,7 +57,7 @@ def _read_key_pair(certificate: Path, key: Path) -> tuple[bytes, bytes]:
         )
     try:
         check_pair(chain, private)
-    except TLSProblem as problem:
+    except TLSError as problem:
         raise BadCertificate(f"{certificate} and {key}: {problem}") from None
     return _clean(chain), _clean(private)
 

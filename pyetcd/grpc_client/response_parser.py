@@ -21,8 +21,8 @@ from pyetcd.transport.http2.frames import (
     RST_STREAM,
     SETTINGS,
     SETTINGS_ACK,
-    ConnectionFault,
     ErrorCode,
+    HTTP2ConnectionError,
     header_fragment,
     ping_frame,
     read_head,
@@ -30,7 +30,7 @@ from pyetcd.transport.http2.frames import (
     unpadded,
     window_frame,
 )
-from pyetcd.transport.http2.messages import MessageReader, StatusFault
+from pyetcd.transport.http2.messages import GrpcStatusError, MessageReader
 
 STREAM = 1
 CODES = {code.value[0]: code for code in grpc.StatusCode}
@@ -72,7 +72,7 @@ class Answers:
         try:
             consumed = self._parse_frames(self._rest + data)
             messages = list(iter(self._messages.next, None))
-        except (ConnectionFault, StatusFault, HPACKError, ValueError) as problem:
+        except (HTTP2ConnectionError, GrpcStatusError, HPACKError, ValueError) as problem:
             self.ending = CallEnded(grpc.StatusCode.INTERNAL, f"cannot parse the server's response: {problem}")
             return []
         if consumed:
@@ -86,7 +86,7 @@ class Answers:
             word, flags, _ = read_head(frames, offset)
             kind, begin = word & 0xFF, offset + HEAD_SIZE
             if not self._has_settings and kind != SETTINGS:
-                raise ConnectionFault(ErrorCode.PROTOCOL_ERROR, "the server does not use HTTP/2")
+                raise HTTP2ConnectionError(ErrorCode.PROTOCOL_ERROR, "the server does not use HTTP/2")
             self._has_settings = True
             if (end := begin + (word >> 8)) > len(frames):
                 break

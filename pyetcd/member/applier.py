@@ -26,7 +26,7 @@ from pyetcd.member.timings import RequestTimings
 from pyetcd.pb import raft_pb2
 from pyetcd.state.apply import payload
 from pyetcd.state.apply.result import ApplyResult, SlicedWork
-from pyetcd.state.apply.v2_requests import FIRST_BYTE, modern
+from pyetcd.state.apply.v2_requests import FIRST_BYTE, translate_entry
 from pyetcd.state.auth.caller import Caller
 from pyetcd.state.cluster.alarms import NOSPACE
 from pyetcd.state.mvcc.backend import Bucket
@@ -36,7 +36,7 @@ CONSISTENT_INDEX: Final = b"consistent_index"
 TERM: Final = b"term"
 CONF_STATE: Final = b"confState"
 CONF_CHANGE: Final = int(EntryType.CONF_CHANGE)
-MOST_BEHIND: Final = 5000
+MAX_APPLY_BACKLOG: Final = 5000
 """The maximum number of committed entries that wait to be applied. Above it, requests are rejected, as in etcd."""
 
 TURN: Final = 0.005
@@ -178,7 +178,7 @@ class Applier:
                 outcome: Outcome = self._apply_conf_change(entry)
             elif proposal is not None:
                 outcome = self._apply_request(proposal.field, proposal.message, proposal.caller, entry.index)
-            elif data := entry.data if entry.data[:1] >= FIRST_BYTE else modern(entry).data:
+            elif data := entry.data if entry.data[:1] >= FIRST_BYTE else translate_entry(entry).data:
                 outcome = self._apply_request(*payload.decode(data), entry.index)
             else:
                 continue
@@ -295,7 +295,7 @@ class Applier:
     def _queue_entries(self, entries: list[Entry]) -> None:
         """Queue entries until the current entry is applied. Reject new requests if the queue grows too long."""
         self._queued += entries
-        if self._store.drafting and len(self._queued) > MOST_BEHIND:
+        if self._store.drafting and len(self._queued) > MAX_APPLY_BACKLOG:
             self._availability.on(Event.FELL_BEHIND)
 
     def _apply_queued(self) -> None:

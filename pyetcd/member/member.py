@@ -30,8 +30,8 @@ from pyetcd.member.pending import Pending
 from pyetcd.member.phase import Availability, Event
 from pyetcd.member.proposal import Done, LeaderProposal, Proposal
 from pyetcd.member.reads import Reads
-from pyetcd.member.rejection_counters import Refused
-from pyetcd.member.timeout_errors import Lateness
+from pyetcd.member.rejection_counters import RejectionCounters
+from pyetcd.member.timeout_errors import TimeoutErrors
 from pyetcd.member.timings import RequestTimings
 from pyetcd.pb import raft_pb2
 from pyetcd.state.apply import payload
@@ -74,10 +74,10 @@ class Member:
         self.later = loop.later
         self.soon = loop.soon
         self.next_request_id = request_ids.__next__
-        self.refused = Refused()
+        self.refused = RejectionCounters()
         self.durations = RequestTimings(limits.warning_apply_duration)
         self.availability = Availability(self._disk_failed)
-        self._timeout_errors = Lateness(self.id, limits.election_timeout)
+        self._timeout_errors = TimeoutErrors(self.id, limits.election_timeout)
         self.pending = Pending(consensus, loop, limits.request_timeout, self.durations, self._timeout_error)
         self.committed = events.committed
         self.applier = Applier(state, consensus, self.pending, self.availability, self.durations, self)
@@ -109,7 +109,7 @@ class Member:
         immediately. In a multi-node cluster, it runs later. Callers must therefore call this method last.
         """
         if self.reads is None:
-            action(self.availability.read_refusal)
+            action(self.availability.read_error)
         else:
             self.wake()
             self.reads.add(action, call)
@@ -233,7 +233,7 @@ class Member:
         self._call_engine(self.engine.tick)
         self._follow_immediately()  # also notices a new term under the same leader
         self.leadership.tick()
-        self.pending.try_again()
+        self.pending.retry_returned()
 
     def process_ended(self, id: int) -> None:
         """Record that another member's process has exited. If that member was the leader, there is now no leader."""
@@ -277,7 +277,7 @@ class Member:
         except Exception as error:
             self._events.crash(error)
 
-    def go_on_with(self, successor: Callable[[Engine], Engine], done: Callable[[], object]) -> None:
+    def switch_engine(self, successor: Callable[[Engine], Engine], done: Callable[[], object]) -> None:
         """Replace the engine once all proposals so far are applied. Later proposals wait for the new engine."""
         self.consensus.successor = Successor(successor, done)
         self.wake()
@@ -393,7 +393,7 @@ class Member:
             self._persisted(ready)
         if ready.committed:
             self.applier.apply(ready.committed)
-            self.pending.give_up(ready.lost)
+            self.pending.fail_lost(ready.lost)
             if self.consensus.leader == self.id and not self.engine.is_alone:
                 self._commit_broadcaster.committed(ready.committed)
         self._has_answers |= bool(ready.committed or ready.reads)
@@ -432,7 +432,7 @@ class Member:
 
     def _follow(self, leader: int) -> None:
         self.consensus.leader = leader
-        self.pending.try_again()
+        self.pending.retry_returned()
         self.leaders_seen += leader != 0
         if leader == self.id:
             self._timeout_errors.elected(self.now())
@@ -444,7 +444,7 @@ class Member:
 
     def _timeout_error(self, start_time: float) -> EtcdError:
         members = self.membership.members.keys()
-        return self._timeout_errors.error_of(start_time, self.now(), self.leader, members, self.peers.active_for)
+        return self._timeout_errors.choose_error(start_time, self.now(), self.leader, members, self.peers.active_for)
 
     def _disk_failed(self, failure: EtcdError) -> None:
         """Stop writing permanently.

@@ -69,12 +69,12 @@ class Pending:
             """The next tick tries again, if no new leader comes first."""
 
     def take_back(self, returned: list[tuple[bytes, object]]) -> None:
-        """Keep proposals that no leader has received. After ``try_again``, they are sent to the current leader."""
+        """Keep proposals that no leader has received. After ``retry_returned``, they are sent to the current leader."""
         for data, proposal in returned:
             assert isinstance(proposal, Proposal)
             self._returned.append((data, proposal))
 
-    def try_again(self) -> None:
+    def retry_returned(self) -> None:
         """Queue the returned proposals again, except those that have timed out in the meantime."""
         if self._returned:
             waiting = [each for each in (*self._returned, *self.requests) if each[1].done is not None]
@@ -90,7 +90,7 @@ class Pending:
                 self._fail(proposal, NotPrimaryLessor())
             self._forget_finished()
 
-    def give_up(self, lost: list[object]) -> None:
+    def fail_lost(self, lost: list[object]) -> None:
         """Fail the proposals that were lost in a leader change.
 
         Their callers immediately receive the error that they would otherwise receive at the deadline.

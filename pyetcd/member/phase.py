@@ -78,7 +78,7 @@ class Availability:
             self._on_failure(failure)
 
     @property
-    def read_refusal(self) -> EtcdError | None:
+    def read_error(self) -> EtcdError | None:
         """The error with which a single node currently rejects linearizable reads, or None if it serves them."""
         return NoLeader() if self.phase is Phase.ELECTING else None
 

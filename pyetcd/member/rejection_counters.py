@@ -8,7 +8,7 @@ from typing import Final
 UNKNOWN_SENDER: Final = "UNKNOWN_SNAPSHOT_SENDER"
 
 
-class Refused:
+class RejectionCounters:
     """Counts rejected learner promotions by reason, and rejected snapshots by sender."""
 
     __slots__ = ("promotions", "snapshots")

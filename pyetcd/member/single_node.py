@@ -7,7 +7,7 @@ from collections.abc import Callable
 from pyetcd.member.peers import NoPeers
 
 
-class LoneMember(NoPeers):
+class SingleNodePeers(NoPeers):
     """The PeerAccess of a single node.
 
     ``grow`` prepares the member for a multi-node cluster. It is called once and always invokes its callback.

@@ -11,7 +11,7 @@ from pyetcd.errors import ConnectionLost, EtcdError, LeaderFailed, Timeout
 from pyetcd.state.cluster.quorum import ActiveFor
 
 
-class Lateness:
+class TimeoutErrors:
     """Chooses timeout errors from the last election and peer connectivity. ``election_timeout`` is in seconds."""
 
     def __init__(self, own_id: int, election_timeout: float) -> None:
@@ -23,7 +23,7 @@ class Lateness:
         """Record that this member has become the leader."""
         self._elected_at = now
 
-    def error_of(
+    def choose_error(
         self, start_time: float, now: float, leader: int, members: Collection[int], active_for: ActiveFor
     ) -> EtcdError:
         """Return the error for a proposal that was made at ``start_time`` and times out at ``now``."""

@@ -23,7 +23,7 @@ Slow = Callable[[str, Any, Result, float], object]
 SlowResponseCallback = Callable[[Proposal, float], object]
 """Receives a proposal that is about to get its response, and its duration in seconds."""
 
-TRACED: Final = 0.1
+TRACE_THRESHOLD: Final = 0.1
 """Seconds after which a trace is logged for a read or another request."""
 SAMPLE: Final = 64
 """One in this many single-key reads is timed."""
@@ -75,7 +75,7 @@ class RequestTimings:
         self.warning = warning
         self.fast_below = min(QUICK, warning)
         """An entry that is applied in less than this many seconds skips the histogram and is only counted."""
-        self.patience = TRACED
+        self.patience = TRACE_THRESHOLD
         self.quick: defaultdict[str, int] = defaultdict(int)
         """Entries applied in less than ``fast_below``, by field of the request."""
         self.quick_seconds: defaultdict[str, float] = defaultdict(float)
@@ -154,7 +154,7 @@ class RequestTimings:
         self.requests.add(kind, success, seconds)
         if kind == "Range":
             self.ranges.add("", success, seconds)
-        if seconds > TRACED:
+        if seconds > TRACE_THRESHOLD:
             self.on_traced_read(kind, message, seconds)
         if seconds > self.warning:
             self.slow_applies += 1

@@ -22,15 +22,15 @@ except ImportError:  # other protobuf implementations keep their own limit
 T = TypeVar("T")
 M = TypeVar("M", bound=Message)
 
-DEEPEST: Final = 5000  # the number of nested transactions that fit in etcd's limit of 10,000 messages
-MOST_OPS: Final = 50_000  # the maximum number of operations to scan
+MAX_DEPTH: Final = 5000  # the number of nested transactions that fit in etcd's limit of 10,000 messages
+MAX_OPS: Final = 50_000  # the maximum number of operations to scan
 _BRANCHES: Final = (2, 3)  # TxnRequest.success, failure
 _NESTED: Final = 4  # RequestOp.request_txn
 
 
 def parse_deep(parse: Callable[[bytes], T], body: bytes, transaction: bytes) -> T:
     """Run ``parse(body)`` without the nesting limit. ``transaction`` is the TxnRequest in it. Raises DecodeError."""
-    if _allow_deep is None or depth(transaction) > DEEPEST:
+    if _allow_deep is None or depth(transaction) > MAX_DEPTH:
         raise DecodeError("the transaction is nested too deeply")
     _allow_deep(True)
     try:
@@ -45,13 +45,13 @@ def depth(transaction: bytes) -> int:
     Raises DecodeError if the bytes are not a valid transaction, or have more operations than etcd would accept.
     """
     level, deepest, seen = [memoryview(transaction)], 0, 0
-    while level and deepest <= DEEPEST:
+    while level and deepest <= MAX_DEPTH:
         deepest += 1
         ops = [op for outer in level for op in submessages(outer, *_BRANCHES)]
         level = [inner for op in ops for inner in submessages(op, _NESTED)]
         seen += len(ops)
-        if seen > MOST_OPS:
-            raise DecodeError(f"the transaction has more than {MOST_OPS} operations")
+        if seen > MAX_OPS:
+            raise DecodeError(f"the transaction has more than {MAX_OPS} operations")
     return deepest
 
 

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import grpc
 
-from pyetcd.durable_files import sync_folder
+from pyetcd.durable_files import sync_directory
 from pyetcd.errors import naming
 from pyetcd.pb import rpc_pb2 as rpc
 
@@ -56,7 +56,7 @@ def _download_from(source: ClusterClient, endpoint: str, target: Path, progress:
         raise
     with naming(target):
         os.replace(scratch, target)
-        sync_folder(target.parent)
+        sync_directory(target.parent)
 
 
 def _download_to(scratch: Path, source: ClusterClient, endpoint: str, progress: Progress) -> None:

@@ -31,7 +31,7 @@ from pyetcd.state.mvcc.compaction import Compaction
 from pyetcd.state.watch.hub import WatchHub
 from pyetcd.transport.http2.call import Call
 from pyetcd.transport.http2.limits import UNLIMITED_STREAMS, ConnectionSettings
-from pyetcd.transport.tls.identity import common_name_of
+from pyetcd.transport.tls.identity import peer_common_name
 
 GRPC_OVERHEAD_BYTES = 512 * 1024  # how much larger than its log entry a request may be
 
@@ -148,4 +148,4 @@ def _compaction_logger(log: Logger, space: StorageUsage) -> Callable[[Compaction
 
 
 def _name_in_certificate(call: Call) -> str | None:
-    return common_name_of(call.peer)
+    return peer_common_name(call.peer)

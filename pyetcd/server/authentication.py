@@ -6,7 +6,7 @@ import os
 import time
 from collections.abc import Callable
 
-from pyetcd.go_compat.flag_values import ValueSyntax, duration_nanoseconds
+from pyetcd.go_compat.flag_values import ValueSyntaxError, duration_nanoseconds
 from pyetcd.state.auth.jwt_keys import BadTokenOptions, signer
 from pyetcd.state.auth.jwt_tokens import SignedTokens
 from pyetcd.state.auth.store import AuthStore
@@ -59,7 +59,7 @@ def signed_tokens(options: dict[str, str]) -> SignedTokens:
     try:
         ttl = duration_nanoseconds(options["ttl"]) / 1e9 if options.get("ttl") else DEFAULT_JWT_TTL
         public, private = (contents(options.get(name, "")) for name in ("pub-key", "priv-key"))
-    except (ValueSyntax, OSError) as error:
+    except (ValueSyntaxError, OSError) as error:
         raise BadTokenOptions(f"{INVALID_OPTIONS}: {error}") from None
     method = options.get("sign-method", "")
     return SignedTokens(method, signer(method, public, private), ttl, time.time)

@@ -18,7 +18,7 @@ from pyetcd.operations.config.initial_cluster import bootstrap_ids, format_id, p
 from pyetcd.operations.logs import messages
 from pyetcd.operations.logs.logger import Logger
 from pyetcd.pb import metadata_pb2 as metadata
-from pyetcd.server.datadir.contents import examine, without_wal
+from pyetcd.server.datadir.contents import classify_directory, missing_wal_message
 from pyetcd.server.joining.discovery import with_discovered_cluster
 from pyetcd.server.joining.lookups import Lookups
 from pyetcd.server.memory import MemoryStorage
@@ -83,15 +83,15 @@ def open_member(config: Config, log: Logger, loop: ServerLoop) -> LoadedState:
 
 
 def _open_directory(config: Config, log: Logger) -> DataDirectory:
-    if examine(config.data_dir, config.wal_dir).is_plain:
+    if classify_directory(config.data_dir, config.wal_dir).is_plain:
         return DataDirectory(config.data_dir, config.wal_dir)
-    from pyetcd.server.datadir.etcd_directory import InUse, Unusable
+    from pyetcd.server.datadir.etcd_directory import InUse, UnusableDirectory
     from pyetcd.server.datadir.import_etcd import open_directory  # a lazy import saves 4 ms of CPU and 0.4 MB
     from pyetcd.storage.bbolt.reader import BrokenFile
 
     try:
         return open_directory(config.data_dir, config.wal_dir, log, force_new_cluster=config.force_new_cluster)
-    except (InUse, Unusable, BrokenFile) as error:
+    except (InUse, UnusableDirectory, BrokenFile) as error:
         raise StartError(str(error)) from None
 
 
@@ -106,7 +106,7 @@ def _open(config: Config, log: Logger, loop: ServerLoop, directory: DataDirector
     backend = RocksBackend(
         directory.state,
         lambda error: log.error(messages.DAMAGED, error=str(error)),
-        may_change=directory.must_be_ours,
+        may_change=directory.check_in_place,
     )
     try:
         return _open_wal(config, log, loop, directory, backend, is_new)
@@ -118,11 +118,11 @@ def _open(config: Config, log: Logger, loop: ServerLoop, directory: DataDirector
 def _open_wal(
     config: Config, log: Logger, loop: ServerLoop, directory: DataDirectory, backend: RocksBackend, is_new: bool
 ) -> LoadedState:
-    files = Files(durable=not config.unsafe_no_fsync, may_change=directory.must_be_ours)
+    files = Files(durable=not config.unsafe_no_fsync, may_change=directory.check_in_place)
     check_unlocked(directory.wal)  # another data directory may use the same --wal-dir
     applied = int.from_bytes(backend.get(Bucket.META, CONSISTENT_INDEX) or b"", "big")
     if applied == 0:
-        initialise(backend)  # these rows are not in the WAL, so a crash before the first flush can lose them
+        initialize(backend)  # these rows are not in the WAL, so a crash before the first flush can lose them
     if config.force_new_cluster and not is_new:
         from pyetcd.server.datadir.force_new_cluster import force_new_cluster
 
@@ -154,7 +154,7 @@ def new_in_memory(config: Config, _log: Logger, loop: ServerLoop) -> LoadedState
     """Return the state of a new member that keeps all data in memory. Raises ConfigError."""
     own_id, cluster_id, members = first_members(config)
     storage = MemoryStorage(loop.soon)
-    initialise(storage.backend)
+    initialize(storage.backend)
     return load_state(config, own_id, cluster_id, storage, first_engine(config, own_id, members), is_new=True)
 
 
@@ -163,20 +163,20 @@ def _create(
 ) -> tuple[WalContents, Engine, Sequence[MemberInfo]]:
     """Create the WAL and the Raft engine of a new member."""
     if applied:
-        raise StartError(readable(without_wal(directory.wal, directory.state, applied)))
+        raise StartError(readable(missing_wal_message(directory.wal, directory.state, applied)))
     config, running = with_discovered_cluster(config, log), list[MemberInfo]()
     if config.initial_cluster_state == "existing":
-        from pyetcd.server.joining.running_cluster import find_place
+        from pyetcd.server.joining.running_cluster import fetch_join_info
 
-        join_info = find_place(config)
+        join_info = fetch_join_info(config)
         own_id, cluster_id, running = join_info
         engine = next_engine(config, own_id, HardState(), (), 0, backend)
     else:
         own_id, cluster_id, members = first_members(config)
         if len(members) > 1:
-            from pyetcd.server.joining.running_cluster import must_begin
+            from pyetcd.server.joining.running_cluster import check_not_bootstrapped
 
-            must_begin(config, own_id, members)
+            check_not_bootstrapped(config, own_id, members)
         engine = first_engine(config, own_id, members)
     record = metadata.Metadata(NodeID=own_id, ClusterID=cluster_id).SerializeToString()
     create_wal(directory.wal, record, files)
@@ -222,7 +222,7 @@ CHECKPOINT_SECONDS = 300.0
 """Interval at which the remaining TTL of a long lease is checkpointed, if the LeaseCheckpoint feature gate is on."""
 
 
-def initialise(backend: Backend) -> None:
+def initialize(backend: Backend) -> None:
     """Write the rows that etcd's buckets contain before the first entry is applied."""
     backend.put(Bucket.AUTH, AUTH_REVISION, (1).to_bytes(8, "big"))
     backend.commit()

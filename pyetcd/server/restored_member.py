@@ -8,7 +8,7 @@ from twisted.internet.defer import Deferred
 
 from pyetcd.operations.config.config import Config
 from pyetcd.operations.logs.logger import Logger
-from pyetcd.server.bootstrap import LoadedState, first_members, initialise, load_state
+from pyetcd.server.bootstrap import LoadedState, first_members, initialize, load_state
 from pyetcd.server.datadir.state_at_revision import PastState
 from pyetcd.server.memory import MemoryState, MemoryStorage
 from pyetcd.server.peers.engines import first_engine
@@ -43,7 +43,7 @@ def load_from(backend: MemoryState) -> Load:
         own_id, cluster_id, members = first_members(config)
         storage = MemoryStorage(loop.soon)
         storage.backend = backend
-        initialise(backend)
+        initialize(backend)
         return load_state(config, own_id, cluster_id, storage, first_engine(config, own_id, members), is_new=True)
 
     return load

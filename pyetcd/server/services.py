@@ -84,7 +84,9 @@ def build_services(
     guard: Guard,
 ) -> Services:
     """Build all services for ``member``. ``guard`` authorizes their callers."""
-    watches = WatchService(member, progress_interval=config.watch_progress_notify_interval, permit=guard.watch_refusal)
+    watches = WatchService(
+        member, progress_interval=config.watch_progress_notify_interval, permit=guard.watch_denial_reason
+    )
     leases = LeaseService(member, guard)
     passwords = PasswordWorker(ThreadWorker(loop.from_thread, "passwords"), config.bcrypt_cost, os.urandom)
     sessions = InternalClient(member, config.max_txn_ops, guard)
@@ -125,7 +127,7 @@ def build_services(
 def _router(services: Iterable[Service], absent: Iterable[bytes], has_leader: Callable[[], bool]) -> ServiceRouter:
     """Return the router. ``absent`` lists the methods that the emulated etcd release does not have."""
     methods = [method for service in services for method in service.methods() if method.path not in absent]
-    if header_log.wanted(os.environ):
+    if header_log.is_enabled(os.environ):
         return header_log.HeaderLoggingRouter(methods, has_leader, sys.stderr.write)
     return ServiceRouter(methods, has_leader)
 

@@ -136,12 +136,12 @@ class DiskStorage:
         This blocks. If the directory no longer belongs to this server, nothing is written to it. The files are then
         left open, because RocksDB writes when it is closed.
         """
-        if relocation_error := self.directory.fate:
+        if relocation_error := self.directory.relocation_error:
             self._log.warn(relocation_error)
         self.background.close()
         self._writer.close()
         try:
-            if self.directory.is_ours:
+            if self.directory.is_in_place:
                 self.wal.close()
                 self.backend.close()
                 self.directory.close()

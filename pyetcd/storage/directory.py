@@ -15,7 +15,7 @@ import shutil
 from errno import ESTALE
 from typing import Final
 
-from pyetcd.storage.directory_handle import HeldDirectory, leads_to, readable
+from pyetcd.storage.directory_handle import HeldDirectory, readable, refers_to
 from pyetcd.storage.file_ops import Files
 from pyetcd.storage.state_directory import PARTIAL, STATE, settle
 from pyetcd.storage.wal_reader import list_segments
@@ -78,28 +78,28 @@ class DataDirectory:
         return not list_segments(self.wal)
 
     @property
-    def is_ours(self) -> bool:
+    def is_in_place(self) -> bool:
         """True while the lock file is in place. Otherwise, writes would be lost or would affect another server."""
-        return leads_to(os.path.join(self.member, "lock"), self._lock)
+        return refers_to(os.path.join(self.member, "lock"), self._lock)
 
     @property
-    def fate(self) -> str:
+    def relocation_error(self) -> str:
         """A description of any external change to the directory, or "" if the directory is still in place."""
-        if not self.is_ours:
+        if not self.is_in_place:
             return (
                 f"{self._name} was removed or replaced while the server was running, so the server has stopped "
                 "writing to it"
             )
-        if not leads_to(self._name, self._held[0].descriptor):
+        if not refers_to(self._name, self._held[0].descriptor):
             return (
                 f"{self._name} was moved or hidden by a mount while the server was running. "
                 f"The server writes its remaining data to the original directory, which is now {readable(self.member)}"
             )
         return ""
 
-    def must_be_ours(self) -> None:
+    def check_in_place(self) -> None:
         """Raise OSError if the directory has been removed or replaced."""
-        if not self.is_ours:
+        if not self.is_in_place:
             raise OSError(ESTALE, "the directory was removed or replaced while the server was running", self._name)
 
     def close(self) -> None:

@@ -25,14 +25,14 @@ class HeldDirectory:
     def __init__(self, path: str) -> None:
         self.descriptor = os.open(path, os.O_RDONLY | os.O_DIRECTORY)
         proc_path = f"/proc/self/fd/{self.descriptor}"
-        self.path = proc_path if leads_to(proc_path, self.descriptor) else path
+        self.path = proc_path if refers_to(proc_path, self.descriptor) else path
 
     def close(self) -> None:
         """Close the descriptor, which invalidates ``path``."""
         os.close(self.descriptor)
 
 
-def leads_to(path: str, descriptor: int) -> bool:
+def refers_to(path: str, descriptor: int) -> bool:
     """Return whether ``path`` refers to the file that is open as ``descriptor``."""
     try:
         return os.path.samestat(os.stat(path), os.fstat(descriptor))

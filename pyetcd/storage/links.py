@@ -12,7 +12,7 @@ from typing import Final
 _ATTEMPTS: Final = 20
 
 
-class LinkedFolder:
+class LinkedDirectory:
     """A temporary directory at ``path``, with links to all current files of ``original`` except ``leave_out``.
 
     New files may be created in the directory, which exists until ``close``. Raises OSError.

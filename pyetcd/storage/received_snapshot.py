@@ -10,7 +10,7 @@ from typing import Final, Protocol
 from pyetcd.storage.file_ops import Files
 from pyetcd.storage.worker import Done, Worker
 
-_MOST_PENDING: Final = 4 << 20
+_MAX_PENDING_BYTES: Final = 4 << 20
 """The maximum bytes buffered for a slow disk before the sender is paused."""
 
 
@@ -91,7 +91,7 @@ class ReceivedSnapshot:
 
     def ready(self, resume: Callable[[], object]) -> bool:
         """Return whether more blocks may be written. If not, ``resume`` is called when writing may resume."""
-        if self._pending <= _MOST_PENDING:
+        if self._pending <= _MAX_PENDING_BYTES:
             return True
         self._resume = resume
         return False
@@ -109,7 +109,7 @@ class ReceivedSnapshot:
 
     def _wrote(self, size: int, _error: BaseException | None) -> None:
         self._pending -= size
-        if self._resume is not None and self._pending <= _MOST_PENDING // 2:
+        if self._resume is not None and self._pending <= _MAX_PENDING_BYTES // 2:
             resume, self._resume = self._resume, None
             resume()
 

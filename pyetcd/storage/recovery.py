@@ -17,7 +17,7 @@ from collections.abc import Callable
 
 from pyetcd.consensus.raft.records import decode_hard_state
 from pyetcd.storage.file_ops import Files
-from pyetcd.storage.segment_reader import read_behind
+from pyetcd.storage.segment_reader import read_from_offset
 from pyetcd.storage.segment_writer import repair
 from pyetcd.storage.wal_codec import RecordType, framed_records
 from pyetcd.storage.wal_reader import CorruptWal, TornTail, WalContents, read_wal
@@ -65,7 +65,7 @@ def check_nothing_committed_after(path: str, offset: int, last_index: int) -> No
     The WAL marks an entry as committed only in a later write, except for the first entry of a single-node cluster.
     Without this check, a lost sector in the middle of the WAL would look like a torn write.
     """
-    remainder = read_behind(path, offset)
+    remainder = read_from_offset(path, offset)
     states = framed_records(remainder, 0, len(remainder), RecordType.STATE)
     commit = max((_commit(state.data) for state in states), default=0)
     if commit > max(last_index, 1):

@@ -29,7 +29,7 @@ from pyetcd.histogram import Histogram
 from pyetcd.state.mvcc.backend import Bucket, Rows, scan_columns
 from pyetcd.storage.bbolt_size import COUNTED, SHARES, SMALL, PageAccount, share, shares
 from pyetcd.storage.directory_handle import readable
-from pyetcd.storage.links import LinkedFolder, link_tables
+from pyetcd.storage.links import LinkedDirectory, link_tables
 from pyetcd.storage.rocks_options import options
 from pyetcd.storage.rocks_reader import RocksReader, Row
 from pyetcd.storage.staged_batch import RocksEarlyBatch
@@ -71,12 +71,12 @@ class RocksBackend:
         self._unsynced = WriteOptions()
         setattr(self._unsynced, "disable_wal", True)  # noqa: B010 -- a property; its type stub says method
         self._may_change = may_change
-        self._links: LinkedFolder | None = None
+        self._links: LinkedDirectory | None = None
         self._in_use: set[None] = set()  # shared with snapshots; any object that supports weak references would do
         opened = path
         try:
             if read_only:  # rocksdict writes its settings to the directory even in read-only mode
-                self._links = LinkedFolder(path, leave_out="rocksdict-config.json")
+                self._links = LinkedDirectory(path, leave_out="rocksdict-config.json")
                 opened = self._links.path
             self._db = _open(opened, read_only)
         except Exception as error:

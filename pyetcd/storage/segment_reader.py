@@ -30,7 +30,7 @@ def read_segment(path: str) -> Bytes:
         return memory
 
 
-def read_behind(path: str, offset: int) -> bytes:
+def read_from_offset(path: str, offset: int) -> bytes:
     """Return the bytes of a file from ``offset`` on, without the space reserved at its end; raises OSError."""
     with open(path, "rb", buffering=0) as file:
         end = end_of_data(file.fileno(), os.fstat(file.fileno()).st_size)

@@ -73,7 +73,7 @@ class SentTables:
         del self._rest[0]
 
 
-class TableFolder:
+class TableDirectory:
     """A received_snapshot.Target that stores the sender's files in the directory ``path``.
 
     OSError is raised for disk failures, and also if the file list is invalid or the data does not match the list.

@@ -8,7 +8,7 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
-from pyetcd.go_compat.yaml import PlainScalar, YamlSyntax, parse_as_written
+from pyetcd.go_compat.yaml import PlainScalar, YamlSyntaxError, parse_as_written
 
 # JSON syntax, so 0123 and 12:30 are strings.
 NUMBER = re.compile(r"-?(?:0|[1-9][0-9]*)(?:\.[0-9]+)?(?:[eE][-+]?[0-9]+)?")
@@ -38,7 +38,7 @@ def _documents(path: Path) -> list[Any]:
     """Return the documents that are not empty, or ``[None]`` if all are empty."""
     try:
         found = parse_as_written(path.read_bytes())
-    except YamlSyntax as problem:
+    except YamlSyntaxError as problem:
         raise ValueError(f"{path}: {problem}") from None
     return [each for each in found if each not in (None, "")] or [None]
 

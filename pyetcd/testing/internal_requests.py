@@ -14,7 +14,7 @@ from pyetcd.member.proposal import Result
 from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.server.assembly import MemberParts
 from pyetcd.state.apply.result import ApplyResult
-from pyetcd.state.auth.passwords import LEAST_COST, SALT_BYTES, hash_password
+from pyetcd.state.auth.passwords import MIN_COST, SALT_BYTES, hash_password
 
 ROOT = "root"
 
@@ -42,7 +42,7 @@ async def demand_password(parts: MemberParts, password: str) -> None:
     """Create the ``root`` user and enable authentication, unless authentication is already enabled."""
     if parts.member.auth.enabled:
         return
-    record = hash_password(password.encode(), LEAST_COST, os.urandom(SALT_BYTES))
+    record = hash_password(password.encode(), MIN_COST, os.urandom(SALT_BYTES))
     steps: dict[str, Message] = {
         "auth_user_add": rpc.AuthUserAddRequest(
             name=ROOT, hashedPassword=b64encode(record).decode(), options={"no_password": False}

@@ -9,7 +9,7 @@ from pyetcd.consensus.raft.records import ConfState, Entry, HardState
 from pyetcd.member.applier import CONSISTENT_INDEX
 from pyetcd.operations.config.config import Config
 from pyetcd.operations.logs.logger import Logger
-from pyetcd.server.bootstrap import LoadedState, first_members, initialise, load_state
+from pyetcd.server.bootstrap import LoadedState, first_members, initialize, load_state
 from pyetcd.server.memory import MemoryState, MemoryStorage, MemoryWal, NoCheckpoints
 from pyetcd.server.peers.engines import first_engine, next_engine
 from pyetcd.server.server_loop import ServerLoop
@@ -63,7 +63,7 @@ class MemoryDisk:
         if self._identity is None:
             own_id, cluster_id, members = first_members(config)
             self._identity = own_id, cluster_id
-            initialise(self.state)
+            initialize(self.state)
             return load_state(config, own_id, cluster_id, storage, first_engine(config, own_id, members), is_new=True)
         own_id, cluster_id = self._identity
         applied = int.from_bytes(self.state.get(Bucket.META, CONSISTENT_INDEX) or b"", "big")

@@ -28,7 +28,7 @@ from pyetcd.storage.rocks import RocksBackend
 from pyetcd.storage.wal import create_wal
 from pyetcd.storage.wal_reader import SnapshotRecord, read_wal
 from tests.cli.snapshot_files import restore, rows
-from tests.server.history import FLAGS, fill, fingerprint, without_reserve
+from tests.server.history import FLAGS, fill, fingerprint, trim_preallocated_space
 from tests.servers import Server, etcdctl, our_command
 from tests.state.mvcc.encoding import encode_kv
 from tests.upstream_tools import need
@@ -234,7 +234,7 @@ def official(tmp_path_factory: pytest.TempPathFactory) -> Path:
         fill(server, 2000, alarm=True)
     finally:
         server.kill()
-    return without_reserve(server.data_dir)
+    return trim_preallocated_space(server.data_dir)
 
 
 def test_etcd_directory_is_consistent_before_and_after_import(

@@ -15,7 +15,7 @@ import pytest
 
 from pyetcd.cli.check import CONSISTENT
 from pyetcd.cli.check import main as check
-from tests.server.history import FLAGS, Client, answers, fill
+from tests.server.history import FLAGS, Client, fill, read_everything
 from tests.servers import ADVERTISED_PEER, OFFICIAL, Server, our_command
 from tests.upstream_tools import need
 
@@ -57,7 +57,7 @@ def saved(server: Server, path: Path) -> Path:
 
 def told_by(server: Server) -> dict[str, Any]:
     server.start()
-    return answers(server)
+    return read_everything(server)
 
 
 @pytest.mark.all
@@ -67,7 +67,7 @@ def test_data_is_unchanged_after_round_trip_between_etcd_and_pyetcd(tmp_path: Pa
     official = on(servers, OFFICIAL, tmp_path / "official")
     official.start()
     fill(official, KEYS)
-    expected = answers(official)
+    expected = read_everything(official)
     theirs = saved(official, tmp_path / "theirs.db")
     official.stop()
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import hpack
 
-from pyetcd.api.http.json_gateway.frames import FrameFault, FrameReader, frame
+from pyetcd.api.http.json_gateway.frames import FrameReader, WebSocketError, frame
 from pyetcd.transport.http2 import frames as f
 from pyetcd.transport.http2.connection import Connection
 from pyetcd.transport.tls.client_hello import hello_size, looks_like_tls, read_hello
@@ -67,7 +67,7 @@ def websocket(data: bytes) -> None:
     try:
         while (found := reader.next()) is not None:
             assert len(found[1]) <= WEBSOCKET_LIMIT
-    except FrameFault as fault:
+    except WebSocketError as fault:
         assert 1000 <= fault.code < 5000
 
 

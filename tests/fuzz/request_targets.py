@@ -7,8 +7,8 @@ from functools import cache
 from pyetcd.api.http.json_gateway.decode import decode
 from pyetcd.api.http.json_gateway.encode import UNARY
 from pyetcd.api.http.json_gateway.routes import Route, routes
-from pyetcd.api.http.json_gateway.scanner import Scanner, SyntaxFault
-from pyetcd.api.http.json_gateway.tokens import ValueFault
+from pyetcd.api.http.json_gateway.scanner import JSONSyntaxError, Scanner
+from pyetcd.api.http.json_gateway.tokens import JSONValueError
 from pyetcd.go_compat.url_paths import BadTarget, clean, escaped_path, segments, split_target, unescape
 from pyetcd.operations.logs.logger import Logger, LogOutput
 from pyetcd.operations.request_telemetry.request_log import ApplyLines
@@ -111,7 +111,7 @@ def json(data: bytes) -> None:
     try:
         while (value := scanner.next()) is not None:
             UNARY.encode(decode(value, route.request), route.request)
-    except (SyntaxFault, ValueFault):
+    except (JSONSyntaxError, JSONValueError):
         return
 
 

@@ -7,7 +7,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from pyetcd.go_compat.flag_values import (
-    ValueSyntax,
+    ValueSyntaxError,
     duration_nanoseconds,
     format_duration,
     parse_int,
@@ -28,13 +28,13 @@ def test_go_integer_literals_are_parsed(text: str, value: int) -> None:
     "text", ["", "-", "_1", "1_", "1__0", "09", "0x", "1.0", " 1", "1e3", "٣", f"-{(1 << 63) + 1}"]
 )
 def test_invalid_integer_is_rejected(text: str) -> None:
-    with pytest.raises(ValueSyntax):
+    with pytest.raises(ValueSyntaxError):
         parse_int(text)
 
 
 def test_unsigned_integer_with_a_sign_or_overflow_is_rejected() -> None:
     for text in ("-0", "+0", "18446744073709551616"):
-        with pytest.raises(ValueSyntax):
+        with pytest.raises(ValueSyntaxError):
             parse_uint(text)
     assert parse_uint("18446744073709551615") == (1 << 64) - 1
 
@@ -55,7 +55,7 @@ def test_durations_are_formatted_as_in_go(seconds: float, text: str) -> None:
      ("1h5", 'time: missing unit in duration "1h5"'), ("9223372036s1h", 'time: invalid duration "9223372036s1h"')],
 )  # fmt: skip
 def test_invalid_duration_is_rejected_with_the_go_message(text: str, complaint: str) -> None:
-    with pytest.raises(ValueSyntax) as caught:
+    with pytest.raises(ValueSyntaxError) as caught:
         duration_nanoseconds(text)
     assert str(caught.value) == complaint
 

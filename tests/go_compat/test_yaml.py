@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from pyetcd.go_compat.yaml import YamlSyntax, parse_yaml
+from pyetcd.go_compat.yaml import YamlSyntaxError, parse_yaml
 
 TAKEN = [
     (b'{\n\t"a": 1,\n\t"b": [\n\t\t1\n\t]\n}\n', {"a": 1, "b": [1]}),
@@ -56,6 +56,6 @@ def test_json_input_is_parsed_to_the_same_value(value: Any) -> None:
     ],
 )
 def test_syntax_error_reports_the_location_and_the_reason(data: bytes, complaint: str) -> None:
-    with pytest.raises(YamlSyntax) as refusal:
+    with pytest.raises(YamlSyntaxError) as refusal:
         parse_yaml(data)
     assert str(refusal.value) == complaint

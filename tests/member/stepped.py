@@ -75,7 +75,7 @@ def ignore(*_: object) -> None:
     """Ignore a notification to the server process."""
 
 
-class HeldLog:
+class SteppedWal:
     """An in-memory WAL whose writes finish when ``complete`` is called.
 
     ``entries`` and ``hard_state`` survive a restart.
@@ -131,7 +131,7 @@ class World:
         self._hub_of = hub_of
         self._now = now
         self.backend: Any = backend or MemoryBackend()
-        self.log = HeldLog()
+        self.log = SteppedWal()
         self.crashes: list[BaseException] = []
         self.start()
 

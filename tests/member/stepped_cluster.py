@@ -23,7 +23,7 @@ from pyetcd.state.mvcc.memory import MemoryBackend
 from pyetcd.state.watch.hub import WatchHub
 from tests.api.rpc.recorded_call import RecordedCall
 from tests.consensus.raft.extension import ClusterEngine
-from tests.member.stepped import HeldLog, SteppedLoop, ignore
+from tests.member.stepped import SteppedLoop, SteppedWal, ignore
 from tests.simulation.machine import load_machine
 
 TICK = 0.1
@@ -40,7 +40,7 @@ class Node(NoPeers):
 
     def __init__(self, id: int, cluster: SteppedCluster) -> None:
         self.cluster = cluster
-        self.loop, self.wal = SteppedLoop(), HeldLog()
+        self.loop, self.wal = SteppedLoop(), SteppedWal()
         self.is_paused = self.is_stalled = False
         self.inbox: list[tuple[float, bytes]] = []  # (arrival time, message)
         self.lines: list[str] = []

@@ -14,7 +14,7 @@ from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.state.apply import incremental
 from pyetcd.state.apply.result import ApplyResult
 from pyetcd.state.mvcc.query import Query
-from tests.api.rpc.watch_member import Served
+from tests.api.rpc.watch_member import WatchMember
 from tests.state.small_slices import ONE_KEY_A_TURN, small_slices
 
 KEYS = 30
@@ -28,7 +28,7 @@ def one_key_a_turn() -> Iterator[None]:
         yield
 
 
-class Busy(Served):
+class Busy(WatchMember):
     """A member with KEYS keys on lease 5 and no keys on lease 6. ``turn`` runs one event loop iteration."""
 
     def __init__(self) -> None:
@@ -167,7 +167,7 @@ def test_crash_during_a_large_entry_keeps_the_old_state_and_replays_the_entry() 
 
 
 def test_proposals_are_rejected_when_too_many_wait_for_a_large_entry(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(applier, "MOST_BEHIND", 3)
+    monkeypatch.setattr(applier, "MAX_APPLY_BACKLOG", 3)
     busy = Busy()
     busy.begin("delete_range", LONG["delete_range"])
     waiting = [busy.propose("put", rpc.PutRequest(key=b"behind")) for _ in range(4)]
@@ -271,7 +271,7 @@ def test_snapshot_from_the_leader_aborts_a_partly_applied_entry() -> None:
 
 
 def test_a_snapshot_ends_the_overload_that_a_large_entry_caused(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(applier, "MOST_BEHIND", 0)
+    monkeypatch.setattr(applier, "MAX_APPLY_BACKLOG", 0)
     busy = Busy()
     busy.begin("delete_range", LONG["delete_range"])
     busy.propose("put", rpc.PutRequest(key=b"behind"))

@@ -16,7 +16,7 @@ import pytest
 from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.server.process.serve import freeze_garbage_collector
 from pyetcd.storage.rocks import RocksBackend
-from tests.api.rpc.watch_member import Served
+from tests.api.rpc.watch_member import WatchMember
 
 KEYS = 40_000
 FAIR = 8
@@ -54,10 +54,10 @@ REQUESTS: dict[str, tuple[str, Any]] = {
 
 
 @pytest.fixture
-def served(tmp_path: Path) -> Iterator[Served]:
+def served(tmp_path: Path) -> Iterator[WatchMember]:
     thresholds = gc.get_threshold()
     backend = RocksBackend(str(tmp_path))
-    served = Served(backend, monotonic)
+    served = WatchMember(backend, monotonic)
     served.grant(5, 60)
     for at in range(KEYS):
         served.member.store.put(b"k%07d" % at, b"v" * 50, 5)
@@ -71,7 +71,7 @@ def served(tmp_path: Path) -> Iterator[Served]:
     backend.abandon()
 
 
-def turns(served: Served) -> list[float]:
+def turns(served: WatchMember) -> list[float]:
     """Run until the event loop is idle. Return the CPU seconds of each iteration."""
     loop, spent = served.world.loop, []
     while loop.turns or served.world.log.waiting:
@@ -86,7 +86,7 @@ def turns(served: Served) -> list[float]:
 
 @pytest.mark.all
 @pytest.mark.parametrize("name", REQUESTS)
-def test_longest_loop_iteration_is_a_small_fraction_of_a_large_request(served: Served, name: str) -> None:
+def test_longest_loop_iteration_is_a_small_fraction_of_a_large_request(served: WatchMember, name: str) -> None:
     field, request = REQUESTS[name]
     if name.startswith("watched"):
         session, call = served.watch()

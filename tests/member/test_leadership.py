@@ -15,7 +15,7 @@ from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.server.corruption.checks import CorruptionChecks
 from pyetcd.server.leader_tasks import LeaderDuties
 from tests.consensus.raft.extension import message, snapshot
-from tests.consensus.rafthttp.follower import Lines
+from tests.consensus.rafthttp.follower import RecordingLog
 from tests.member.stepped_cluster import TICK, Node, SteppedCluster, ttls
 
 LEASE = 7
@@ -282,7 +282,7 @@ def test_a_renewal_resets_a_stored_checkpoint_when_checkpoints_are_disabled() ->
 
 
 def test_compaction_and_corruption_checks_run_when_leaders_change_more_often_than_their_interval() -> None:
-    cluster, log = SteppedCluster(), Lines()
+    cluster, log = SteppedCluster(), RecordingLog()
     defaults = build_config(Settings())
     config: Any = SimpleNamespace(
         auto_compaction_mode="periodic",

@@ -231,7 +231,7 @@ def test_every_component_uses_the_new_engine_after_an_engine_switch(world: World
     done: list[Engine] = []
     reads: list[object] = []
     earlier = world.put(b"earlier")
-    member.go_on_with(successor, lambda: done.append(member.engine))
+    member.switch_engine(successor, lambda: done.append(member.engine))
     world.settle()
     assert done == [member.engine] and member.engine is not before and isinstance(earlier[0], ApplyResult)
     later = world.put(b"later")

@@ -38,7 +38,7 @@ def test_a_returned_proposal_that_timed_out_is_not_queued_again() -> None:
     member.loop.advance(1)
     member.pending.requests.append(member.sent())
     member.loop.advance(TIMEOUT - 0.5)
-    member.pending.try_again()
+    member.pending.retry_returned()
     assert len(member.pending.requests) == 1
     member.loop.advance(1)
     assert [type(result) for result in member.results] == [Timeout, DeadlineExceeded]
@@ -49,7 +49,7 @@ def test_proposals_that_return_in_another_order_leave_the_queue_at_their_deadlin
     member = Leaderless()
     first, second = member.sent(), member.sent()
     member.pending.take_back([second, first])
-    member.pending.try_again()
+    member.pending.retry_returned()
     member.loop.advance(TIMEOUT)
     assert [type(result) for result in member.results] == [DeadlineExceeded] * 2
     assert member.pending.requests == []
@@ -60,5 +60,5 @@ def test_dropped_and_lost_proposals_do_not_delay_a_shutdown() -> None:
     member.pending.requests.append(member.sent(LeaderProposal))
     member.pending.drop_leader_proposals()
     assert not member.pending
-    member.pending.give_up([member.sent()[1]])
+    member.pending.fail_lost([member.sent()[1]])
     assert not member.pending

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from pyetcd.errors import ConnectionLost, LeaderFailed, Timeout
-from pyetcd.member.timeout_errors import Lateness
+from pyetcd.member.timeout_errors import TimeoutErrors
 
 OWN, MEMBERS, NOW = 1, (1, 2, 3), 100.0
 
@@ -26,7 +26,7 @@ OWN, MEMBERS, NOW = 1, (1, 2, 3), 100.0
 def test_timeout_error_reflects_leader_changes_and_peer_connectivity(
     elected: float | None, began: float, leader: int, active_for: dict[int, float], expected: type
 ) -> None:
-    lateness = Lateness(OWN, election_timeout=1.0)
+    lateness = TimeoutErrors(OWN, election_timeout=1.0)
     if elected is not None:
         lateness.elected(elected)
-    assert type(lateness.error_of(began, NOW, leader, MEMBERS, lambda id: active_for.get(id, 0.0))) is expected
+    assert type(lateness.choose_error(began, NOW, leader, MEMBERS, lambda id: active_for.get(id, 0.0))) is expected

@@ -14,7 +14,7 @@ from pyetcd.migrate.journal import Journal
 from pyetcd.migrate.states import State
 
 from pyetcd import durable_files
-from pyetcd.durable_files import write_whole
+from pyetcd.durable_files import write_atomically
 from pyetcd.remote_cluster.client import ClusterClient
 from tests.migrate.failing_disk import GuardedDisk
 from tests.migrate.workload import until
@@ -87,5 +87,5 @@ def test_latest_revision_callback_runs_after_unexpected_error() -> None:
 def test_full_disk_error_names_the_file(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(durable_files, "os", Disk(1))
     with pytest.raises(OSError, match=r"No space left on device: '.*verify\.json'"):
-        write_whole(tmp_path / "verify.json", "text")
+        write_atomically(tmp_path / "verify.json", "text")
     assert list(tmp_path.iterdir()) == []

@@ -15,7 +15,7 @@ from pyetcd.migrate.follow.leases import Leases
 from pyetcd.migrate.follow.users import Users
 from pyetcd.migrate.journal import Journal
 
-from pyetcd.durable_files import write_whole
+from pyetcd.durable_files import write_atomically
 from pyetcd.operations.logs.logger import Logger, LogOutput
 from pyetcd.pb import kv_pb2 as kv
 from pyetcd.pb import rpc_pb2 as rpc
@@ -66,7 +66,7 @@ def test_a_header_of_any_size_is_left_out(rest: bytes, name: bytes) -> None:
 )
 def test_corrupt_result_file_counts_as_no_verification(tmp_path: Path, text: str) -> None:
     journal, troubles = Journal(tmp_path), ErrorTracker(Logger(LogOutput([])))
-    write_whole(journal.folder / "verify.json", text)
+    write_atomically(journal.folder / "verify.json", text)
     leases = cast(Leases, SimpleNamespace(source=None, member=None))
     verification = Verification(journal, leases, cast(Users, None), troubles)
     assert verification.last() == {} and verification.status() == {"running": False}

@@ -6,7 +6,7 @@ import pytest
 from google.protobuf.message import DecodeError
 
 from pyetcd.pb import rpc_pb2 as rpc
-from pyetcd.pb.depth import DEEPEST, MOST_OPS, depth, parse_txn
+from pyetcd.pb.depth import MAX_DEPTH, MAX_OPS, depth, parse_txn
 from pyetcd.pb.varint import varint
 from pyetcd.state.apply import payload
 
@@ -23,7 +23,7 @@ def nested(levels: int) -> bytes:
     return b"".join(reversed(heads))
 
 
-@pytest.mark.parametrize("levels", [1, 49, 60, 128, 1000, DEEPEST - 1])
+@pytest.mark.parametrize("levels", [1, 49, 60, 128, 1000, MAX_DEPTH - 1])
 def test_nesting_up_to_the_etcd_limit_is_parsed(levels: int) -> None:
     assert depth(nested(levels)) == levels + 1
     message = parse_txn(rpc.TxnRequest, nested(levels))
@@ -32,7 +32,7 @@ def test_nesting_up_to_the_etcd_limit_is_parsed(levels: int) -> None:
     assert not message.success
 
 
-@pytest.mark.parametrize("levels", [DEEPEST + 1, 30_000, 200_000])
+@pytest.mark.parametrize("levels", [MAX_DEPTH + 1, 30_000, 200_000])
 def test_nesting_beyond_the_limit_is_rejected(levels: int) -> None:
     with pytest.raises(DecodeError):
         parse_txn(rpc.TxnRequest, nested(levels))
@@ -40,7 +40,7 @@ def test_nesting_beyond_the_limit_is_rejected(levels: int) -> None:
 
 def test_malformed_request_with_many_operations_is_rejected_early() -> None:
     with pytest.raises(DecodeError):
-        parse_txn(rpc.TxnRequest, b"\x12\x00" * (2 * MOST_OPS) + b"\xff")
+        parse_txn(rpc.TxnRequest, b"\x12\x00" * (2 * MAX_OPS) + b"\xff")
 
 
 def test_unterminated_varint_is_rejected_after_ten_bytes() -> None:

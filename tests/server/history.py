@@ -114,7 +114,7 @@ def _puts(numbers: range, word: str, lease: int) -> list[rpc.RequestOp]:
     ]
 
 
-def answers(server: Server) -> dict[str, Any]:
+def read_everything(server: Server) -> dict[str, Any]:
     """Query all data that fill() created. Servers with the same history return equal results."""
     with Client(server, "root") as call, Client(server, "bob") as bob:
         header = call("Maintenance/Status", "StatusRequest").header
@@ -174,7 +174,7 @@ def _file(path: Path) -> tuple[int, int, str]:
     return path.stat().st_size, path.stat().st_mtime_ns, digest
 
 
-def without_reserve(data_dir: Path) -> Path:
+def trim_preallocated_space(data_dir: Path) -> Path:
     """Remove the 64 MB of zeros that are preallocated at the end of the WAL, so that copying is fast."""
     log = read_wal(str(data_dir / "member" / "wal"))
     os.truncate(log.segments[-1].path, log.tail_offset)

@@ -10,7 +10,7 @@ from contextlib import suppress
 import pytest
 
 from pyetcd.consensus.rafthttp.dialer import Dialer
-from pyetcd.server.peers.connection_pool import OpenConnections
+from pyetcd.server.peers.connection_pool import ConnectionPool
 from pyetcd.transport.net.reactor.reactor import LoopReactor
 from tests.transport.net.on_reactor import run, turn
 
@@ -54,7 +54,7 @@ def peer() -> Iterator[Answering]:
 
 def ask(peer: Answering, questions: int, pause: float = 0) -> None:
     async def scene(reactor: LoopReactor) -> None:
-        connections = OpenConnections(Dialer(reactor, 60))
+        connections = ConnectionPool(Dialer(reactor, 60))
         for _ in range(questions):
             answer = await connections.ask("GET", peer.url, "/", {}, b"")
             assert answer.body == b"ok"

@@ -75,5 +75,5 @@ def test_joining_member_does_not_query_itself(monkeypatch: pytest.MonkeyPatch) -
     flags = ["--name=b", "--initial-advertise-peer-urls=http://127.0.0.1:2",
              "--initial-cluster=a=http://127.0.0.1:1,b=http://127.0.0.1:2"]  # fmt: skip
     config, _ = load_config(["test"], parse_command_line(flags), {}, Logger(LogOutput([])))
-    assert running_cluster.find_place(config).own_id == 2
+    assert running_cluster.fetch_join_info(config).own_id == 2
     assert asked == ["http://127.0.0.1:1"] * 3

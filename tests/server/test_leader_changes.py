@@ -11,10 +11,10 @@ from pyetcd.api.rpc.move_leader import LeadershipService
 from pyetcd.errors import DeadlineExceeded, Timeout
 from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.server.peers.leaderless import Leaderless
-from pyetcd.server.peers.leadership_transfer import Handover
+from pyetcd.server.peers.leadership_transfer import LeadershipTransfer
 from pyetcd.server.peers.peers import Peers
 from tests.api.rpc.recorded_call import RecordedCall
-from tests.consensus.rafthttp.follower import Lines
+from tests.consensus.rafthttp.follower import RecordingLog
 from tests.member.stepped_cluster import TICK, SteppedCluster
 
 
@@ -71,10 +71,10 @@ def test_move_leader_to_an_unreachable_member_waits_until_that_member_leads() ->
 def test_only_a_leader_transfers_leadership_at_shutdown_to_the_longest_connected_voter(
     member: int, connected: dict[int, float], line: str, leader: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    cluster, log = SteppedCluster(), Lines()
+    cluster, log = SteppedCluster(), RecordingLog()
     node = cluster.nodes[member]
     monkeypatch.setattr(node, "active_for", connected.get)
-    Handover(node.member, log).begin(lambda: None)
+    LeadershipTransfer(node.member, log).begin(lambda: None)
     cluster.settle()
     assert [text for text, _ in log.lines] == [line] and cluster.first.member.leader == leader
 
@@ -85,9 +85,9 @@ def test_a_starting_member_advances_its_election_ticks_once_two_peers_are_active
     connected = {id: SimpleNamespace(status=SimpleNamespace(active_since=1.0)) for id in range(active)}
     peers: Any = SimpleNamespace(
         transport=SimpleNamespace(peers=connected),
-        _log=Lines(),
+        _log=RecordingLog(),
         _config=SimpleNamespace(election_ticks=10),
         _member=SimpleNamespace(tick=lambda: ticked.append(None), now=lambda: 0.0),
     )
-    Peers._hurry(peers, until=0.0)
+    Peers._fast_forward_election(peers, until=0.0)
     assert len(ticked) == ticks

@@ -9,7 +9,7 @@ import pytest
 from twisted.internet.defer import Deferred
 from twisted.internet.task import Clock
 
-from pyetcd.consensus.rafthttp.http_client import Answer
+from pyetcd.consensus.rafthttp.http_client import HTTPResponse
 from pyetcd.errors import NoLeader, Timeout
 from pyetcd.log_interface import NO_LOG
 from pyetcd.member.parts import Limits
@@ -23,18 +23,18 @@ class Forwarder(PeerCalls):
     def __init__(self, leader: int, path: str = "/leases") -> None:
         self.clock = Clock()
         self.member: Any = SimpleNamespace(leader=leader, limits=Limits())
-        self.attempts: list[tuple[int, Deferred[Answer]]] = []
+        self.attempts: list[tuple[int, Deferred[HTTPResponse]]] = []
         self.results: list[object] = []
         super().__init__(self.member, SimpleNamespace(reactor=self.clock), 1.0, NO_LOG)  # type: ignore[arg-type]
         self.ask_leader(path, b"", self.results.append)
         self.clock.advance(0)
 
-    async def ask(self, member: int, *_: Any) -> Answer:  # type: ignore[override]
+    async def ask(self, member: int, *_: Any) -> HTTPResponse:  # type: ignore[override]
         self.attempts.append((member, Deferred()))
         return await self.attempts[-1][1]
 
     def respond(self, status: int) -> None:
-        self.attempts[-1][1].callback(Answer(status, {}))
+        self.attempts[-1][1].callback(HTTPResponse(status, {}))
 
     def elect(self, leader: int) -> None:
         self.member.leader = leader

@@ -27,7 +27,7 @@ from pyetcd.storage.bbolt.page import PAGE_SIZE
 from pyetcd.storage.bbolt.reader import BrokenFile
 from pyetcd.storage.file_ops import Files
 from pyetcd.storage.rocks import RocksBackend
-from pyetcd.storage.sst_transfer import FORMAT, SentTables, TableFolder
+from pyetcd.storage.sst_transfer import FORMAT, SentTables, TableDirectory
 from pyetcd.storage.worker import SteppedWorker
 
 KEYS = 3000
@@ -103,7 +103,7 @@ def copied(sent: Store, folder: Path) -> tuple[raft_pb2.Message, RocksBackend]:
     asked.snapshot.metadata.index, asked.snapshot.metadata.term = 5, 2
     asked.snapshot.metadata.conf_state.voters.extend((1, 2))
     message, tables = copy_state(sent.backend, str(folder / "copy"), asked.SerializeToString())
-    arriving = TableFolder(str(folder), 5, Files())
+    arriving = TableDirectory(str(folder), 5, Files())
     arriving.open()
     while piece := tables.read(PIECE_BYTES):
         arriving.write(piece)

@@ -9,9 +9,9 @@ from typing import Any
 
 from pyetcd.consensus.rafthttp.append_reorder import EarlyAppends
 from pyetcd.log_interface import NO_LOG
-from pyetcd.member.single_node import LoneMember
+from pyetcd.member.single_node import SingleNodePeers
 from pyetcd.pb import raft_pb2 as raftpb
-from pyetcd.server.peers.engines import engine_for_others
+from pyetcd.server.peers.engines import multi_node_engine
 from pyetcd.server.peers.snapshot_installer import SnapshotInstaller
 from pyetcd.state.cluster.membership import Membership
 from pyetcd.state.mvcc.index import Index
@@ -64,7 +64,7 @@ class ClusterNode(Node):
 
     def start_member(self) -> None:
         if self.member.engine.is_alone:
-            self.member.start(LoneMember(self._become_multi_node))
+            self.member.start(SingleNodePeers(self._become_multi_node))
         else:
             peers = self._connect_peers()
             self.member.start(peers)
@@ -80,7 +80,7 @@ class ClusterNode(Node):
             peers.start()
             then()
 
-        member.go_on_with(engine_for_others(self.config, member.membership, self.chance), switched)
+        member.switch_engine(multi_node_engine(self.config, member.membership, self.chance), switched)
 
     def _connect_peers(self) -> Neighbours:
         member = self.member

@@ -30,7 +30,7 @@ from pyetcd.operations.config.config import build_config
 from pyetcd.operations.config.settings import Settings
 from pyetcd.pb import membership_pb2 as membership
 from pyetcd.pb import metadata_pb2 as metadata
-from pyetcd.server.bootstrap import initialise
+from pyetcd.server.bootstrap import initialize
 from pyetcd.server.peers.engines import first_engine, next_engine
 from pyetcd.state.cluster.membership import MemberInfo
 from pyetcd.state.mvcc.backend import Bucket
@@ -106,7 +106,7 @@ class Node(Process):
         loop, backend = self.loop, self.backend
         applied = int.from_bytes(backend.get(Bucket.META, CONSISTENT_INDEX) or b"", "big")
         if applied == 0:
-            initialise(backend)
+            initialize(backend)
         contents, engine = self._read_log(applied)
         self.wal = WriteAheadLog.open(
             contents,
@@ -195,7 +195,7 @@ class Node(Process):
         services = (
             KVService(member, self.compactor, 128, guard),
             LeaseService(member, guard),
-            WatchService(member, jitter=lambda: 0.0, permit=guard.watch_refusal),
+            WatchService(member, jitter=lambda: 0.0, permit=guard.watch_denial_reason),
             AuthService(guard, PasswordWorker(self.background, 4, bytes)),
             MaintenanceService(member, NO_DISK_USAGE, quota_bytes=0, guard=guard),
         )

@@ -31,7 +31,7 @@ from pyetcd.state.watch import large_revision
 
 Sizes = Mapping[ModuleType, Mapping[str, int]]
 
-OF_THE_STORE: Sizes = {
+STORE_SIZES: Sizes = {
     tree: {"FULL": 6, "LOADED": 4, "SPARSE": 2},
     sorted_keys: {"FULL": 4, "MANY": 2},
     history: {"LONG": 3},

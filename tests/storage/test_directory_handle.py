@@ -22,15 +22,15 @@ pytestmark = pytest.mark.usefixtures("process_exit")
 def test_data_directory_is_tracked_after_rename(tmp_path: Path) -> None:
     directory = DataDirectory(str(tmp_path / "data"))
     create_wal(directory.wal, b"m")
-    assert not directory.fate
+    assert not directory.relocation_error
     (tmp_path / "data").rename(tmp_path / "moved")
     (tmp_path / "data").mkdir()
-    assert not directory.is_new and str(tmp_path / "moved" / "member") in directory.fate
-    directory.must_be_ours()
+    assert not directory.is_new and str(tmp_path / "moved" / "member") in directory.relocation_error
+    directory.check_in_place()
     shutil.rmtree(tmp_path / "moved")
-    assert "was removed or replaced" in directory.fate and directory.is_new
+    assert "was removed or replaced" in directory.relocation_error and directory.is_new
     with pytest.raises(OSError, match="removed or replaced while the server was running"):
-        directory.must_be_ours()
+        directory.check_in_place()
     assert not os.listdir(tmp_path / "data")
 
 
@@ -38,11 +38,11 @@ def test_moved_directory_is_not_modified_when_proc_is_unavailable(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Without /proc, only paths are available, so the path is checked before every write."""
-    monkeypatch.setattr(directory_handle, "leads_to", lambda path, descriptor: False)
+    monkeypatch.setattr(directory_handle, "refers_to", lambda path, descriptor: False)
     directory = DataDirectory(str(tmp_path / "data"))
     assert directory.state == str(tmp_path / "data" / "member" / "snap" / "rocks")
-    backend = RocksBackend(directory.state, may_change=directory.must_be_ours)
-    files = Files(may_change=directory.must_be_ours)
+    backend = RocksBackend(directory.state, may_change=directory.check_in_place)
+    files = Files(may_change=directory.check_in_place)
     backend.flush()
     (tmp_path / "data").rename(tmp_path / "moved")
     DataDirectory(str(tmp_path / "data"))

@@ -10,7 +10,7 @@ from random import Random
 import pytest
 
 from pyetcd.storage.file_ops import Files
-from pyetcd.storage.sst_transfer import SENT, SentTables, TableFolder, incoming_tables, move_tables
+from pyetcd.storage.sst_transfer import SENT, SentTables, TableDirectory, incoming_tables, move_tables
 from pyetcd.storage.state_directory import settle
 
 FILES = {"CURRENT": b"MANIFEST-000005\n", "000004.log": b"", "000008.sst": os.urandom(300_000), "x": b"", "z": b"end"}
@@ -31,7 +31,7 @@ def sent(folder: Path) -> bytes:
 @pytest.mark.parametrize("seed", range(5))
 def test_tables_arrive_intact_for_any_chunk_size(tmp_path: Path, seed: int) -> None:
     data, random = sent(tmp_path / "sent"), Random(seed)
-    folder = TableFolder(str(tmp_path), 7, Files())
+    folder = TableDirectory(str(tmp_path), 7, Files())
     folder.open()
     while data:
         size = random.choice((1, 3, 50, 20_000, 200_000))
@@ -48,7 +48,7 @@ def test_tables_arrive_intact_for_any_chunk_size(tmp_path: Path, seed: int) -> N
 
 @pytest.mark.parametrize("cut", [3, 100, -1])
 def test_truncated_transfer_is_discarded(tmp_path: Path, cut: int) -> None:
-    folder = TableFolder(str(tmp_path), 7, Files())
+    folder = TableDirectory(str(tmp_path), 7, Files())
     folder.open()
     folder.write(sent(tmp_path / "sent")[:cut])
     with pytest.raises(OSError, match="received less data than the file list specifies"):
@@ -68,7 +68,7 @@ def test_invalid_file_list_is_rejected_without_creating_files(tmp_path: Path, li
     head = json.dumps(listed).encode()
     inside = tmp_path / "snap"
     inside.mkdir()
-    folder = TableFolder(str(inside), 7, Files())
+    folder = TableDirectory(str(inside), 7, Files())
     folder.open()
     with pytest.raises(OSError):
         folder.write(len(head).to_bytes(8) + head + b"x")

@@ -127,7 +127,7 @@ class GatewayChannel(http.HTTPChannel):
         self.setTimeout(None)  # type: ignore[no-untyped-call]
         self._handlingRequest = True
         self._lingers = True
-        request.hand_on(self._command, self._path, self._version)
+        request.dispatch_to_router(self._command, self._path, self._version)
 
     def loseConnection(self) -> None:
         """Close the connection. If the client may still be sending, delay the close so that it gets the response."""
@@ -184,7 +184,7 @@ class GatewayChannel(http.HTTPChannel):
             self.transport.writeSequence(pieces)  # type: ignore[union-attr,call-arg,misc]
 
     @contextmanager
-    def in_one_piece(self) -> Iterator[None]:
+    def buffered_writes(self) -> Iterator[None]:
         """Combine everything that is written inside the ``with`` block into one write.
 
         Some clients stop reading after the headers. Go buffers its output, so such clients get all of a short response.

@@ -33,8 +33,8 @@ from pyetcd.api.http.router import HTTPRouter, version_handler
 from pyetcd.api.http.site import GatewayFactory
 from pyetcd.api.rpc.authorization import caller_with
 from pyetcd.api.rpc.errors import status
-from pyetcd.api.rpc.learner_promotion import count_refusal, promote, reason
-from pyetcd.api.rpc.lease_renewal import LATER, Renewal, renew_at_once
+from pyetcd.api.rpc.learner_promotion import count_rejection, promote, reason
+from pyetcd.api.rpc.lease_renewal import LATER, Renewal, renew_immediately
 from pyetcd.consensus.rafthttp.cluster_mismatch import MismatchLog
 from pyetcd.consensus.rafthttp.headers import INCOMPATIBLE, OTHER_CLUSTER, MemberIdentity, Refusal
 from pyetcd.consensus.rafthttp.transport import Transport
@@ -160,7 +160,7 @@ def _lease_error(code: int, error: EtcdError) -> Response:
     return http_error(code, _NOT_PRIMARY if isinstance(error, NotPrimaryLessor) else status(error)[1])
 
 
-def asked_revision(body: bytes) -> int:
+def parse_requested_revision(body: bytes) -> int:
     """Return the revision in a JSON hash request. Raises ValueError or RecursionError if the body is invalid."""
     parsed = json.loads(body)
     revision = parsed.get("revision") if isinstance(parsed, dict) else parsed
@@ -205,7 +205,7 @@ class PeerHandlers:
         try:
             self._check_root(token)
         except EtcdError as error:
-            count_refusal(self._member, error)
+            count_rejection(self._member, error)
             done(Response(500, _INTERNAL_ERROR, {"Content-Type": _JSON, **self._cluster}))
         else:
             answer = partial(self._answer_promotion, done)
@@ -243,7 +243,7 @@ class PeerHandlers:
         if not _check_method("GET", done, request):
             return
         try:
-            revision = asked_revision(request.body or b"")
+            revision = parse_requested_revision(request.body or b"")
         except (ValueError, RecursionError):
             done(http_error(400, _BAD_REQUEST))
             return
@@ -277,7 +277,8 @@ class PeerHandlers:
                 ttl = Renewal(member, parsed.ID, answer, WaitingRequest(done)).start_when_current()
             else:
                 ttl = (
-                    renew_at_once(member, parsed.ID) or Renewal(member, parsed.ID, answer, WaitingRequest(done)).start()
+                    renew_immediately(member, parsed.ID)
+                    or Renewal(member, parsed.ID, answer, WaitingRequest(done)).start()
                 )
         except NotPrimaryLessor as error:
             answer(error)

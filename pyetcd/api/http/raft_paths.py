@@ -23,10 +23,10 @@ from pyetcd.consensus.rafthttp.transport import Transport
 
 
 def _taken(own: MemberIdentity, refusal: Refusal | None) -> Response:
-    return Response(204, headers=_cluster(own)) if refusal is None else _refusal(own, refusal)
+    return Response(204, headers=_cluster(own)) if refusal is None else _error_response(own, refusal)
 
 
-def _refusal(own: MemberIdentity, refusal: Refusal, **headers: str) -> Response:
+def _error_response(own: MemberIdentity, refusal: Refusal, **headers: str) -> Response:
     return http_error(refusal.status, refusal.text, **_cluster(own), **headers)
 
 
@@ -47,7 +47,7 @@ class RaftMessages:
             done(method_not_allowed("POST"))
             return
         try:
-            refusal = self._transport.judge_message(request.headers)
+            refusal = self._transport.validate_message(request.headers)
         except ValueError:
             done(HANG_UP)
             return
@@ -103,13 +103,13 @@ class RaftStreams:
             writer.answer(method_not_allowed("GET"))
             return
         try:
-            validated = self._transport.judge_stream(request.path, request.headers)
+            validated = self._transport.validate_stream(request.path, request.headers)
         except ValueError:
             writer.answer(HANG_UP)
             return
         own = self._transport.own
         if isinstance(validated, Refusal):
-            writer.answer(_refusal(own, validated, **{"X-Server-Version": own.release}))
+            writer.answer(_error_response(own, validated, **{"X-Server-Version": own.release}))
             return
         stream = self._transport.open_stream(validated, writer.upgrade(_stream_head(own), _DiscardInput()))
         writer.on_lost = partial(self._transport.close_stream, validated, stream)

@@ -95,9 +95,9 @@ class GatewayRequest(http.Request):
 
     def requestReceived(self, command: bytes, path: bytes, version: bytes) -> None:
         if not self.channel.refused:
-            self.hand_on(command, path, version)
+            self.dispatch_to_router(command, path, version)
 
-    def hand_on(self, command: bytes, path: bytes, version: bytes) -> None:
+    def dispatch_to_router(self, command: bytes, path: bytes, version: bytes) -> None:
         """Pass the request to the router."""
         self.method, self.uri, self.clientproto = command, path, version
         self.responseHeaders = Headers()
@@ -164,7 +164,7 @@ class GatewayRequest(http.Request):
         known = self._knows_length(answer)
         has_length = known and "Content-Length" not in answer.headers and answer.code != 204
         self._head(answer, len(answer.body) if has_length else None, known)
-        with self.channel.in_one_piece() if len(answer.body) <= _JOINED else nullcontext():
+        with self.channel.buffered_writes() if len(answer.body) <= _JOINED else nullcontext():
             self.write_now(answer.body)
         self.finish()  # type: ignore[no-untyped-call]
 

@@ -9,7 +9,7 @@ from collections.abc import Callable
 from functools import partial
 from typing import TYPE_CHECKING, Any, Final
 
-from pyetcd.api.rpc.errors import passes, status
+from pyetcd.api.rpc.errors import check_or_fail, status
 from pyetcd.errors import AuthOldRevision, EtcdError, InvalidAuthToken, UserEmpty
 from pyetcd.event_loop import for_call
 from pyetcd.state.auth.caller import ANONYMOUS, Caller
@@ -92,11 +92,11 @@ class Guard:
 
     def admits_known(self, call: Call) -> bool:
         """Return whether ``check_known`` passes. If it does not, fail the request."""
-        return passes(call, self.check_known, call)
+        return check_or_fail(call, self.check_known, call)
 
     def admits_root(self, call: Call) -> bool:
         """Return whether ``check_root`` passes. If it does not, fail the request."""
-        return passes(call, self.check_root, call)
+        return check_or_fail(call, self.check_root, call)
 
     # -- reading ----------------------------------------------------------------------------------------------------
 
@@ -119,7 +119,7 @@ class Guard:
         if self.auth.enabled:
             self.auth.check_read(self.caller(call) or ANONYMOUS, key, range_end)
 
-    def watch_refusal(self, call: Call, key: bytes, range_end: bytes) -> str | None:
+    def watch_denial_reason(self, call: Call, key: bytes, range_end: bytes) -> str | None:
         """Return the cancel reason for a watch response if the caller may not watch this range, and None otherwise."""
         try:
             self.check_read(call, key, range_end)
@@ -134,7 +134,7 @@ class Guard:
         """Raise an EtcdError unless the caller is root or may write all keys of the lease."""
         self.permits.lease_keys(self._require_caller(call), lease_id)
 
-    def check_keys_shown(self, call: Call, lease_ids: list[int]) -> None:
+    def check_lease_keys_readable(self, call: Call, lease_ids: list[int]) -> None:
         """Raise an EtcdError unless the caller is root or may read all keys of these leases."""
         caller = self._require_caller(call)
         if not self.auth.is_root(caller):

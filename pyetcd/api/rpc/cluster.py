@@ -13,8 +13,8 @@ from typing import Final
 
 from pyetcd.api.rpc.authorization import Guard
 from pyetcd.api.rpc.decode import decode
-from pyetcd.api.rpc.errors import fail, passes
-from pyetcd.api.rpc.learner_promotion import count_refusal, promote
+from pyetcd.api.rpc.errors import check_or_fail, fail
+from pyetcd.api.rpc.learner_promotion import count_rejection, promote
 from pyetcd.consensus.raft.conf_change import ConfChange
 from pyetcd.errors import (
     EtcdError,
@@ -81,7 +81,7 @@ class ClusterService:
         if error is not None:
             fail(call, error)
         else:
-            call.reply(self.member.header(0) + framed(MEMBERS, self.membership.sorted()))
+            call.reply(self.member.header(0) + encode_members(MEMBERS, self.membership.sorted()))
 
     # -- changes ------------------------------------------------------------------------------------------------
 
@@ -152,7 +152,7 @@ class ClusterService:
         if r is None or not self.guard.admits_root(call):
             return
         is_peer = self.member.id != r.ID and r.ID in self.membership.members
-        if not is_peer or passes(call, self.new_member, r.peerURLs, False):
+        if not is_peer or check_or_fail(call, self.new_member, r.peerURLs, False):
             self._propose(call, changes.update(r.ID, tuple(r.peerURLs)))
 
     def member_promote(self, call: Call, body: bytes) -> None:
@@ -162,7 +162,7 @@ class ClusterService:
         try:
             self.guard.check_root(call)
         except EtcdError as error:
-            count_refusal(self.member, error)
+            count_rejection(self.member, error)
             fail(call, error)
             return
         promote(self.member, r.ID, partial(self._answer, call), call, strict=self.strict, authorization=_token(call))
@@ -172,14 +172,16 @@ class ClusterService:
 
     def _answer(self, call: Call, result: Result) -> None:
         if isinstance(result, MembershipResult):
-            call.reply(self.member.header(0) + framed(MEMBERS, result.members))
+            call.reply(self.member.header(0) + encode_members(MEMBERS, result.members))
         else:
             assert isinstance(result, EtcdError)
             fail(call, result)
 
     def _answer_add(self, call: Call, new: MemberInfo, result: Result) -> None:
         if isinstance(result, MembershipResult):
-            call.reply(self.member.header(0) + framed(MEMBER, [new]) + framed(MEMBERS_OF_ADD, result.members))
+            call.reply(
+                self.member.header(0) + encode_members(MEMBER, [new]) + encode_members(MEMBERS_OF_ADD, result.members)
+            )
         else:
             self._answer(call, result)
 
@@ -189,7 +191,7 @@ def _token(call: Call) -> str:
     return (metadata.get(b"token") or metadata.get(b"authorization") or b"").decode("latin-1")
 
 
-def framed(tag: bytes, members: Iterable[MemberInfo]) -> bytes:
+def encode_members(tag: bytes, members: Iterable[MemberInfo]) -> bytes:
     """Return one response field for each member."""
     rows = [
         rpc.Member(

@@ -12,7 +12,7 @@ from typing import Final
 
 from pyetcd.api.rpc.authorization import Guard
 from pyetcd.api.rpc.decode import decode
-from pyetcd.api.rpc.errors import fail, passes
+from pyetcd.api.rpc.errors import check_or_fail, fail
 from pyetcd.cluster_version import ClusterVersion, parse_stored, parse_target
 from pyetcd.errors import (
     ClusterVersionUnavailable,
@@ -49,7 +49,7 @@ class DowngradeService:
     def downgrade(self, call: Call, body: bytes) -> None:
         r = decode(call, rpc.DowngradeRequest, body)
         if r is not None and self.guard.admits_root(call):
-            passes(call, self._start, call, r)
+            check_or_fail(call, self._start, call, r)
 
     def _start(self, call: Call, r: rpc.DowngradeRequest) -> None:
         if r.action == CANCEL:

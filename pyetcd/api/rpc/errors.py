@@ -115,7 +115,7 @@ def fail(call: Call, error: BaseException) -> None:
     call.fail(code, text)
 
 
-def passes(call: Call, check: Callable[..., object], *arguments: Any) -> bool:
+def check_or_fail(call: Call, check: Callable[..., object], *arguments: Any) -> bool:
     """Return whether ``check(*arguments)`` passes. If it raises an EtcdError, fail the call with that error."""
     try:
         check(*arguments)

@@ -16,7 +16,7 @@ from pyetcd.errors import EtcdError
 from pyetcd.transport.http2.call import Call
 from pyetcd.transport.http2.method import Inbound, Kind, Method, Start
 
-MOST_BYTES: Final = 1024 * 1024
+MAX_BUFFERED_BYTES: Final = 1024 * 1024
 """The number of request bytes that a stream buffers while it waits. Beyond this, its token is checked immediately."""
 
 
@@ -87,5 +87,5 @@ class WaitingStream:
             return
         self._buffered.append(deliver)
         self._size += size + 64
-        if self._size > MOST_BYTES:
+        if self._size > MAX_BUFFERED_BYTES:
             self.open()

@@ -27,7 +27,7 @@ class HealthService:
         if status != self._status:
             self._status = status
             for call in list(self._watching):
-                call.send(answer(status))
+                call.send(encode_response(status))
 
     def methods(self) -> list[Method]:
         """Return the service's RPCs."""
@@ -45,7 +45,7 @@ class HealthService:
         if r.service:
             call.fail(Code.NOT_FOUND, "unknown service")
         else:
-            call.reply(answer(self._status))
+            call.reply(encode_response(self._status))
 
     def list(self, call: Call, body: bytes) -> None:
         if decode(call, health.HealthListRequest, body) is None:
@@ -62,8 +62,8 @@ class HealthService:
         if not r.service:
             self._watching[call] = None
             call.on_cancel = lambda: self._watching.pop(call, None)
-        call.send(answer(SERVICE_UNKNOWN if r.service else self._status))
+        call.send(encode_response(SERVICE_UNKNOWN if r.service else self._status))
 
 
-def answer(status: health.HealthCheckResponse.ServingStatus) -> bytes:
+def encode_response(status: health.HealthCheckResponse.ServingStatus) -> bytes:
     return health.HealthCheckResponse(status=status).SerializeToString()

@@ -12,7 +12,7 @@ from google.protobuf.message import DecodeError
 from pyetcd.api.rpc.arguments import check_delete, check_put, check_range, check_txn
 from pyetcd.api.rpc.authorization import Guard
 from pyetcd.api.rpc.decode import decode
-from pyetcd.api.rpc.errors import fail, passes
+from pyetcd.api.rpc.errors import check_or_fail, fail
 from pyetcd.api.rpc.quota import fits_quota
 from pyetcd.api.rpc.range_stream import range_stream
 from pyetcd.errors import Compacted, EtcdError, NoLeader
@@ -21,7 +21,7 @@ from pyetcd.member.compactor import Compactor
 from pyetcd.member.member import Member
 from pyetcd.member.phase import Phase
 from pyetcd.member.proposal import Result
-from pyetcd.member.timings import SAMPLE, TRACED
+from pyetcd.member.timings import SAMPLE, TRACE_THRESHOLD
 from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.pb.depth import parse_txn
 from pyetcd.pb.overflow import overflows
@@ -68,7 +68,9 @@ class KVService:
         self.operations = member.machine.writes.operations
         self.durations = member.durations
         self.quick_reads = member.durations.quick_reads
-        self._unusual = min(member.durations.warning, TRACED)  # a single-key read is slow after this many seconds
+        self._unusual = min(
+            member.durations.warning, TRACE_THRESHOLD
+        )  # a single-key read is slow after this many seconds
 
     def methods(self) -> list[Method]:
         """Return the service's RPCs."""
@@ -135,7 +137,7 @@ class KVService:
     def range_in_full(self, call: Call, body: bytes) -> None:
         """Handle any Range request, with full decoding, validation and timing."""
         r = decode(call, rpc.RangeRequest, body)
-        if r is None or not passes(call, check_range, r):
+        if r is None or not check_or_fail(call, check_range, r):
             return
         read = partial(self._run_range, call, r, self.member.now())
         if r.serializable:
@@ -212,12 +214,12 @@ class KVService:
             return
         if self.quota.near and not fits_quota(self.guard, call, "put", r):
             return
-        if passes(call, check_put, r):
+        if check_or_fail(call, check_put, r):
             self.guard.propose(call, "put", body, r, partial(self._answer, call))
 
     def delete_range(self, call: Call, body: bytes) -> None:
         r = decode(call, rpc.DeleteRangeRequest, body)
-        if r is not None and passes(call, check_delete, r):
+        if r is not None and check_or_fail(call, check_delete, r):
             self.guard.propose(call, "delete_range", body, r, partial(self._answer, call))
 
     def txn(self, call: Call, body: bytes) -> None:
@@ -238,7 +240,7 @@ class KVService:
             return
         if self.quota.near and not fits_quota(self.guard, call, "txn", r):
             return
-        if not passes(call, check_txn, r, self.max_txn_ops):
+        if not check_or_fail(call, check_txn, r, self.max_txn_ops):
             return
         if not txn.is_read_only(r):
             self.guard.propose(call, "txn", body, r, partial(self._answer, call))

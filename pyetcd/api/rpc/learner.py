@@ -17,7 +17,7 @@ LEARNER_METHODS: Final = (b"/etcdserverpb.Maintenance/Status", b"/etcdserverpb.M
 RANGE: Final = b"/etcdserverpb.KV/Range"
 
 
-def refuse_as_learner(member: Member, method: Method, start: Start) -> Start:
+def learner_interceptor(member: Member, method: Method, start: Start) -> Start:
     """Return the interceptor for a learner. A voter never becomes a learner, so voters do not need it."""
     if method.path in LEARNER_METHODS:
         return start

@@ -49,7 +49,7 @@ def reason(error: EtcdError) -> str:
     return _REASONS.get(type(error)) or status(error)[1]
 
 
-def count_refusal(member: Member, error: EtcdError) -> None:
+def count_rejection(member: Member, error: EtcdError) -> None:
     """Count a promotion that this member rejected. The leader counts the forwarded promotions that it rejects."""
     member.refused.promotions[reason(error)] += 1
 
@@ -84,7 +84,7 @@ def _promote_at_leader(
 
 def _end(member: Member, done: Done, result: Result) -> None:
     if isinstance(result, EtcdError):
-        count_refusal(member, result)
+        count_rejection(member, result)
     else:
         member.promotions += 1
     done(result)

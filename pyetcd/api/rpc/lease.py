@@ -10,9 +10,9 @@ from google.protobuf.message import DecodeError
 
 from pyetcd.api.rpc.authorization import Guard
 from pyetcd.api.rpc.decode import STREAM, decode
-from pyetcd.api.rpc.errors import fail, passes
+from pyetcd.api.rpc.errors import check_or_fail, fail
 from pyetcd.api.rpc.leader_leases import LeaderLeases
-from pyetcd.api.rpc.lease_renewal import LATER, Renewal, renew_at_once
+from pyetcd.api.rpc.lease_renewal import LATER, Renewal, renew_immediately
 from pyetcd.api.rpc.proposal_result import answer
 from pyetcd.api.rpc.quota import fits_quota
 from pyetcd.errors import EtcdError, NotPrimaryLessor
@@ -91,7 +91,7 @@ class LeaseService:
         r = decode(call, rpc.LeaseTimeToLiveRequest, body)
         if r is None:
             return
-        if self.member.auth.enabled and not passes(call, self._check_time_to_live, call, r):
+        if self.member.auth.enabled and not check_or_fail(call, self._check_time_to_live, call, r):
             return
         leadership = self.member.leadership
         if leadership.is_current():
@@ -104,7 +104,7 @@ class LeaseService:
     def _check_time_to_live(self, call: Call, r: rpc.LeaseTimeToLiveRequest) -> None:
         self.guard.check_known(call)
         if r.keys:
-            self.guard.check_keys_shown(call, [r.ID])
+            self.guard.check_lease_keys_readable(call, [r.ID])
 
     def _read_time_to_live(self, call: Call, r: rpc.LeaseTimeToLiveRequest, error: EtcdError | None) -> None:
         """Answer from this member's lessor, unless the wait for committed entries failed with ``error``."""
@@ -142,7 +142,7 @@ class LeaseService:
             return
         member = self.member
         ids = member.lessor.leases(member.now())
-        if member.auth.enabled and not passes(call, self.guard.check_keys_shown, call, ids):
+        if member.auth.enabled and not check_or_fail(call, self.guard.check_lease_keys_readable, call, ids):
             return
         pieces = [member.header(member.store.revision)]
         for id in ids:
@@ -226,7 +226,7 @@ class KeepAliveSession:
         try:
             if member.auth.enabled:
                 self._service.guard.check_renewal(self.call, id)
-            ttl = renew_at_once(member, id)
+            ttl = renew_immediately(member, id)
             if not ttl:
                 if not (member.lessor.primary or member.engine.is_alone):
                     self._forward(id)

@@ -19,7 +19,7 @@ Renewed = Callable[[int | EtcdError], object]
 """Receives the TTL in seconds, 0 if the lease does not exist, or an error."""
 
 
-def renew_at_once(member: Member, id: int) -> int:
+def renew_immediately(member: Member, id: int) -> int:
     """Renew a lease and return its TTL, or return 0 if the request needs a :class:`Renewal`."""
     now = member.now()
     return member.lessor.renew_if_running(id, now) if now < member.leadership.confirmed_until else 0

@@ -18,7 +18,7 @@ if TYPE_CHECKING:
     from pyetcd.state.auth.tokens import RandomBytes
     from pyetcd.storage.worker import Worker
 
-MOST_WAITING: Final = 4096
+MAX_QUEUED_JOBS: Final = 4096
 """The queue limit, beyond which jobs are rejected. A full queue is minutes of work, and the limit bounds memory use."""
 
 T = TypeVar("T")
@@ -55,7 +55,7 @@ class PasswordWorker:
         self._worker.close()
 
     def _submit(self, work: Callable[[], T], call: WaitingCall, done: Callable[[T | EtcdError], object]) -> None:
-        if self._stopped or self._waiting >= MOST_WAITING:
+        if self._stopped or self._waiting >= MAX_QUEUED_JOBS:
             done(Stopped() if self._stopped else TooManyRequests())
             return
         self._waiting += 1

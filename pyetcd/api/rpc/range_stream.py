@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Any, Final, Protocol
 
 from pyetcd.api.rpc.arguments import check_range
 from pyetcd.api.rpc.decode import STREAM, decode
-from pyetcd.api.rpc.errors import fail, passes
+from pyetcd.api.rpc.errors import check_or_fail, fail
 from pyetcd.errors import EtcdError
 from pyetcd.event_loop import for_call
 from pyetcd.pb import rpc_pb2 as rpc
@@ -32,7 +32,7 @@ _UNLIMITED: Final = (1 << 63) - 1
 def range_stream(guard: Guard, call: Call, body: bytes) -> None:
     """Start a stream. Custom sort orders and revision filters are rejected before anything is read."""
     r = decode(call, rpc.RangeRequest, body, STREAM)
-    if r is None or not passes(call, check_range, r):
+    if r is None or not check_or_fail(call, check_range, r):
         return
     if r.sort_order != 0 and not (r.sort_target == 0 and r.sort_order == 1):
         call.fail(Code.UNIMPLEMENTED, "RangeStream does not support custom sort orders")

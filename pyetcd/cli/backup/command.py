@@ -94,10 +94,10 @@ def _restore(args: argparse.Namespace) -> int:
     from pyetcd.backup.restore_point import past
     from pyetcd.cli.backup.archive import storage_of
     from pyetcd.cli.backup.restore_point import ProgressLine, dated_by, state_of
-    from pyetcd.server.datadir.state_at_revision import refuse_existing, write_past
+    from pyetcd.server.datadir.state_at_revision import check_not_exists, write_past
 
     target = Path(args.output)
-    refuse_existing(target)
+    check_not_exists(target)
 
     def restore(archive: Archive) -> None:
         resolved = dated_by(archive, args)

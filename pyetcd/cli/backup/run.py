@@ -28,7 +28,7 @@ from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.remote_cluster.client import LOGIN_ADVICE, ClusterClient, details
 from pyetcd.remote_cluster.error_tracker import ErrorTracker
 from pyetcd.remote_cluster.errors import SourceError, SourceLost
-from pyetcd.server.datadir.state_at_revision import revisions_of
+from pyetcd.server.datadir.state_at_revision import read_revision_range
 
 
 def record(args: argparse.Namespace) -> int:
@@ -55,7 +55,7 @@ def _recorder(
     cluster, errors, stopped = _cluster_id(source, log), ErrorTracker(log, "backup"), Event()
     with location.writable(cluster, args.spool_bytes, errors, stopped.set) as writable:
         _stop_on_signals(stopped)
-        yield Recorder(source, cluster, writable.inbox, revisions_of, errors, stopped), writable
+        yield Recorder(source, cluster, writable.inbox, read_revision_range, errors, stopped), writable
 
 
 def _after_each_second(status: Status) -> None:

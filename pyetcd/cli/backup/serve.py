@@ -21,7 +21,7 @@ from pyetcd.cli.backup.restore_point import LATEST, dated_by, state_of
 from pyetcd.cli.backup.serve_process import SERVING
 from pyetcd.cli.shutdown_signals import on_end
 from pyetcd.cli.startup_error import end_as
-from pyetcd.operations.config.command_line import HelpWanted, UsageError, parse_command_line
+from pyetcd.operations.config.command_line import HelpRequested, UsageError, parse_command_line
 from pyetcd.operations.config.config import Config
 from pyetcd.operations.config.load import load_config
 from pyetcd.operations.config.settings import FatalExit
@@ -44,7 +44,7 @@ def serve_past(args: argparse.Namespace) -> int:
     gc.disable()  # As in cli/serve.py, garbage collection is disabled until the database is loaded.
     try:
         config, log = _config(args)
-    except (HelpWanted, UsageError) as error:
+    except (HelpRequested, UsageError) as error:
         print(f"Error: {error or 'to list the server flags, run pyetcd --help'}", file=sys.stderr)
         return BAD_USAGE
     except FatalExit as ending:

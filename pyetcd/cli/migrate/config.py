@@ -8,13 +8,13 @@ from collections.abc import Mapping, Sequence
 
 from pyetcd.errors import ConfigError, sentence
 from pyetcd.migrate.errors import MigrateError
-from pyetcd.operations.config.command_line import HelpWanted, UsageError, parse_command_line
+from pyetcd.operations.config.command_line import HelpRequested, UsageError, parse_command_line
 from pyetcd.operations.config.config import Config
 from pyetcd.operations.config.initial_cluster import parse_initial_cluster, verify_bootstrap
 from pyetcd.operations.config.load import load_config
 from pyetcd.operations.config.settings import FatalExit
 from pyetcd.operations.logs.logger import Level, Logger, LogOutput
-from pyetcd.server.datadir.contents import MIGRATED, DirKind, examine
+from pyetcd.server.datadir.contents import MIGRATED, DirKind, classify_directory
 from pyetcd.storage.directory import DirectoryInUse, lock_directory
 
 
@@ -28,7 +28,7 @@ def member_config(verb: str, data_dir: str, flags: Sequence[str], *, quiet: bool
     argv = [*flags, f"--data-dir={data_dir}"]
     try:
         settings = parse_command_line(argv)
-    except (HelpWanted, UsageError) as error:
+    except (HelpRequested, UsageError) as error:
         raise MigrateError(str(error) or "run 'pyetcd --help' for the server flags") from None
     path = settings.text("config-file") or os.environ.get("ETCD_CONFIG_FILE", "")
     environ = os.environ if path else _without_data_dir(os.environ, data_dir)
@@ -104,7 +104,7 @@ def claim_for(data_dir: str, allowed: frozenset[DirKind]) -> int:
         raise MigrateError(str(error)) from None
     except OSError as error:
         raise MigrateError(f"cannot access data directory: {sentence(error)}") from None
-    if problem := examine(data_dir).refusal(allowed):
+    if problem := classify_directory(data_dir).refusal(allowed):
         os.close(lock_fd)
         raise MigrateError(problem)
     return lock_fd

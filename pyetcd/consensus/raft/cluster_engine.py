@@ -14,7 +14,7 @@ from pyetcd.consensus.raft.conf_change import ConfChange, decode_conf_change
 from pyetcd.consensus.raft.engine import Engine, Role
 from pyetcd.consensus.raft.extension import check_extension
 from pyetcd.consensus.raft.fast_failover import EarlyElection
-from pyetcd.consensus.raft.in_flight import ProposalsPassedOn, Requests, SharedReads
+from pyetcd.consensus.raft.in_flight import ForwardedProposals, Requests, SharedReads
 from pyetcd.consensus.raft.raftcore import Core
 from pyetcd.consensus.raft.ready import ReadState, Ready
 from pyetcd.consensus.raft.records import ConfState, Entry, HardState, raise_term
@@ -68,7 +68,7 @@ class ClusterEngine:
         self._waiting = list(entries)  # returned in a Ready, but not committed yet
         self._requests = Requests()
         self._reads = SharedReads(chance(1 << 64))
-        self._forwarded = ProposalsPassedOn()
+        self._forwarded = ForwardedProposals()
         self._transfer_ticks = 0  # ticks until Raft abandons the leadership transfer
         self._early_election = EarlyElection()
         self._chance = chance
@@ -234,7 +234,7 @@ class ClusterEngine:
         """
         if member != self.leader:
             return
-        self._requests.doubt(self.term)
+        self._requests.mark_possibly_lost(self.term)
         if (before := self._core.forget_leader(member)) is not None:
             self._early_election.begin(before, len(self._core.progress()) - 1, self.term)
 

@@ -42,7 +42,7 @@ class Requests:
         self._possibly_lost.discard(data)
         return self.take(data)
 
-    def doubt(self, term: int) -> None:
+    def mark_possibly_lost(self, term: int) -> None:
         """Mark all requests as possibly lost, because the process of this term's leader has exited."""
         self._possibly_lost, self._term = set(self._requests), term
 
@@ -151,7 +151,7 @@ class SharedReads:
         return retries
 
 
-class ProposalsPassedOn:
+class ForwardedProposals:
     """Holds the proposals that followers have forwarded to this member until a leader can accept them.
 
     Raft would drop these proposals during a leader change. Their clients would then time out, long after a new leader

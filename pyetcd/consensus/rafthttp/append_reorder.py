@@ -9,10 +9,10 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-from pyetcd.consensus.rafthttp.message import index_of
+from pyetcd.consensus.rafthttp.message import previous_index
 
 _APPEND = b"\x08\x03"
-MOST_HELD = 64 << 20
+MAX_HELD_BYTES = 64 << 20
 """The maximum bytes of held appends. Further appends go to Raft, which rejects them."""
 GAP_TIMEOUT = 0.05
 """Seconds within which the gap must shrink. A leader that is only probing the log repeats the same index."""
@@ -45,8 +45,8 @@ class EarlyAppends:
         if not message.startswith(_APPEND):
             self._step(message)
             return
-        index = index_of(message)
-        if index > self._last_index() and self._size + len(message) <= MOST_HELD:
+        index = previous_index(message)
+        if index > self._last_index() and self._size + len(message) <= MAX_HELD_BYTES:
             self._keep(index, message)
             return
         self._step(message)

@@ -14,7 +14,7 @@ from twisted.internet.error import TimeoutError as Late
 from twisted.internet.interfaces import IAddress
 from twisted.internet.protocol import Factory, Protocol
 
-from pyetcd.consensus.rafthttp.task_group import within
+from pyetcd.consensus.rafthttp.task_group import with_timeout
 from pyetcd.transport.net.address import Address, parse_url, tune
 from pyetcd.transport.net.reactor_loop import Reactor
 from pyetcd.transport.net.tls_client import ClientHandshake
@@ -29,7 +29,7 @@ class Contexts(Structural):
 
     def current(self) -> ssl.SSLContext: ...
 
-    def judge(self, tls: ssl.SSLObject) -> None: ...
+    def verify_server(self, tls: ssl.SSLObject) -> None: ...
 
 
 class Dialer:
@@ -48,7 +48,7 @@ class Dialer:
         address = parse_url(url)
         secure = address.scheme in ("https", "unixs")
         opening = self._open_secure(address, protocol) if secure else self._open(address, protocol)
-        await within(self.reactor, self._timeout, opening)
+        await with_timeout(self.reactor, self._timeout, opening)
         return protocol
 
     async def _open_secure(self, address: Address, protocol: Protocol) -> None:
@@ -59,7 +59,7 @@ class Dialer:
         await self._open(address, handshake)
         transport = await handshake.done
         try:
-            self._contexts.judge(handshake.tls)
+            self._contexts.verify_server(handshake.tls)
         except BaseException:
             transport.abortConnection()
             raise

@@ -81,7 +81,7 @@ def supports_streams(headers: Mapping[str, str]) -> bool:
     return parse_release(headers.get("x-server-version") or _DEFAULT_VERSION) >= _FIRST_WITH_STREAMS
 
 
-def introduced(headers: Mapping[str, str]) -> tuple[int, tuple[str, ...]] | None:
+def parse_sender(headers: Mapping[str, str]) -> tuple[int, tuple[str, ...]] | None:
     """Return the sender's ID and peer URLs, or None unless the headers contain both."""
     urls = headers.get("x-peerurls")
     sender = parse_id(headers.get("x-server-from", ""))
@@ -109,7 +109,7 @@ class StreamRequest(NamedTuple):
     sender: int
 
 
-def judge_stream_request(
+def validate_stream_request(
     path: str, headers: Mapping[str, str], own: MemberIdentity, known: MemberRegistry
 ) -> StreamRequest | Refusal:
     """Validate a stream request in the same order as etcd (docs/protocol/peers.md#streams).

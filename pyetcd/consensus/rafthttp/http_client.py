@@ -18,13 +18,13 @@ from twisted.python.failure import Failure
 from pyetcd.consensus.rafthttp.chunks import LAST_CHUNK, Unchunker, chunk
 from pyetcd.consensus.rafthttp.dialer import Dialer
 from pyetcd.transport.net.address import tune
-from pyetcd.transport.net.lost_connection import cause_of
+from pyetcd.transport.net.lost_connection import describe_cause
 
 PROGRESS_TIMEOUT = 5.0
 """Seconds in which something must be read or written."""
 
 
-class Answer(NamedTuple):
+class HTTPResponse(NamedTuple):
     """An HTTP response. The header names are in lower case."""
 
     status: int
@@ -39,26 +39,26 @@ def request_head(method: str, url: str, path: str, headers: Mapping[str, str]) -
     return "\r\n".join([*lines, "\r\n"]).encode("latin-1")
 
 
-def read_head(head: bytes) -> Answer:
+def read_head(head: bytes) -> HTTPResponse:
     """Parse the status and the headers of a response. Raises ValueError if they are malformed."""
     first, *lines = head.decode("latin-1").split("\r\n")
     version, _, rest = first.partition(" ")
     if not version.startswith("HTTP/1."):
         raise ValueError("malformed HTTP response")
     pairs = (line.partition(":") for line in lines if line)
-    return Answer(int(rest[:3]), {name.lower(): value.strip() for name, _, value in pairs})
+    return HTTPResponse(int(rest[:3]), {name.lower(): value.strip() for name, _, value in pairs})
 
 
 class ResponseReader:
     """Parses one response incrementally."""
 
     def __init__(self) -> None:
-        self._answer: Answer | None = None
+        self._answer: HTTPResponse | None = None
         self._data = b""
         self._length: int | None = None
         self._unchunker: Unchunker | None = None
 
-    def feed(self, data: bytes) -> Answer | None:
+    def feed(self, data: bytes) -> HTTPResponse | None:
         """Return the response once it is complete. Raises ValueError if it is malformed."""
         if self._answer is None:
             head, end, data = (self._data + data).partition(b"\r\n\r\n")
@@ -70,7 +70,7 @@ class ResponseReader:
         ended = len(self._data) == self._length if self._unchunker is None else self._unchunker.ended
         return self.end() if ended else None
 
-    def end(self) -> Answer | None:
+    def end(self) -> HTTPResponse | None:
         """Return the response as received so far, or None if its headers are incomplete."""
         return None if self._answer is None else self._answer._replace(body=self._data)
 
@@ -78,7 +78,7 @@ class ResponseReader:
     def ends_with_connection(self) -> bool:
         return self._answer is not None and self._length is None and self._unchunker is None
 
-    def _begin(self, response: Answer) -> None:
+    def _begin(self, response: HTTPResponse) -> None:
         self._answer, self._data = response, b""
         if response.status == 204:
             self._length = 0
@@ -97,13 +97,13 @@ class Exchange(Protocol):
         self.lost = False
         self.drained: Deferred[None] | None = None
         """Fires when the write buffer has drained. None while writing is not paused."""
-        self._answered: Deferred[Answer] | None = None
+        self._answered: Deferred[HTTPResponse] | None = None
         self._reader = ResponseReader()
 
     def connectionMade(self) -> None:
         self.transport.registerProducer(self, True)
 
-    def expect(self) -> Deferred[Answer]:
+    def expect(self) -> Deferred[HTTPResponse]:
         """Return a Deferred that fires with the next response, or fails with ConnectionError."""
         self._reader = ResponseReader()
         self._answered = Deferred()
@@ -125,14 +125,14 @@ class Exchange(Protocol):
         self.lost = True
         self.resumeProducing()
         response = self._reader.end() if self._reader.ends_with_connection else None
-        self._end(response or Failure(ConnectionError(cause_of(reason) or "unexpected EOF")))
+        self._end(response or Failure(ConnectionError(describe_cause(reason) or "unexpected EOF")))
 
     def abort(self) -> None:
         """Abort the connection and stop waiting for its response."""
         self._answered = None
         self.transport.abortConnection()
 
-    def _end(self, result: Answer | Failure) -> None:
+    def _end(self, result: HTTPResponse | Failure) -> None:
         future, self._answered = self._answered, None
         if future is not None:
             future.callback(result)
@@ -166,7 +166,7 @@ class PeerConnection:
         headers: Mapping[str, str],
         body: bytes = b"",
         more: AsyncIterable[bytes] | None = None,
-    ) -> Answer:
+    ) -> HTTPResponse:
         """Send a request and return its response.
 
         The blocks of ``more`` are sent as chunks after ``body``. Such a request has no timeout.
@@ -215,7 +215,7 @@ class PeerConnection:
                 await exchange.drained
         exchange.transport.write(LAST_CHUNK)
 
-    async def _with_timeout(self, future: Deferred[Answer]) -> Answer:
+    async def _with_timeout(self, future: Deferred[HTTPResponse]) -> HTTPResponse:
         try:
             return await future.addTimeout(PROGRESS_TIMEOUT, self._dialer.reactor)
         except Late:

@@ -14,7 +14,7 @@ from pyetcd.consensus.rafthttp.snapshot_body import SnapshotBody, Write
 WRONG_TYPE = Refusal(400, "wrong raft message type")
 
 
-UNTOLD = 0
+UNKNOWN_SENDER_ID = 0
 """The sender ID under which undecodable snapshots are counted."""
 
 
@@ -81,7 +81,7 @@ class IncomingSnapshot:
         return _unsaved(error)
 
     def _undecodable(self, reason: str) -> Refusal:
-        self._transfers_of(UNTOLD).failures += 1
+        self._transfers_of(UNKNOWN_SENDER_ID).failures += 1
         return Refusal(400, f"failed to decode raft message ({reason})")
 
     def _count(self, arrived: bool) -> None:

@@ -47,7 +47,7 @@ def read_header(message: bytes) -> Header:
     return Header(*map(_number, found.groups()))
 
 
-def index_of(message: bytes) -> int:
+def previous_index(message: bytes) -> int:
     """Return the index of the entry that an append follows."""
     return _number(_match(message)[6])
 

@@ -11,7 +11,7 @@ from pyetcd.consensus.rafthttp.http_client import PeerConnection
 from pyetcd.consensus.rafthttp.message import MessageType
 from pyetcd.consensus.rafthttp.peer_process import PeerProcess
 from pyetcd.consensus.rafthttp.peer_status import PeerStatus
-from pyetcd.consensus.rafthttp.pipeline import Pipeline, check_taken
+from pyetcd.consensus.rafthttp.pipeline import Pipeline, check_accepted
 from pyetcd.consensus.rafthttp.prober import Prober
 from pyetcd.consensus.rafthttp.snapshot_body import encode_snapshot_message
 from pyetcd.consensus.rafthttp.stream_reader import StreamReader
@@ -119,7 +119,7 @@ class Peer:
         transfers.begin()
         try:
             body = encode_snapshot_message(message)
-            check_taken(await connection.ask("POST", url, "/raft/snapshot", headers, body, database))
+            check_accepted(await connection.ask("POST", url, "/raft/snapshot", headers, body, database))
             self.status.activate()
             arrived = True
         except OSError as error:

@@ -6,16 +6,16 @@ from collections import deque
 from collections.abc import Callable
 
 from pyetcd.consensus.rafthttp.context import TransportContext
-from pyetcd.consensus.rafthttp.http_client import Answer, PeerConnection
+from pyetcd.consensus.rafthttp.http_client import HTTPResponse, PeerConnection
 from pyetcd.consensus.rafthttp.peer_status import PeerStatus
 from pyetcd.consensus.rafthttp.task_group import TaskGroup
 from pyetcd.consensus.rafthttp.urls import Urls
 
-MOST_WAITING = 64
+MAX_QUEUED_MESSAGES = 64
 _CONNECTIONS = 4
 
 
-def check_taken(response: Answer) -> None:
+def check_accepted(response: HTTPResponse) -> None:
     """Raise ConnectionError if the peer did not accept the request."""
     if response.status != 204:
         raise ConnectionError(response.body.decode("latin-1").strip() or f"unexpected http status {response.status}")
@@ -40,7 +40,7 @@ class Pipeline:
 
     def send(self, message: bytes) -> bool:
         """Queue a message; return False when it is dropped because too many wait already."""
-        if len(self._waiting) >= MOST_WAITING:
+        if len(self._waiting) >= MAX_QUEUED_MESSAGES:
             return False
         self._waiting.append(message)
         if self._idle:
@@ -67,7 +67,7 @@ class Pipeline:
         url = self._urls.current
         headers = {"Content-Type": "application/protobuf", **self._local.own.request_headers()}
         try:
-            check_taken(await connection.ask("POST", url, "/raft", headers, message))
+            check_accepted(await connection.ask("POST", url, "/raft", headers, message))
         except OSError as error:
             self._urls.failed(url)
             self._status.deactivate("post", error)

@@ -8,7 +8,7 @@ Decoder = Generator[int, bytes, None]
 """A generator that yields a size and receives exactly that many bytes. It raises ValueError for invalid input."""
 
 
-class Cutter:
+class ReadBuffer:
     """Buffers a byte stream and passes pieces of the requested sizes to a decoder."""
 
     __slots__ = ("_arrived", "_pieces", "_send", "_wanted")

@@ -14,13 +14,13 @@ from twisted.internet.task import deferLater
 from pyetcd.consensus.rafthttp.chunks import Unchunker
 from pyetcd.consensus.rafthttp.context import TransportContext
 from pyetcd.consensus.rafthttp.headers import INCOMPATIBLE, OTHER_CLUSTER, REMOVED, supports_streams
-from pyetcd.consensus.rafthttp.http_client import PROGRESS_TIMEOUT, Answer, read_head, request_head
+from pyetcd.consensus.rafthttp.http_client import PROGRESS_TIMEOUT, HTTPResponse, read_head, request_head
 from pyetcd.consensus.rafthttp.peer_process import PeerProcess
 from pyetcd.consensus.rafthttp.peer_status import PeerStatus
-from pyetcd.consensus.rafthttp.read_buffer import Cutter, Decoder
+from pyetcd.consensus.rafthttp.read_buffer import Decoder, ReadBuffer
 from pyetcd.consensus.rafthttp.stream_codecs import decode_appends, decode_messages
 from pyetcd.consensus.rafthttp.urls import Urls
-from pyetcd.transport.net.lost_connection import cause_of
+from pyetcd.transport.net.lost_connection import describe_cause
 from pyetcd.transport.net.reactor_loop import Reactor, cancel
 
 REDIAL = 0.1
@@ -37,13 +37,13 @@ _IGNORED = {
 class StreamRejected(ConnectionError):
     """The peer responded with an error instead of a stream."""
 
-    def __init__(self, response: Answer, text: str) -> None:
+    def __init__(self, response: HTTPResponse, text: str) -> None:
         super().__init__(text)
         self.removed = response.status == REMOVED.status
         self.cluster_id = response.headers.get("x-etcd-cluster-id", "")
 
 
-class StreamAnswer(Protocol):
+class StreamResponseReader(Protocol):
     """Reads a stream response. ``ended`` fails with the reason, or fires with None if the peer closed the stream."""
 
     transport: Any
@@ -55,7 +55,7 @@ class StreamAnswer(Protocol):
         self.ended: Deferred[None] = Deferred()
         self._established = established
         self._status = status
-        self._feed = Cutter(decoder).feed
+        self._feed = ReadBuffer(decoder).feed
         self._unchunk: Callable[[bytes], bytes] | None = None
         self._head = b""
         self._received = False
@@ -74,7 +74,7 @@ class StreamAnswer(Protocol):
             self._end(error)
 
     def connectionLost(self, reason: Any = None) -> None:
-        cause = cause_of(reason)
+        cause = describe_cause(reason)
         self._end(ConnectionError(cause) if cause else None)
 
     def _read_head(self, data: bytes) -> bytes:
@@ -157,7 +157,9 @@ class StreamReader:
 
     async def _read(self, url: str) -> None:
         own, dialer = self._local.own, self._local.dialer
-        response = await dialer.connect(url, StreamAnswer(dialer.reactor, self._decoder(), self._begins, self._status))
+        response = await dialer.connect(
+            url, StreamResponseReader(dialer.reactor, self._decoder(), self._begins, self._status)
+        )
         try:
             path = f"/raft/stream/{self._kind}/{own.id:x}"
             response.transport.write(request_head("GET", url, path, own.request_headers(self._status.id)))

@@ -8,7 +8,7 @@ from pyetcd.consensus.rafthttp.chunks import LAST_CHUNK, chunk
 from pyetcd.consensus.rafthttp.peer_status import PeerStatus
 from pyetcd.consensus.rafthttp.stream_codecs import APPEND_HEARTBEAT, MESSAGE_HEARTBEAT, encode_append, encode_message
 
-MOST_PENDING = 64 << 20
+MAX_PENDING_BYTES = 64 << 20
 """The maximum bytes buffered for a slow peer. etcd buffers 4096 messages of any size."""
 BEAT = 5 / 3
 """Seconds between two heartbeats of a stream."""
@@ -46,7 +46,7 @@ class StreamWriter:
 
     def write(self, message: bytes) -> bool:
         """Send a message. Return False if the message is dropped because the buffer is full."""
-        if self._channel.pending > MOST_PENDING:
+        if self._channel.pending > MAX_PENDING_BYTES:
             return False
         self._put(chunk(self._encode(message)))
         self._status.sent_bytes += len(message)

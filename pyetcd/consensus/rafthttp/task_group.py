@@ -39,7 +39,7 @@ class TaskGroup:
             running.cancel()
 
 
-async def together(coroutines: Iterable[Coroutine[Any, Any, T]]) -> list[T]:
+async def gather(coroutines: Iterable[Coroutine[Any, Any, T]]) -> list[T]:
     """Return the results of all ``coroutines``. The first error is raised unwrapped, which preserves a cancellation."""
     try:
         return await gatherResults([Deferred.fromCoroutine(work) for work in coroutines], consumeErrors=True)
@@ -47,7 +47,7 @@ async def together(coroutines: Iterable[Coroutine[Any, Any, T]]) -> list[T]:
         first.subFailure.raiseException()
 
 
-async def within(reactor: Reactor, seconds: float, work: Coroutine[Any, Any, T]) -> T:
+async def with_timeout(reactor: Reactor, seconds: float, work: Coroutine[Any, Any, T]) -> T:
     """Return the result of ``work``. Raises the built-in TimeoutError, which is an OSError, after ``seconds``."""
     try:
         return await Deferred.fromCoroutine(work).addTimeout(seconds, reactor)

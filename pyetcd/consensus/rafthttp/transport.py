@@ -18,18 +18,18 @@ from pyetcd.consensus.rafthttp.headers import (
     UNKNOWN_SENDER,
     Refusal,
     StreamRequest,
-    introduced,
-    judge_stream_request,
     parse_id,
+    parse_sender,
+    validate_stream_request,
 )
-from pyetcd.consensus.rafthttp.incoming_snapshot import UNTOLD, IncomingSnapshot
+from pyetcd.consensus.rafthttp.incoming_snapshot import UNKNOWN_SENDER_ID, IncomingSnapshot
 from pyetcd.consensus.rafthttp.message import read_header
 from pyetcd.consensus.rafthttp.peer import Peer
 from pyetcd.consensus.rafthttp.peer_status import PeerStatus, Transfers
 from pyetcd.consensus.rafthttp.stream_writer import BEAT, Channel, StreamWriter
 from pyetcd.transport.net.reactor_loop import cancel
 
-MOST_REMOTES = 64
+MAX_REMOTES = 64
 """The maximum number of unknown members that may register as remotes. The cluster ID is not a secret."""
 MALFORMED = Refusal(400, "error unmarshalling raft message")
 MISDIRECTED = Refusal(500, "error processing raft message")
@@ -70,7 +70,7 @@ class Transport:
     def add_remote(self, id: int, urls: Sequence[str]) -> None:
         """Make a member reachable before it appears in the local membership."""
         remotes = sum(peer.remote for peer in self.peers.values())
-        if id not in self.peers and id != self.own.id and remotes < MOST_REMOTES and not self._closed:
+        if id not in self.peers and id != self.own.id and remotes < MAX_REMOTES and not self._closed:
             self._add(id, urls, remote=True)
 
     def update_peer(self, id: int, urls: Sequence[str]) -> None:
@@ -113,9 +113,9 @@ class Transport:
 
     # -- in --------------------------------------------------------------------------------------------------------
 
-    def judge_stream(self, path: str, headers: Mapping[str, str]) -> StreamRequest | Refusal:
+    def validate_stream(self, path: str, headers: Mapping[str, str]) -> StreamRequest | Refusal:
         """Validate a stream request. Raises ValueError if the connection must be closed without a response."""
-        validated = judge_stream_request(path, headers, self.own, self)
+        validated = validate_stream_request(path, headers, self.own, self)
         if validated == UNKNOWN_SENDER:
             self._register_sender(headers)
         elif validated == OTHER_CLUSTER:
@@ -139,8 +139,8 @@ class Transport:
         if peer is not None:
             peer.detach(writer)
 
-    def judge_message(self, headers: Mapping[str, str]) -> Refusal | None:
-        """Check the headers of a single message; raises ValueError as ``judge_stream`` does."""
+    def validate_message(self, headers: Mapping[str, str]) -> Refusal | None:
+        """Check the headers of a single message; raises ValueError as ``validate_stream`` does."""
         refusal = self.own.check_request(headers)
         if refusal is None:
             self._register_sender(headers)
@@ -164,8 +164,8 @@ class Transport:
         return None
 
     def take_snapshot(self, headers: Mapping[str, str]) -> IncomingSnapshot:
-        """Begin to receive a snapshot; raises ValueError as ``judge_stream`` does."""
-        refusal = self.judge_message(headers)
+        """Begin to receive a snapshot; raises ValueError as ``validate_stream`` does."""
+        refusal = self.validate_message(headers)
         self.refused_snapshots += refusal is not None
         return IncomingSnapshot(self._local.raft, refusal, self._received_snapshots)
 
@@ -184,13 +184,13 @@ class Transport:
         self._log_peer_event("added new remote peer" if remote else "added remote peer", id, urls)
 
     def _received_snapshots(self, sender: int) -> Transfers:
-        if sender == UNTOLD:
+        if sender == UNKNOWN_SENDER_ID:
             return self.undecodable_snapshots
         peer = self.peers.get(sender)
         return Transfers() if peer is None else peer.status.received_snapshots
 
     def _register_sender(self, headers: Mapping[str, str]) -> None:
-        sender = introduced(headers)
+        sender = parse_sender(headers)
         if sender is not None and not self.is_removed(sender[0]):
             self.add_remote(*sender)
 

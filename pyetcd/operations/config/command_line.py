@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from pyetcd.go_compat.flag_values import ValueSyntax, quote
+from pyetcd.go_compat.flag_values import ValueSyntaxError, quote
 from pyetcd.operations.config.flags import FLAGS
 from pyetcd.operations.config.settings import Settings
 
@@ -20,7 +20,7 @@ class UsageError(Exception):
     """The name of the unknown flag, if that is the problem."""
 
 
-class HelpWanted(Exception):
+class HelpRequested(Exception):
     """The command line contains ``-h`` or ``--help``."""
 
 
@@ -48,7 +48,7 @@ def _one_flag(settings: Settings, argument: str, arguments: Sequence[str], posit
     flag = FLAGS.get(name)
     if flag is None:
         if name in ("help", "h"):
-            raise HelpWanted
+            raise HelpRequested
         problem = UsageError(f"flag provided but not defined: -{name}")
         problem.unknown = name
         raise problem
@@ -61,7 +61,7 @@ def _one_flag(settings: Settings, argument: str, arguments: Sequence[str], posit
             raise UsageError(f"flag needs an argument: -{name}")
     try:
         settings.read(flag, value)
-    except ValueSyntax as error:
+    except ValueSyntaxError as error:
         what = "invalid boolean value {} for -{}: {}" if flag.kind.is_boolean else "invalid value {} for flag -{}: {}"
         raise UsageError(what.format(quote(value), name, error)) from None
     return position

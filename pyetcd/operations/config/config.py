@@ -11,7 +11,7 @@ from typing import Any, NamedTuple
 
 from pyetcd.emulated_versions import RELEASES, Release
 from pyetcd.errors import ConfigError
-from pyetcd.go_compat.flag_values import ValueSyntax
+from pyetcd.go_compat.flag_values import ValueSyntaxError
 from pyetcd.operations.config import feature_gates
 from pyetcd.operations.config.auto_compaction import Retention, parse_retention
 from pyetcd.operations.config.flags import FLAGS
@@ -200,7 +200,7 @@ def _keepalive(settings: Settings) -> dict[str, float]:
 def _retention(settings: Settings) -> Retention:
     try:
         return parse_retention(settings.text("auto-compaction-mode"), settings.text("auto-compaction-retention") or "0")
-    except ValueSyntax as error:
+    except ValueSyntaxError as error:
         raise ConfigError(f"error parsing CompactionRetention: {error}") from None
 
 

@@ -10,7 +10,7 @@ from __future__ import annotations
 from typing import Any
 
 from pyetcd.errors import ConfigError, reason
-from pyetcd.go_compat.flag_values import ValueSyntax
+from pyetcd.go_compat.flag_values import ValueSyntaxError
 from pyetcd.operations.config.flags import DURATION, FLAGS, Flag, Value, ValueKind
 from pyetcd.operations.config.settings import FatalExit, Settings
 from pyetcd.operations.config.urls import parse_urls
@@ -86,11 +86,11 @@ def _load(path: str) -> Any:
             data = file.read()
     except OSError as error:
         raise ConfigError(f"open {path}: {reason(error)}") from None
-    from pyetcd.go_compat.yaml import YamlSyntax, parse_yaml  # needed only with --config-file
+    from pyetcd.go_compat.yaml import YamlSyntaxError, parse_yaml  # needed only with --config-file
 
     try:
         return parse_yaml(data)
-    except YamlSyntax as error:
+    except YamlSyntaxError as error:
         raise ConfigError(f"error converting YAML to JSON: yaml: {error}") from None
 
 
@@ -150,7 +150,7 @@ def _read_inner(flag: Flag, text: str) -> Value:
         if flag.kind.name == "urls":
             return parse_urls(text.split(","))
         return flag.kind.read(text, () if flag.kind.name in ("origins", "set") else {})
-    except ValueSyntax as error:
+    except ValueSyntaxError as error:
         if flag.name == "feature-gates":
             raise ConfigError(str(error)) from None
         name = "advertise-peer-urls" if flag.name == "advertise-client-urls" else flag.name

@@ -9,7 +9,7 @@ import socket
 
 from pyetcd.operations.config.config import Config
 from pyetcd.operations.config.flags import FLAGS
-from pyetcd.operations.config.initial_cluster import initial_cluster_of
+from pyetcd.operations.config.initial_cluster import single_node_cluster
 from pyetcd.operations.config.urls import Url
 
 
@@ -57,7 +57,7 @@ def with_default_host(config: Config, host: str) -> tuple[Config, bool]:
         config = config._replace(initial_advertise_peer_urls=(Url("http", f"{host}:{port}", ""),))
         used = True
     if config.name != "default" and config.initial_cluster == FLAGS["initial-cluster"].default:
-        config = config._replace(initial_cluster=initial_cluster_of(config.name, config.initial_advertise_peer_urls))
+        config = config._replace(initial_cluster=single_node_cluster(config.name, config.initial_advertise_peer_urls))
     if host and _takes_every_address(config.listen_client_urls, config.advertise_client_urls, "advertise-client-urls"):
         port = config.listen_client_urls[0].port
         config = config._replace(advertise_client_urls=(Url("http", f"{host}:{port}", ""),))

@@ -6,7 +6,7 @@ from collections.abc import Mapping
 
 from pyetcd.command_line.redact_args import shown_value
 from pyetcd.errors import ConfigError
-from pyetcd.go_compat.flag_values import ValueSyntax, quote
+from pyetcd.go_compat.flag_values import ValueSyntaxError, quote
 from pyetcd.operations.config.flags import FLAGS
 from pyetcd.operations.config.settings import FatalExit, Settings
 from pyetcd.operations.logs.logger import Logger
@@ -47,7 +47,7 @@ def _read_variables(
         used.add(flag.variable)
         try:
             settings.read(flag, value)
-        except ValueSyntax as error:
+        except ValueSyntaxError as error:
             error_text = f"invalid value {quote(value)} for {flag.variable}: {error}"
         else:
             log.info(

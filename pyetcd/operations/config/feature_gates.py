@@ -5,7 +5,7 @@ See docs/protocol/flags.md#feature-gates.
 
 from __future__ import annotations
 
-from pyetcd.go_compat.flag_values import ValueSyntax, parse_bool, quote
+from pyetcd.go_compat.flag_values import ValueSyntaxError, parse_bool, quote
 
 ALPHA = (
     "CompactHashCheck",
@@ -33,7 +33,7 @@ def parse_gates(text: str, current: dict[str, bool]) -> dict[str, bool]:
     gates = dict(current)
     for name, on in wanted.items():
         if name not in DEFAULTS and name not in _STAGES:
-            raise ValueSyntax(f"unrecognized feature gate: {name}")
+            raise ValueSyntaxError(f"unrecognized feature gate: {name}")
         gates[name] = on
         for member in _STAGES.get(name, ()):
             # A gate that is set by name overrides its stage, regardless of the order.
@@ -43,12 +43,12 @@ def parse_gates(text: str, current: dict[str, bool]) -> dict[str, bool]:
 
 def _gate_value(name: str, separator: str, value: str) -> bool:
     if not separator:
-        raise ValueSyntax(f"missing bool value for {name}")
+        raise ValueSyntaxError(f"missing bool value for {name}")
     try:
         return parse_bool(value)
-    except ValueSyntax:
+    except ValueSyntaxError:
         reason = f"strconv.ParseBool: parsing {quote(value)}: invalid syntax"
-        raise ValueSyntax(f"invalid value of {name}={value}, err: {reason}") from None
+        raise ValueSyntaxError(f"invalid value of {name}={value}, err: {reason}") from None
 
 
 def enabled(gates: dict[str, bool], name: str) -> bool:

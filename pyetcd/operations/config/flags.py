@@ -11,7 +11,7 @@ from enum import Enum
 from typing import NamedTuple
 
 from pyetcd.go_compat import flag_values
-from pyetcd.go_compat.flag_values import ValueSyntax, quote
+from pyetcd.go_compat.flag_values import ValueSyntaxError, quote
 from pyetcd.operations.config.feature_gates import KNOWN_GATES, parse_gates
 from pyetcd.operations.config.urls import Url, parse_urls
 
@@ -38,7 +38,7 @@ class ValueKind(NamedTuple):
 def _choice(*allowed: str) -> ValueKind:
     def read(text: str, current: Value) -> Value:
         if text not in allowed:
-            raise ValueSyntax("invalid value")
+            raise ValueSyntaxError("invalid value")
         return text
 
     return ValueKind("choice", read, "string")
@@ -49,7 +49,7 @@ def _choices(*allowed: str) -> ValueKind:
         parts = text.split(",")
         for part in parts:
             if part not in allowed:
-                raise ValueSyntax(f"invalid value {quote(part)}")
+                raise ValueSyntaxError(f"invalid value {quote(part)}")
         return text
 
     return ValueKind("choices", read, "string")

@@ -10,7 +10,7 @@ import socket
 from collections.abc import Callable, Iterable, Mapping, Sequence
 
 from pyetcd.errors import BadMemberURLs, ConfigError
-from pyetcd.go_compat.flag_values import ValueSyntax, quote
+from pyetcd.go_compat.flag_values import ValueSyntaxError, quote
 from pyetcd.operations.config.urls import Url, parse_urls
 from pyetcd.state.cluster.membership import MemberInfo
 
@@ -32,7 +32,7 @@ def added_member(peer_urls: Iterable[str], is_learner: bool, unix_seconds: int) 
     """Return a member to add, with its peer URLs sorted and normalized as in etcd. Raises BadMemberURLs."""
     try:
         urls = tuple(map(str, parse_urls(peer_urls)))
-    except ValueSyntax:
+    except ValueSyntaxError:
         raise BadMemberURLs from None
     if not urls:
         raise BadMemberURLs
@@ -63,7 +63,7 @@ def parse_initial_cluster(text: str) -> ClusterUrls:
             texts.setdefault(name, []).append(url)
     try:
         return {name: parse_urls(urls) for name, urls in texts.items()}
-    except ValueSyntax as error:
+    except ValueSyntaxError as error:
         raise ConfigError(f"error setting up initial cluster: {error}") from None
 
 
@@ -71,7 +71,7 @@ def format_initial_cluster(cluster: Mapping[str, Sequence[Url]]) -> str:
     return ",".join(sorted(f"{name}={url}" for name, urls in cluster.items() for url in urls))
 
 
-def initial_cluster_of(name: str, peer_urls: Sequence[Url]) -> str:
+def single_node_cluster(name: str, peer_urls: Sequence[Url]) -> str:
     """Return the initial cluster of a single node."""
     return ",".join(f"{name or 'default'}={url}" for url in peer_urls)
 
@@ -159,7 +159,7 @@ def same_urls(urls: Sequence[Url], texts: Sequence[str], resolve: Resolver = res
     """Return whether both lists have the same URLs, either literally or after resolving the host names."""
     try:
         others = parse_urls(texts)
-    except ValueSyntax:
+    except ValueSyntaxError:
         return False
     return sorted(map(str, urls)) == sorted(map(str, others)) or _resolved(urls, resolve) == _resolved(others, resolve)
 

@@ -6,7 +6,7 @@ import re
 from collections.abc import Callable, Iterable
 from typing import NamedTuple
 
-from pyetcd.go_compat.flag_values import ValueSyntax, quote
+from pyetcd.go_compat.flag_values import ValueSyntaxError, quote
 
 _SCHEME = re.compile(r"([a-zA-Z][a-zA-Z0-9+.-]*):")
 _HOST_CHARACTERS = re.compile(r"[^\x00-\x20#/?@\\^`{|}\x7f]*")
@@ -64,20 +64,20 @@ def parse_url(text: str) -> Url:
         try:
             split_host_port(host)
         except ValueError:
-            raise ValueSyntax(f'URL address does not have the form "host:port": {text}') from None
+            raise ValueSyntaxError(f'URL address does not have the form "host:port": {text}') from None
         if rest and rest[0] not in "?#":
-            raise ValueSyntax(f"URL must not contain a path: {text}")
+            raise ValueSyntaxError(f"URL must not contain a path: {text}")
     elif scheme not in ("unix", "unixs"):
-        raise ValueSyntax(f"URL scheme must be http, https, unix, or unixs: {text}")
+        raise ValueSyntaxError(f"URL scheme must be http, https, unix, or unixs: {text}")
     return Url(scheme, host, rest)
 
 
 def _split(text: str) -> tuple[str, str, str]:
-    def bad(reason: str) -> ValueSyntax:
-        return ValueSyntax(f"parse {quote(text)}: {reason}")
+    def bad(reason: str) -> ValueSyntaxError:
+        return ValueSyntaxError(f"parse {quote(text)}: {reason}")
 
     if re.search(r"[\x00-\x1f\x7f]", text):
-        raise ValueSyntax(f"parse {quote(text)}: net/url: invalid control character in URL")
+        raise ValueSyntaxError(f"parse {quote(text)}: net/url: invalid control character in URL")
     found = _SCHEME.match(text)
     if text.startswith(":"):
         raise bad("missing protocol scheme")
@@ -93,7 +93,7 @@ def _split(text: str) -> tuple[str, str, str]:
     return scheme, authority, path
 
 
-def _check_authority(authority: str, bad: Callable[[str], ValueSyntax]) -> None:
+def _check_authority(authority: str, bad: Callable[[str], ValueSyntaxError]) -> None:
     host = authority.rpartition("@")[2]
     if host.startswith("["):
         if "]" not in host:
@@ -131,11 +131,11 @@ def check_bind_urls(urls: Iterable[Url]) -> None:
     """Raise ValueSyntaxError if a listen URL has a host name instead of an IP address, except for ``localhost``."""
     for url in urls:
         if not url.is_socket and url.hostname != "localhost" and not is_ip(url.hostname):
-            raise ValueSyntax(f"expected IP in URL for binding ({url})")
+            raise ValueSyntaxError(f"expected IP in URL for binding ({url})")
 
 
 def check_host_urls(urls: Iterable[Url]) -> None:
     """Raise ValueSyntaxError if an advertised URL has no host."""
     for url in urls:
         if not url.is_socket and url.hostname == "":
-            raise ValueSyntax(f"unexpected empty host ({url})")
+            raise ValueSyntaxError(f"unexpected empty host ({url})")

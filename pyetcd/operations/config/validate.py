@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 
 from pyetcd.errors import ConfigError
-from pyetcd.go_compat.flag_values import ValueSyntax, format_duration, quote
+from pyetcd.go_compat.flag_values import ValueSyntaxError, format_duration, quote
 from pyetcd.operations.config.feature_gates import enabled
 from pyetcd.operations.config.settings import Settings, UnsetAdvertiseClientUrls
 from pyetcd.operations.config.urls import Url, check_bind_urls, check_host_urls
@@ -44,7 +44,7 @@ def check_settings(settings: Settings, log: Logger) -> None:
 def _check_urls(check: Callable[[tuple[Url, ...]], None], urls: tuple[Url, ...]) -> None:
     try:
         check(urls)
-    except ValueSyntax as error:
+    except ValueSyntaxError as error:
         raise ConfigError(str(error)) from None
 
 
@@ -66,7 +66,7 @@ def check_advertised(settings: Settings) -> None:
         urls = settings.urls(name)
         try:
             check_host_urls(urls)
-        except ValueSyntax as error:
+        except ValueSyntaxError as error:
             listed = quote(",".join(map(str, urls)))
             raise ConfigError(f"--{name} {listed} must be {form} ({error})") from None
 

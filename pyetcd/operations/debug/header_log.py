@@ -15,7 +15,7 @@ from pyetcd.go_compat.quote import quoted
 from pyetcd.transport.http2.method import Metadata, Method
 
 
-def wanted(environment: Mapping[str, str]) -> bool:
+def is_enabled(environment: Mapping[str, str]) -> bool:
     return "http2debug=2" in environment.get("GODEBUG", "").split(",")
 
 

@@ -18,7 +18,7 @@ from datetime import UTC, datetime
 from typing import Any
 
 from pyetcd.errors import ConfigError
-from pyetcd.storage.directory_handle import leads_to
+from pyetcd.storage.directory_handle import refers_to
 
 _MEGABYTE = 1 << 20
 _LAYOUT = "%Y-%m-%dT%H-%M-%S.%f"
@@ -129,7 +129,7 @@ class RotatingFile:
         mode = os.fstat(full).st_mode & 0o777
         stem, extension = os.path.splitext(self._path)
         now = datetime.now() if self._rotation.localtime else datetime.now(UTC)
-        if leads_to(self._path, full):  # otherwise the file was moved, and the path may now be an unrelated file
+        if refers_to(self._path, full):  # otherwise the file was moved, and the path may now be an unrelated file
             os.rename(self._path, f"{stem}-{now.strftime(_LAYOUT)[:-3]}{extension}")
         self._open(mode)
         os.close(full)

@@ -74,7 +74,7 @@ class WireCollector(Collector):
                 sums.setdefault(method.path, (_Sum(), method_labels(method)))[0].add(method)
                 kind = version, "unary" if method.kind is Kind.UNARY else "stream"
                 versions[kind] = versions.get(kind, 0) + method.started
-        methods = [(m, labels) for m, labels in sums.values() if m.started or not shown_with_use(labels)]
+        methods = [(m, labels) for m, labels in sums.values() if m.started or not is_hidden_until_used(labels)]
         yield numbers(
             "etcd_server_client_requests_total",
             (({"client_api_version": v, "type": kind}, n) for (v, kind), n in versions.items() if n),
@@ -88,14 +88,14 @@ class WireCollector(Collector):
                 ({**labels, "grpc_code": code}, m.handled.get(number, 0))
                 for m, labels in methods
                 for number, code in enumerate(GRPC_CODES)
-                if m.handled.get(number, 0) or not shown_with_use(labels)
+                if m.handled.get(number, 0) or not is_hidden_until_used(labels)
             ),
         )
         yield number("etcd_network_client_grpc_received_bytes_total", self._traffic.received)
         yield number("etcd_network_client_grpc_sent_bytes_total", self._traffic.sent)
 
 
-def shown_with_use(labels: Mapping[str, str]) -> bool:
+def is_hidden_until_used(labels: Mapping[str, str]) -> bool:
     """Return whether a method is omitted until its first call.
 
     etcd registers some services after it initializes the Prometheus metrics, so their methods have no zero samples.

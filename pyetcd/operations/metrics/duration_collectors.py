@@ -11,7 +11,7 @@ from pyetcd.histogram import Histogram
 from pyetcd.member.compaction_timings import CompactionTimings
 from pyetcd.member.timings import RequestTimings
 from pyetcd.operations.metrics.call_timings import CallTimings
-from pyetcd.operations.metrics.collectors import method_labels, shown_with_use
+from pyetcd.operations.metrics.collectors import is_hidden_until_used, method_labels
 from pyetcd.operations.metrics.families import histogram, histograms, number
 
 
@@ -93,5 +93,5 @@ class HandlingCollector(Collector):
         rows = ((method_labels(method), timings) for method, timings in self._calls.by_method.items())
         yield histograms(
             "grpc_server_handling_seconds",
-            ((labels, timings) for labels, timings in rows if timings.count or not shown_with_use(labels)),
+            ((labels, timings) for labels, timings in rows if timings.count or not is_hidden_until_used(labels)),
         )

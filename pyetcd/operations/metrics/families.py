@@ -12,9 +12,9 @@ from typing import Protocol
 from prometheus_client.metrics_core import Metric
 from prometheus_client.utils import floatToGoString
 
-from pyetcd.operations.metrics.family_table import GO_RUNTIME, OFFICIAL, Family
+from pyetcd.operations.metrics.family_table import ETCD_FAMILIES, GO_RUNTIME, Family
 
-FAMILIES: dict[str, Family] = OFFICIAL | GO_RUNTIME
+FAMILIES: dict[str, Family] = ETCD_FAMILIES | GO_RUNTIME
 
 
 class Buckets(Protocol):
@@ -32,7 +32,7 @@ class Buckets(Protocol):
         """Sum of all values."""
 
 
-def bounds_of(name: str) -> tuple[float, ...]:
+def bucket_bounds(name: str) -> tuple[float, ...]:
     """Return the bounds of a histogram's buckets."""
     row = FAMILIES[name]
     return row[2] if len(row) == 3 else ()
@@ -64,7 +64,7 @@ def histogram(name: str, values: Buckets) -> Metric:
 
 def histograms(name: str, rows: Iterable[tuple[Mapping[str, str], Buckets]]) -> Metric:
     """Return a family with a histogram for each set of labels, with the cumulative buckets that Prometheus expects."""
-    metric, bounds = family(name), [*map(float, bounds_of(name)), float("inf")]
+    metric, bounds = family(name), [*map(float, bucket_bounds(name)), float("inf")]
     for labels, values in sorted(rows, key=lambda row: sorted(row[0].items())):
         seen = 0
         for bound, count in zip(bounds, values.counts, strict=True):

@@ -13,7 +13,7 @@ GAUGE, COUNTER, HISTOGRAM, SUMMARY = "gauge", "counter", "histogram", "summary"
 
 Family = tuple[str, str] | tuple[str, str, tuple[float, ...]]
 
-OFFICIAL: dict[str, Family] = {
+ETCD_FAMILIES: dict[str, Family] = {
     "etcd_cluster_version": (
         GAUGE,
         "Which version is running. 1 for 'cluster_version' label with current cluster version",

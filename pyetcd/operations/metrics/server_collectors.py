@@ -10,7 +10,7 @@ from prometheus_client.registry import Collector
 
 from pyetcd.api.http.member_view import HealthCounters
 from pyetcd.histogram import Histogram
-from pyetcd.operations.metrics.families import bounds_of, histogram, number, numbers
+from pyetcd.operations.metrics.families import bucket_bounds, histogram, number, numbers
 
 
 class ServerSource(Protocol):
@@ -129,7 +129,7 @@ class RareEventSource(Protocol):
     def refused_promotions(self) -> Mapping[str, int]: ...
 
 
-class TroubleCollector(Collector):
+class RareEventCollector(Collector):
     """Reports the families that appear only after their first event."""
 
     def __init__(self, source: RareEventSource) -> None:
@@ -199,4 +199,4 @@ class ConstantCollector(Collector):
         for name in self.NAMES:
             yield number(name, 0)
         for name in self.HISTOGRAMS:
-            yield histogram(name, Histogram(bounds_of(name)))
+            yield histogram(name, Histogram(bucket_bounds(name)))

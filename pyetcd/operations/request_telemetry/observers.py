@@ -6,7 +6,7 @@ from collections.abc import Callable, Collection, Iterable
 from typing import Any, Final
 
 from pyetcd.member.proposal import Proposal
-from pyetcd.member.timings import TRACED, RequestTimings
+from pyetcd.member.timings import TRACE_THRESHOLD, RequestTimings
 from pyetcd.operations.config.config import Config
 from pyetcd.operations.logs.callbacks import log_exceptions
 from pyetcd.operations.logs.logger import Level, Logger
@@ -57,7 +57,7 @@ class RequestObservers:
         every_call = bool(wants_all) or log.debugging or times_every_call(config)
         self.paths = {method.path for method in methods if every_call or _is_observed_always(method)}
         self._traces = TraceLines(log)
-        durations.patience = min(TRACED, self._slow_threshold)
+        durations.patience = min(TRACE_THRESHOLD, self._slow_threshold)
         durations.on_slow_answer = log_exceptions(log, self._slow_answer)
         durations.on_traced_read = log_exceptions(log, self._traces.read)
 

@@ -14,7 +14,7 @@ from pyetcd.api.rpc.errors import status
 from pyetcd.errors import EtcdError
 from pyetcd.go_compat.flag_values import format_duration
 from pyetcd.member.proposal import Proposal
-from pyetcd.member.timings import TRACED, RequestTimings
+from pyetcd.member.timings import TRACE_THRESHOLD, RequestTimings
 from pyetcd.operations.logs import messages
 from pyetcd.operations.logs.callbacks import log_exceptions
 from pyetcd.operations.logs.logger import Logger, Seconds, timestamp
@@ -180,7 +180,7 @@ class TraceLines:
 
     def write(self, proposal: Proposal, seconds: float) -> None:
         operation = _OPERATIONS.get(proposal.field)
-        if operation is not None and seconds > TRACED:
+        if operation is not None and seconds > TRACE_THRESHOLD:
             self._trace(operation, _detail(proposal.field, proposal.message), "process raft request", seconds)
 
     def read(self, kind: str, message: Any, seconds: float) -> None:

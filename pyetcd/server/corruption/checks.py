@@ -24,7 +24,7 @@ from pyetcd.server.corruption.peer_hashes import (
     NOT_COMPARED,
     AskHashes,
     PeerHashes,
-    judge_compaction,
+    compare_compaction_hashes,
     no_peers,
     suspects,
 )
@@ -50,12 +50,12 @@ class CorruptionChecks:
 
     def initial(self) -> None:
         """Read and hash the entire store. This blocks, and raises DiskFailure if the store cannot be read."""
-        from pyetcd.server.corruption.initial import differing
+        from pyetcd.server.corruption.initial import count_mismatches
 
         self._log.info("starting initial corruption check", self._with_timeout())
         try:
             own = [result for result in self._member.store.hash_kv_steps(0) if result is not None][-1]
-            if differing(self._member, self._config, own, self._log):
+            if count_mismatches(self._member, self._config, own, self._log):
                 raise StartError(f"{format_id(self._member.id)} found data inconsistency with peers")
         except (DiskFailure, StartError) as error:
             self._log.error("checkInitialHashKV failed", error=error)
@@ -153,7 +153,7 @@ class CorruptionChecks:
         own = unchecked.pop()
 
         def answered(peers: PeerHashes) -> None:
-            verdict = judge_compaction(self._member.id, own, peers, self._log) if peers else NOT_COMPARED
+            verdict = compare_compaction_hashes(self._member.id, own, peers, self._log) if peers else NOT_COMPARED
             for member in verdict.corrupt:
                 self._raise_alarm(member)
             if verdict.is_final:

@@ -7,13 +7,13 @@ from pyetcd.operations.config.config import Config
 from pyetcd.operations.config.initial_cluster import format_id
 from pyetcd.operations.config.peer_contexts import peer_contexts
 from pyetcd.operations.logs.logger import Fields, Logger
-from pyetcd.server.corruption.peer_hashes import PATH, PeerHash, peer_hash, question
-from pyetcd.server.joining.running_cluster import NO_ANSWER, get_json
+from pyetcd.server.corruption.peer_hashes import PATH, PeerHash, peer_hash, request_body
+from pyetcd.server.joining.running_cluster import REQUEST_ERRORS, get_json
 from pyetcd.state.mvcc.hashes import HashResult
 from pyetcd.transport.tls.client_contexts import ClientContexts
 
 
-def differing(member: Member, config: Config, own: HashResult, log: Logger) -> int:
+def count_mismatches(member: Member, config: Config, own: HashResult, log: Logger) -> int:
     """Return the number of peers whose data differs at the revision of ``own``. This blocks.
 
     Peers that do not respond, are lagging, or have compacted further are not counted.
@@ -23,7 +23,7 @@ def differing(member: Member, config: Config, own: HashResult, log: Logger) -> i
     for other in member.membership.sorted():
         if other.id == member.id:
             continue
-        found = _ask(other.peer_urls, own.hash_revision, context, config.request_timeout)
+        found = _query_peer(other.peer_urls, own.hash_revision, context, config.request_timeout)
         if found is None:
             log.warn("failed hash kv request", {**_local(member, own), "remote-peer-id": format_id(other.id)})
         elif found.hash != own.hash:
@@ -34,11 +34,11 @@ def differing(member: Member, config: Config, own: HashResult, log: Logger) -> i
     return count
 
 
-def _ask(urls: tuple[str, ...], revision: int, context: ClientContexts, timeout: float) -> PeerHash | None:
+def _query_peer(urls: tuple[str, ...], revision: int, context: ClientContexts, timeout: float) -> PeerHash | None:
     for url in urls:
         try:
-            return peer_hash(get_json(url, PATH, context, timeout, question(revision))[1])
-        except NO_ANSWER:
+            return peer_hash(get_json(url, PATH, context, timeout, request_body(revision))[1])
+        except REQUEST_ERRORS:
             continue
     return None
 

@@ -32,7 +32,7 @@ def no_peers(_revision: int, on_response: Callable[[PeerHashes], object]) -> Non
     on_response({})
 
 
-def question(revision: int) -> bytes:
+def request_body(revision: int) -> bytes:
     """Return the body of a request for ``PATH``."""
     return json.dumps({"revision": revision}).encode()
 
@@ -83,7 +83,7 @@ class CompactionComparison(NamedTuple):
 NOT_COMPARED = CompactionComparison(is_final=False)
 
 
-def judge_compaction(leader: int, own: HashResult, peers: PeerHashes, log: Logger) -> CompactionComparison:
+def compare_compaction_hashes(leader: int, own: HashResult, peers: PeerHashes, log: Logger) -> CompactionComparison:
     """Identify the members whose compaction hash differs from that of the majority."""
     by_hash: dict[int, list[int]] = {own.hash: [leader]}
     compared = 0

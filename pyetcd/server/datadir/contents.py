@@ -23,7 +23,7 @@ from pyetcd.state.mvcc.backend import Bucket
 from pyetcd.storage.rocks import RocksBackend
 from pyetcd.storage.wal_reader import list_segments
 
-OURS, PARTIAL = "pyetcd", "pyetcd.partial"
+IMPORT_DIRECTORY, PARTIAL = "pyetcd", "pyetcd.partial"
 """Directory names of a complete import and an import in progress (import_etcd.py)."""
 MIGRATION, REPLACEMENT = "migrate", "replace.json"
 
@@ -82,12 +82,12 @@ class Contents(NamedTuple):
         return f"{self.path} {self.kind.value}: {advice}"
 
 
-def examine(path: str, wal_dir: str = "") -> Contents:
+def classify_directory(path: str, wal_dir: str = "") -> Contents:
     """Classify a data directory without modifying it. Raises OSError if it cannot be read."""
-    original, imported = os.path.join(path, "member"), os.path.join(path, OURS)
+    original, imported = os.path.join(path, "member"), os.path.join(path, IMPORT_DIRECTORY)
     original_contents = _member(path, original, wal_dir or os.path.join(original, "wal"))
     imported_contents = _member(
-        path, imported, os.path.join(wal_dir, OURS) if wal_dir else os.path.join(imported, "wal")
+        path, imported, os.path.join(wal_dir, IMPORT_DIRECTORY) if wal_dir else os.path.join(imported, "wal")
     )
     if not os.path.isdir(imported) or imported_contents.kind in (DirKind.EMPTY, DirKind.STRANGE):
         return _with_migration(original_contents)
@@ -128,10 +128,10 @@ def _missing_wal_error(wal: str, state: str) -> str:
             backend.abandon()
     except DiskFailure as error:
         return str(error)
-    return without_wal(wal, state, applied) if applied else ""
+    return missing_wal_message(wal, state, applied) if applied else ""
 
 
-def without_wal(wal: str, state: str, applied: int) -> str:
+def missing_wal_message(wal: str, state: str, applied: int) -> str:
     """Return the error message for a database that has applied entries but has no WAL."""
     return (
         f"no WAL found in {wal}, but the database in {state} is at entry {applied}. "

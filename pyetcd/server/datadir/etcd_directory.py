@@ -37,16 +37,16 @@ class InUse(Exception):
     """A running etcd has the directory open."""
 
 
-class Unusable(Exception):
+class UnusableDirectory(Exception):
     """The directory cannot be imported as it is. The message says why, where, and what to do."""
 
 
-def database_of(data_dir: str) -> str:
+def etcd_database_path(data_dir: str) -> str:
     """Return the path of etcd's database file."""
     return os.path.join(data_dir, "member", "snap", "db")
 
 
-class OfficialDirectory:
+class EtcdDirectory:
     """A locked etcd data directory. Call read() to load it.
 
     The constructor raises InUse, UnusableDirectory or OSError.
@@ -54,7 +54,7 @@ class OfficialDirectory:
 
     def __init__(self, data_dir: str, wal_dir: str = "") -> None:
         self.snap = os.path.join(data_dir, "member", "snap")
-        self.database = database_of(data_dir)
+        self.database = etcd_database_path(data_dir)
         self.wal = wal_dir or os.path.join(data_dir, "member", "wal")
         self._lock = _locked(self.database)
 
@@ -62,7 +62,7 @@ class OfficialDirectory:
         """Release the lock, so that etcd can use the directory again."""
         os.close(self._lock)
 
-    def __enter__(self) -> OfficialDirectory:
+    def __enter__(self) -> EtcdDirectory:
         return self
 
     def __exit__(self, *exc: object) -> None:
@@ -71,7 +71,7 @@ class OfficialDirectory:
     def read(self) -> ImportedMemberInfo:
         """Read everything except the rows. Raises BrokenFile, CorruptWal, UnusableDirectory or OSError."""
         if not list_segments(self.wal):
-            raise Unusable(
+            raise UnusableDirectory(
                 f"no WAL found in {self.wal} for the database {self.database}. If etcd used --wal-dir, pass "
                 "the same flag"
             )
@@ -85,7 +85,7 @@ class OfficialDirectory:
             )
         missing = [s.index for s in contents.snapshots if applied < s.index <= contents.hard_state.commit]
         if missing:
-            raise Unusable(
+            raise UnusableDirectory(
                 f"{database} is at entry {applied}, but the WAL continues from a snapshot at entry {missing[-1]}, "
                 f"and the snapshot file {self._snapshot_name(missing[-1])} is missing"
             )
@@ -134,7 +134,7 @@ def _locked(database: str) -> int:
     try:
         fd = os.open(database, os.O_RDONLY)
     except FileNotFoundError:
-        raise Unusable(f"{database} is missing: this is not an etcd data directory") from None
+        raise UnusableDirectory(f"{database} is missing: this is not an etcd data directory") from None
     try:
         fcntl.flock(fd, fcntl.LOCK_EX | fcntl.LOCK_NB)
     except BlockingIOError:

@@ -15,7 +15,7 @@ from pyetcd.operations.config.config import Config
 from pyetcd.pb import auth_pb2 as authpb
 from pyetcd.pb import kv_pb2 as kvpb
 from pyetcd.pb import mirror_pb2 as mirror
-from pyetcd.server.datadir.contents import examine
+from pyetcd.server.datadir.contents import classify_directory
 from pyetcd.server.datadir.restore import Restore, restore
 from pyetcd.state.auth.records import ENABLED_KEY, REVISION_KEY
 from pyetcd.state.lease.lease import Lease, record_key
@@ -40,7 +40,7 @@ class MirrorBuilder:
     config: Config
 
     def has_member(self, data_dir: Path) -> bool:
-        return examine(str(data_dir)).has_member
+        return classify_directory(str(data_dir)).has_member
 
     def from_snapshot(self, snapshot: Path, data_dir: Path) -> dict[bytes, int]:
         """Create a data directory from a snapshot, and return the revisions of its latest changes by key.

@@ -27,23 +27,23 @@ from pyetcd.go_compat.sizes import human_bytes
 from pyetcd.operations.config.initial_cluster import format_id
 from pyetcd.operations.logs.logger import Logger
 from pyetcd.pb import metadata_pb2 as metadata
-from pyetcd.server.datadir.contents import OURS, PARTIAL, DirKind, examine
+from pyetcd.server.datadir.contents import IMPORT_DIRECTORY, PARTIAL, DirKind, classify_directory
 from pyetcd.server.datadir.etcd_directory import (
+    EtcdDirectory,
     ImportedMemberInfo,
-    OfficialDirectory,
-    Unusable,
+    UnusableDirectory,
     checked_rows,
-    database_of,
+    etcd_database_path,
 )
 from pyetcd.server.datadir.force_new_cluster import members_after, standalone_changes
 from pyetcd.server.datadir.offline_wal import OfflineWal
-from pyetcd.server.datadir.retired_wal import must_have_engine, retire_wal
-from pyetcd.state.apply.v2_requests import modern
+from pyetcd.server.datadir.retired_wal import require_raft_extension, retire_wal
+from pyetcd.state.apply.v2_requests import translate_entry
 from pyetcd.state.cluster.membership import MemberInfo, keep_members
 from pyetcd.state.mvcc.backend import Bucket
 from pyetcd.storage.bbolt.reader import BboltReader
 from pyetcd.storage.directory import DataDirectory
-from pyetcd.storage.directory_handle import HeldDirectory, leads_to, readable
+from pyetcd.storage.directory_handle import HeldDirectory, readable, refers_to
 from pyetcd.storage.file_ops import Files
 from pyetcd.storage.rocks import RocksBackend
 from pyetcd.storage.wal import create_wal
@@ -54,9 +54,9 @@ _BATCH_BYTES = 4 << 20
 _PROGRESS_SECONDS = 2.0
 
 
-def our_folder(data_dir: str) -> str:
+def import_path(data_dir: str) -> str:
     """Return the path of the import in ``data_dir``, whether or not it exists."""
-    return os.path.join(data_dir, OURS)
+    return os.path.join(data_dir, IMPORT_DIRECTORY)
 
 
 def open_directory(data_dir: str, wal_dir: str, log: Logger, *, force_new_cluster: bool = False) -> DataDirectory:
@@ -64,29 +64,29 @@ def open_directory(data_dir: str, wal_dir: str, log: Logger, *, force_new_cluste
 
     Raises InUse, UnusableDirectory, BrokenFile, CorruptWal, DirectoryInUse, DiskFailure or OSError.
     """
-    import_dir = our_folder(data_dir)
-    found = examine(data_dir, wal_dir)
+    import_dir = import_path(data_dir)
+    found = classify_directory(data_dir, wal_dir)
     if found.kind is DirKind.UNCLEAR:
-        raise Unusable(found.why)
+        raise UnusableDirectory(found.why)
     if found.is_plain:
         return DataDirectory(data_dir, wal_dir)
-    if os.path.exists(database_of(data_dir)):
-        with OfficialDirectory(data_dir, wal_dir) as etcd_directory:
+    if os.path.exists(etcd_database_path(data_dir)):
+        with EtcdDirectory(data_dir, wal_dir) as etcd_directory:
             if found.kind is DirKind.OFFICIAL:
                 _import(etcd_directory, data_dir, wal_dir, log, force_new_cluster)
             else:
                 _check_unchanged(etcd_directory, import_dir)
-    return DataDirectory(data_dir, os.path.join(wal_dir, OURS) if wal_dir else "", member=import_dir)
+    return DataDirectory(data_dir, os.path.join(wal_dir, IMPORT_DIRECTORY) if wal_dir else "", member=import_dir)
 
 
-def _check_unchanged(etcd_directory: OfficialDirectory, import_dir: str) -> None:
+def _check_unchanged(etcd_directory: EtcdDirectory, import_dir: str) -> None:
     database = etcd_directory.database
     try:
         with open(os.path.join(import_dir, RECORD), encoding="utf-8") as file:
             record = json.load(file)
         imported = record["transaction"]
     except (OSError, ValueError, KeyError, TypeError) as error:
-        raise Unusable(
+        raise UnusableDirectory(
             f"cannot read the import record in {import_dir} ({error}). To import etcd's data again, remove "
             "that directory. "
             "This discards all writes since the import"
@@ -97,7 +97,7 @@ def _check_unchanged(etcd_directory: OfficialDirectory, import_dir: str) -> None
     with BboltReader(database) as reader:
         txid = reader.meta.txid
     if txid != imported:
-        raise Unusable(
+        raise UnusableDirectory(
             f"{database} has changed since it was imported into {import_dir}, because etcd has run on it again. "
             f"To keep etcd's data, remove {import_dir}. To keep pyetcd's data, move "
             f"{os.path.dirname(os.path.dirname(database))} out of the data directory"
@@ -107,20 +107,18 @@ def _check_unchanged(etcd_directory: OfficialDirectory, import_dir: str) -> None
 # -- the import -----------------------------------------------------------------------------------------------------
 
 
-def _import(
-    etcd_directory: OfficialDirectory, data_dir: str, wal_dir: str, log: Logger, force_new_cluster: bool
-) -> None:
+def _import(etcd_directory: EtcdDirectory, data_dir: str, wal_dir: str, log: Logger, force_new_cluster: bool) -> None:
     started = time.monotonic()
     root = HeldDirectory(data_dir)  # an import can take hours, and the path may refer to another directory by then
-    partial, import_dir = os.path.join(root.path, PARTIAL), our_folder(root.path)
-    import_wal = os.path.abspath(os.path.join(wal_dir, OURS)) if wal_dir else ""
+    partial, import_dir = os.path.join(root.path, PARTIAL), import_path(root.path)
+    import_wal = os.path.abspath(os.path.join(wal_dir, IMPORT_DIRECTORY)) if wal_dir else ""
     _remove_leftovers(partial, import_dir, import_wal)
     found = etcd_directory.read()
     entries, state = _tail(found, force_new_cluster, log)
     own_id = metadata.Metadata.FromString(found.contents.metadata).NodeID
     has_others = members_after(found.members, entries).keys() != {own_id}
     if has_others:
-        must_have_engine(data_dir)
+        require_raft_extension(data_dir)
     _announce(found, log)
     target = DataDirectory(data_dir, import_wal, member=partial)
     files = Files()
@@ -138,7 +136,7 @@ def _import(
         files.sync_directory(root.path)
     except BaseException:
         shutil.rmtree(partial, ignore_errors=True)
-        if import_wal and leads_to(data_dir, root.descriptor):
+        if import_wal and refers_to(data_dir, root.descriptor):
             shutil.rmtree(import_wal, ignore_errors=True)
         raise
     finally:
@@ -159,7 +157,7 @@ def _remove_leftovers(partial: str, import_dir: str, import_wal: str) -> None:
         partial_wal = ""  # the import had not started to write the WAL
     for target_dir in filter(None, (import_dir, import_wal)):
         if target_dir != partial_wal and os.path.isdir(target_dir) and os.listdir(target_dir):
-            raise Unusable(
+            raise UnusableDirectory(
                 f"cannot import etcd's data into {readable(target_dir)}, because that directory is not empty. "
                 "If the directory contains an earlier import that you no longer need, remove it"
             )
@@ -188,7 +186,7 @@ def _tail(found: ImportedMemberInfo, force_new_cluster: bool, log: Logger) -> tu
     identity = metadata.Metadata.FromString(found.contents.metadata)
     old = found.contents.hard_state
     state = raise_term(HardState(old.term, old.vote, found.commit), found.term)
-    entries = [modern(entry) for entry in found.contents.entries]
+    entries = [translate_entry(entry) for entry in found.contents.entries]
     if not force_new_cluster:
         return entries, state
     entries = [entry for entry in entries if entry.index <= state.commit]

@@ -10,7 +10,7 @@ from pyetcd.operations.config.config import Config
 from pyetcd.operations.config.settings import FatalExit
 from pyetcd.operations.logs.logger import Logger
 from pyetcd.operations.logs.messages import START_FAILED
-from pyetcd.server.datadir.contents import MIGRATION, OURS, PARTIAL, SERVED, examine
+from pyetcd.server.datadir.contents import IMPORT_DIRECTORY, MIGRATION, PARTIAL, SERVED, classify_directory
 from pyetcd.storage.directory import DirectoryInUse, lock_directory
 
 
@@ -23,7 +23,7 @@ def with_data_dir(config: Config, log: Logger) -> Config:
     return config._replace(data_dir=path)
 
 
-def claim(config: Config, log: Logger) -> int:
+def lock_and_check(config: Config, log: Logger) -> int:
     """Lock the data directory and check that its contents can be served.
 
     Closing the returned file descriptor releases the lock. Logs the reason and raises FatalExit if the directory is in
@@ -53,7 +53,7 @@ def claim(config: Config, log: Logger) -> int:
 
 def _check_contents(config: Config, log: Logger) -> None:
     """Reject a directory based on its contents. The etcd-compatible messages above use only directory names."""
-    found = examine(config.data_dir, config.wal_dir)
+    found = classify_directory(config.data_dir, config.wal_dir)
     if problem := found.refusal(SERVED):
         raise _startup_error(log, problem)
 
@@ -75,12 +75,16 @@ def identify(path: str, log: Logger) -> str:
         raise FatalExit("", reason=sentence(error)) from None
     _check_permission(path, log)
     for name in names:
-        if name not in ("member", "proxy", OURS, PARTIAL, MIGRATION):
+        if name not in ("member", "proxy", IMPORT_DIRECTORY, PARTIAL, MIGRATION):
             log.warn("found invalid file under data directory", filename=name, data_dir=path)
     if "member" in names and "proxy" in names:
         log.fatal("invalid datadir; both member and proxy directories exist")
         raise FatalExit("", reason=f"{path} contains both a member directory and a proxy directory. Remove one of them")
-    return "member" if OURS in names else next((name for name in ("member", "proxy") if name in names), "empty")
+    return (
+        "member"
+        if IMPORT_DIRECTORY in names
+        else next((name for name in ("member", "proxy") if name in names), "empty")
+    )
 
 
 def _check_permission(path: str, log: Logger) -> None:

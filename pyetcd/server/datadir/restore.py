@@ -26,7 +26,7 @@ from pyetcd.state.mvcc.revision import main_key
 from pyetcd.storage.bbolt.reader import BboltReader
 from pyetcd.storage.bbolt.snapshot_file import check_digest, has_digest, read_status
 from pyetcd.storage.directory import DataDirectory, DirectoryInUse, lock_directory
-from pyetcd.storage.directory_handle import leads_to
+from pyetcd.storage.directory_handle import refers_to
 from pyetcd.storage.file_ops import Files
 from pyetcd.storage.rocks import RocksBackend
 from pyetcd.storage.wal import create_wal
@@ -77,7 +77,7 @@ def restore(plan: Restore) -> None:
             created.append(plan.wal_dir)
         _write(plan, ids[plan.name], cluster_id, members)
     except BaseException:
-        for each in created if leads_to(plan.data_dir, lock) else ():  # the path may now refer to another directory
+        for each in created if refers_to(plan.data_dir, lock) else ():  # the path may now refer to another directory
             shutil.rmtree(each, ignore_errors=True)
         raise
     finally:

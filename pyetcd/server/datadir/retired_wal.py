@@ -10,28 +10,28 @@ from __future__ import annotations
 import os
 
 from pyetcd.consensus.raft.extension import StaleExtension, check_extension
-from pyetcd.server.datadir.etcd_directory import Unusable
+from pyetcd.server.datadir.etcd_directory import UnusableDirectory
 from pyetcd.storage.file_ops import Files
 from pyetcd.storage.wal_reader import list_segments
 
 RETIRED_DIRECTORY = "before-pyetcd"
 
 
-def must_have_engine(data_dir: str) -> None:
+def require_raft_extension(data_dir: str) -> None:
     """Raise UnusableDirectory if the Raft extension, which a multi-node cluster requires, is missing or stale."""
     try:
         check_extension()
     except StaleExtension as error:
-        raise Unusable(f"cannot import {data_dir}, which was not modified: {error}") from None
+        raise UnusableDirectory(f"cannot import {data_dir}, which was not modified: {error}") from None
     except ImportError:
-        raise Unusable(
+        raise UnusableDirectory(
             f"cannot import {data_dir}, which was not modified: the member belongs to a multi-node cluster, and "
             "pyetcd's Raft extension is not installed. Install Rust 1.85 or later and then reinstall pyetcd, or "
             "pass --force-new-cluster to start a single-node cluster"
         ) from None
 
 
-def before_retirement(wal: str) -> str:
+def find_segment_directory(wal: str) -> str:
     """Return the directory that contains the segments of ``wal``, whether or not they have been moved aside."""
     directory = os.path.join(wal, RETIRED_DIRECTORY)
     return directory if not list_segments(wal) and os.path.isdir(directory) else wal

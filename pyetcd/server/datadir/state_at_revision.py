@@ -14,7 +14,7 @@ from itertools import takewhile
 from pathlib import Path
 from typing import Any, NamedTuple
 
-from pyetcd.durable_files import sync_folder
+from pyetcd.durable_files import sync_directory
 from pyetcd.errors import naming
 from pyetcd.pb.kv_pb2 import KeyValue
 from pyetcd.server.datadir.from_source import write_snapshot
@@ -22,7 +22,7 @@ from pyetcd.state.lease.lease import Lease, from_record, record_key
 from pyetcd.state.mvcc.backend import Bucket
 from pyetcd.state.mvcc.compaction import SCHEDULED
 from pyetcd.state.mvcc.record import encode_tombstone, key_of_body
-from pyetcd.state.mvcc.revision import TOMBSTONE, from_key, main_key, main_of
+from pyetcd.state.mvcc.revision import TOMBSTONE, from_key, main_key, main_revision
 from pyetcd.storage.bbolt.page import Row
 from pyetcd.storage.bbolt.reader import BboltReader
 
@@ -40,11 +40,11 @@ class SnapshotRevisions(NamedTuple):
     compacted: int
 
 
-def revisions_of(snapshot: Path) -> SnapshotRevisions:
+def read_revision_range(snapshot: Path) -> SnapshotRevisions:
     """Read the revision range of a snapshot file. Raises BrokenFile or OSError."""
     with BboltReader(str(snapshot)) as reader:
         compacted = int.from_bytes(dict(reader.rows(Bucket.META)).get(SCHEDULED, b"")[:8], "big")
-        last = next((main_of(from_key(key)) for key, _ in reader.rows(Bucket.KEY, backwards=True)), 1)
+        last = next((main_revision(from_key(key)) for key, _ in reader.rows(Bucket.KEY, backwards=True)), 1)
     return SnapshotRevisions(max(last, compacted), compacted)  # the latest revision may have no row
 
 
@@ -57,7 +57,7 @@ def key_rows(snapshot: Path) -> Iterator[tuple[bool, KeyValue]]:
         for key, body in reader.rows(Bucket.KEY):
             kv, packed = KeyValue.FromString(body), from_key(key)
             if packed & TOMBSTONE:
-                kv.mod_revision = main_of(packed)
+                kv.mod_revision = main_revision(packed)
             yield bool(packed & TOMBSTONE), kv
 
 
@@ -168,7 +168,7 @@ class PastState:
 
 def state_in(snapshot: Path) -> PastState:
     """Return the newest state of a snapshot file.  Raises BrokenFile, OSError."""
-    return PastState(snapshot, list, *revisions_of(snapshot))
+    return PastState(snapshot, list, *read_revision_range(snapshot))
 
 
 def write_past(state: PastState, target: Path) -> None:
@@ -178,18 +178,18 @@ def write_past(state: PastState, target: Path) -> None:
     """
     scratch = target.with_name(f".{target.name}.{os.getpid()}")
     with naming(target):
-        refuse_existing(target)
+        check_not_exists(target)
         os.close(os.open(scratch, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600))
         try:
             write_snapshot(scratch, state.rows)
             _sync(scratch)
             os.link(scratch, target)  # unlike a rename, this never replaces an existing file
-            sync_folder(target.parent)
+            sync_directory(target.parent)
         finally:
             scratch.unlink()
 
 
-def refuse_existing(target: Path) -> None:
+def check_not_exists(target: Path) -> None:
     """Raise FileExistsError if ``target`` exists."""
     if os.path.lexists(target):
         raise FileExistsError(EEXIST, os.strerror(EEXIST), str(target))

@@ -27,7 +27,7 @@ from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.server.joining.tls_tunnel import TLSTunnel
 from pyetcd.transport.tls.client_contexts import ClientContexts
 from pyetcd.transport.tls.contexts import check_settings
-from pyetcd.transport.tls.files import TLSProblem, authorities, read_pair
+from pyetcd.transport.tls.files import TLSError, authorities, read_pair
 from pyetcd.transport.tls.info import TLSInfo
 
 _POLL_SECONDS = 0.5  # the polling interval while waiting for the other members
@@ -57,7 +57,7 @@ class DiscoveryService:
         try:
             credentials = _credentials(config)
             endpoints = endpoints_of(config.discovery_endpoints, certificates=_uses_tls(config))
-        except (TLSProblem, ValueError) as problem:
+        except (TLSError, ValueError) as problem:
             raise ConfigError(f"failed to join discovery cluster ({problem})") from None
         self._channels = [self._channel(each, credentials) for each in endpoints]
 

@@ -21,10 +21,10 @@ LOOKUP_TIMEOUT: Final = 10.0
 """Timeout in seconds for a name lookup. A resolver waits five seconds for each of its servers."""
 
 
-def side_by_side(queries: Iterable[Callable[[], T]]) -> Iterator[T]:
+def run_concurrently(queries: Iterable[Callable[[], T]]) -> Iterator[T]:
     """Call all functions concurrently, and yield the results as they arrive. Exceptions are propagated."""
     results: SimpleQueue[tuple[T | None, BaseException | None]] = SimpleQueue()
-    threads = [Thread(target=_answer, args=(each, results), name="question", daemon=True) for each in queries]
+    threads = [Thread(target=_run_query, args=(each, results), name="question", daemon=True) for each in queries]
     for thread in threads:
         thread.start()
     for _ in threads:
@@ -39,7 +39,7 @@ def addresses(host: str, timeout: float = LOOKUP_TIMEOUT) -> list[str]:
     if _is_address(host):
         return [host]
     results: SimpleQueue[tuple[list[str] | None, BaseException | None]] = SimpleQueue()
-    Thread(target=_answer, args=(lambda: _look_up(host), results), name="lookup", daemon=True).start()
+    Thread(target=_run_query, args=(lambda: _look_up(host), results), name="lookup", daemon=True).start()
     try:
         found, error = results.get(timeout=timeout)
     except Empty:
@@ -79,7 +79,7 @@ class Lookups:
         self._found[host] = self._resolve(host)
 
 
-def _answer(query: Callable[[], T], results: SimpleQueue[tuple[T | None, BaseException | None]]) -> None:
+def _run_query(query: Callable[[], T], results: SimpleQueue[tuple[T | None, BaseException | None]]) -> None:
     try:
         results.put((query(), None))
     except BaseException as error:

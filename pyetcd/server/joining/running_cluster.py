@@ -20,15 +20,15 @@ from pyetcd.operations.config.config import Config
 from pyetcd.operations.config.initial_cluster import Resolver, parse_initial_cluster, resolve_host, same_urls
 from pyetcd.operations.config.peer_contexts import peer_contexts
 from pyetcd.operations.config.urls import Url
-from pyetcd.server.joining.lookups import Lookups, addresses, side_by_side
+from pyetcd.server.joining.lookups import Lookups, addresses, run_concurrently
 from pyetcd.state.cluster.membership import MemberInfo
 from pyetcd.transport.tls.client_contexts import ClientContexts
 
-_PATIENCE = 10.0
+_REQUEST_TIMEOUT = 10.0
 """Timeout in seconds for each response."""
 _PROBE_TIMEOUT = 1.0
 """Timeout in seconds when a response is optional, because all members may still be starting."""
-NO_ANSWER = (OSError, ValueError, LookupError, TypeError, http.client.HTTPException)
+REQUEST_ERRORS = (OSError, ValueError, LookupError, TypeError, http.client.HTTPException)
 """The exceptions that get_json() and the parsing of its result can raise."""
 UNREACHABLE = "cannot fetch cluster info from peer urls: could not retrieve cluster information from the given URLs"
 
@@ -41,14 +41,16 @@ class JoinInfo(NamedTuple):
     members: list[MemberInfo]
 
 
-def find_place(config: Config, resolve: Resolver = resolve_host) -> JoinInfo:
+def fetch_join_info(config: Config, resolve: Resolver = resolve_host) -> JoinInfo:
     """Query the members in --initial-cluster concurrently. This blocks. Raises ConfigError with etcd's message."""
     cluster = parse_initial_cluster(config.initial_cluster)
     if config.name not in cluster:
         raise ConfigError(f'couldn\'t find local name "{config.name}" in the initial cluster configuration')
     context = peer_contexts(config)
     urls = sorted(str(url) for entry, urls in cluster.items() if entry != config.name for url in urls)
-    found = next(filter(None, side_by_side(partial(_fetch_members, url, context, _PATIENCE) for url in urls)), None)
+    found = next(
+        filter(None, run_concurrently(partial(_fetch_members, url, context, _REQUEST_TIMEOUT) for url in urls)), None
+    )
     if found is None:
         raise ConfigError(UNREACHABLE)
     cluster_id, members = found
@@ -65,13 +67,15 @@ def find_place(config: Config, resolve: Resolver = resolve_host) -> JoinInfo:
     return JoinInfo(own.id, cluster_id, members)
 
 
-def must_begin(config: Config, own_id: int, members: Sequence[MemberInfo]) -> None:
+def check_not_bootstrapped(config: Config, own_id: int, members: Sequence[MemberInfo]) -> None:
     """Raise ConfigError if this member has already been bootstrapped in a running cluster. This blocks."""
     urls = sorted(url for member in members if member.id != own_id for url in member.peer_urls)
     if not urls:
         return
     context = peer_contexts(config)
-    for _, running in filter(None, side_by_side(partial(_fetch_members, url, context, _PROBE_TIMEOUT) for url in urls)):
+    for _, running in filter(
+        None, run_concurrently(partial(_fetch_members, url, context, _PROBE_TIMEOUT) for url in urls)
+    ):
         for member in running:
             if member.id == own_id:
                 _check_never_started(member, running)
@@ -119,7 +123,7 @@ def _fetch_members(url: str, context: ClientContexts, timeout: float) -> tuple[i
     try:
         headers, body = get_json(url, "/members", context, timeout)
         return int(headers["x-etcd-cluster-id"], 16), [MemberInfo.from_json(json.dumps(row).encode()) for row in body]
-    except NO_ANSWER:
+    except REQUEST_ERRORS:
         return None
 
 
@@ -129,7 +133,7 @@ def _check_versions(config: Config, members: Sequence[MemberInfo], context: Clie
     During a downgrade, only the target release may join.
     """
     own = parse_release(config.release.version)
-    versions = list(filter(None, side_by_side(partial(_fetch_version, member, context) for member in members)))
+    versions = list(filter(None, run_concurrently(partial(_fetch_version, member, context) for member in members)))
     above = ClusterVersion(own.major, own.minor + 1)
     lowest, highest = (above, above) if _is_downgrading(members, context) else (FIRST_VERSION, own)
     if not versions or not all(lowest <= version <= highest for version in versions):
@@ -140,8 +144,8 @@ def _fetch_version(member: MemberInfo, context: ClientContexts) -> ClusterVersio
     """Return the cluster version that a member reports, or None if the member does not respond."""
     for url in member.peer_urls:
         try:
-            return parse_release(str(get_json(url, "/version", context, _PATIENCE)[1]["etcdcluster"]))
-        except NO_ANSWER:
+            return parse_release(str(get_json(url, "/version", context, _REQUEST_TIMEOUT)[1]["etcdcluster"]))
+        except REQUEST_ERRORS:
             continue
     return None
 
@@ -149,19 +153,19 @@ def _fetch_version(member: MemberInfo, context: ClientContexts) -> ClusterVersio
 def _is_downgrading(members: Sequence[MemberInfo], context: ClientContexts) -> bool:
     """Return whether a downgrade is enabled, according to the first member that responds."""
     urls = [url for member in members for url in member.peer_urls]
-    responses = side_by_side(partial(_fetch_downgrade, url, context) for url in urls)
+    responses = run_concurrently(partial(_fetch_downgrade, url, context) for url in urls)
     return next((response for response in responses if response is not None), False)
 
 
 def _fetch_downgrade(url: str, context: ClientContexts) -> bool | None:
     try:
-        return bool(get_json(url, "/downgrade/enabled", context, _PATIENCE)[1])
-    except NO_ANSWER:
+        return bool(get_json(url, "/downgrade/enabled", context, _REQUEST_TIMEOUT)[1])
+    except REQUEST_ERRORS:
         return None
 
 
 def get_json(
-    url: str, path: str, context: ClientContexts, timeout: float = _PATIENCE, body: bytes | None = None
+    url: str, path: str, context: ClientContexts, timeout: float = _REQUEST_TIMEOUT, body: bytes | None = None
 ) -> tuple[Mapping[str, str], Any]:
     """Send a GET request, and return the response headers with lowercase names and the JSON body.
 

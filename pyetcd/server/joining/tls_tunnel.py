@@ -57,7 +57,7 @@ class _UnverifiedContexts:
     def current(self) -> ssl.SSLContext:
         return self._context
 
-    def judge(self, _tls: ssl.SSLObject) -> None: ...
+    def verify_server(self, _tls: ssl.SSLObject) -> None: ...
 
 
 class _TunnelFactory(Factory):

@@ -5,13 +5,13 @@ from __future__ import annotations
 from collections.abc import Mapping
 
 from pyetcd.consensus.rafthttp.dialer import Dialer
-from pyetcd.consensus.rafthttp.http_client import Answer, PeerConnection
+from pyetcd.consensus.rafthttp.http_client import HTTPResponse, PeerConnection
 
 MAX_IDLE = 8
 """The maximum number of idle connections for each URL."""
 
 
-class OpenConnections:
+class ConnectionPool:
     """A connection pool. Each request in flight has its own connection, and idle connections are reused."""
 
     def __init__(self, dialer: Dialer) -> None:
@@ -19,7 +19,7 @@ class OpenConnections:
         self._idle: dict[str, list[PeerConnection]] = {}
         self._closed = False
 
-    async def ask(self, method: str, url: str, path: str, headers: Mapping[str, str], body: bytes) -> Answer:
+    async def ask(self, method: str, url: str, path: str, headers: Mapping[str, str], body: bytes) -> HTTPResponse:
         """Send a request, and retry it if the peer had closed the idle connection. Raises OSError."""
         while (connection := self._take(url)) is not None:
             try:
@@ -45,7 +45,7 @@ class OpenConnections:
 
     async def _request(
         self, connection: PeerConnection, method: str, url: str, path: str, headers: Mapping[str, str], body: bytes
-    ) -> Answer:
+    ) -> HTTPResponse:
         response = await connection.ask(method, url, path, headers, body)
         idle = self._idle.setdefault(url, [])
         if connection.is_open and not self._closed and len(idle) < MAX_IDLE:

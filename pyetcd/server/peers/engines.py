@@ -37,7 +37,7 @@ def first_engine(
     return kind.bootstrap(own_id, entries, **_settings(config, chance))
 
 
-def engine_for_others(
+def multi_node_engine(
     config: Config, membership: Membership, chance: Chance = random.randrange
 ) -> Callable[[Engine], Engine]:
     """Return a function that converts a single-node engine to a multi-node engine. Raises ConfigError."""

@@ -9,7 +9,7 @@ from pyetcd.log_interface import LineLog
 from pyetcd.member.member import Member
 
 
-class Handover:
+class LeadershipTransfer:
     """The leadership transfer at shutdown. It happens at most once, and only if the member is the leader."""
 
     def __init__(self, member: Member, log: LineLog) -> None:

@@ -121,7 +121,7 @@ class StateOnDisk:
         has_tables = os.path.isdir(tables)
         if has_tables:
             move_tables(tables, path, storage.files)
-        self._backend = RocksBackend(path, storage.damaged, may_change=storage.directory.must_be_ours)
+        self._backend = RocksBackend(path, storage.damaged, may_change=storage.directory.check_in_place)
         index = Index(self._backend)
         return index, read_tables(index) if has_tables else read_state(self._database, index)
 

@@ -12,11 +12,11 @@ from pyetcd.log_interface import LineLog
 from pyetcd.pb import raft_pb2
 from pyetcd.storage.file_ops import Files
 from pyetcd.storage.received_snapshot import ReceivedSnapshot
-from pyetcd.storage.sst_transfer import FORMAT, TableFolder
+from pyetcd.storage.sst_transfer import FORMAT, TableDirectory
 from pyetcd.storage.worker import Done, Worker
 
 
-class SentStates:
+class OutgoingSnapshotLog:
     """Logs outgoing snapshots. Each peer receives at most one snapshot at a time."""
 
     def __init__(self, log: LineLog, own_id: int) -> None:
@@ -68,7 +68,7 @@ class IncomingState(ReceivedSnapshot):
         index = decoded.snapshot.metadata.index
         has_table_format = decoded.snapshot.data == FORMAT.encode()
         super().__init__(
-            directory, index, files, worker, TableFolder(directory, index, files) if has_table_format else None
+            directory, index, files, worker, TableDirectory(directory, index, files) if has_table_format else None
         )
         self._log = log
         self._verify = verify

@@ -17,7 +17,7 @@ from pyetcd.operations.config.urls import Url
 from pyetcd.operations.logs.logger import Logger
 from pyetcd.transport.net.address import BACKLOG, Address, CannotListen, bind, host_port, parse_url
 from pyetcd.transport.tls.info import TLSInfo
-from pyetcd.transport.tls.suites import http2_complaint, unknown_suite
+from pyetcd.transport.tls.suites import http2_suite_error, unknown_suite
 
 if TYPE_CHECKING:
     from pyetcd.transport.tls.contexts import ServerContexts
@@ -207,7 +207,7 @@ class Listeners:
 
     def _secure_clients(self, listeners: list[BoundListener], info: TLSInfo) -> None:
         contexts = self._serving_contexts(info)
-        error_text = http2_complaint(info.cipher_suites, info.min_version)
+        error_text = http2_suite_error(info.cipher_suites, info.min_version)
         for listener in listeners:
             if error_text is not None and (listener.http_only or not self.split):
                 self._log.error("Configure https server failed", error=error_text)
@@ -238,11 +238,11 @@ class Listeners:
 
     def _contexts(self, info: TLSInfo) -> ServerContexts:
         from pyetcd.transport.tls.contexts import ServerContexts  # not needed without TLS
-        from pyetcd.transport.tls.files import TLSProblem
+        from pyetcd.transport.tls.files import TLSError
 
         try:
             return ServerContexts(info, self._log)
-        except TLSProblem as problem:
+        except TLSError as problem:
             raise ListenError(str(problem)) from None
 
     def _with_own(self, info: TLSInfo, wanted: bool, side: str, urls: Iterable[Url]) -> TLSInfo:
@@ -254,13 +254,13 @@ class Listeners:
             return info
         from pathlib import Path
 
-        from pyetcd.transport.tls.files import TLSProblem
+        from pyetcd.transport.tls.files import TLSError
         from pyetcd.transport.tls.self_signed import self_signed
 
         directory = Path(self._config.data_dir) / "fixtures" / side
         try:
             cert, key = self_signed(directory, _hosts(urls), self._config.self_signed_cert_validity, self._log)
-        except TLSProblem as problem:
+        except TLSError as problem:
             raise OwnCertificateError(f"failed to get {side} self-signed certs", str(problem)) from None
         return TLSInfo(
             cert_file=cert,

@@ -7,7 +7,7 @@ from collections.abc import Callable
 from functools import partial
 
 from pyetcd.api.http.member_view import HealthCounters
-from pyetcd.consensus.rafthttp.incoming_snapshot import UNTOLD
+from pyetcd.consensus.rafthttp.incoming_snapshot import UNKNOWN_SENDER_ID
 from pyetcd.consensus.rafthttp.peer_status import PeerStatus
 from pyetcd.consensus.rafthttp.transport import Transport
 from pyetcd.member.rejection_counters import UNKNOWN_SENDER
@@ -45,7 +45,7 @@ def build_metrics(parts: MemberParts, transport: Callable[[], Transport | None],
             quota_bytes=config.quota_bytes,
             gates=feature_gates.stages(dict(config.feature_gates)),
         ),
-        server_collectors.TroubleCollector(parts.status),
+        server_collectors.RareEventCollector(parts.status),
         MembershipCopies(parts.status, state.membership, config.snapshot_count),
         PeerCollector(member.id, partial(_peers, parts, transport), partial(_refused_snapshots, parts, transport)),
         duration_collectors.DurationCollector(member.durations),
@@ -61,7 +61,7 @@ def _refused_snapshots(parts: MemberParts, current: Callable[[], Transport | Non
     refused, transport = Counter(parts.member.refused.snapshots), current()
     if transport is not None:
         refused[UNKNOWN_SENDER] += transport.refused_snapshots
-        refused[f"{UNTOLD:x}"] += transport.undecodable_snapshots.failures
+        refused[f"{UNKNOWN_SENDER_ID:x}"] += transport.undecodable_snapshots.failures
     return refused
 
 

@@ -13,7 +13,7 @@ a new version of cryptography.
 """
 
 
-def leave_out_unused_libraries() -> None:
+def block_unused_libraries() -> None:
     """Make the imports of these libraries fail. Call this before Twisted is imported, and only in a pyetcd process."""
     for name in _UNUSED:
         sys.modules.setdefault(name, None)  # type: ignore[arg-type]  # None makes the import fail

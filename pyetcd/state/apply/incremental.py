@@ -46,12 +46,12 @@ def _delete_range(writes: KVApplier, r: rpc.DeleteRangeRequest, work: SlicedWork
     if not r.prev_kv:
         yield _accepted(draft, changes, body, work)
         return
-    size = yield from size_of(changes.prevs)
+    size = yield from total_size(changes.prevs)
     applied = _accepted(draft, changes, body, work, with_prev=True)
-    yield LongApplyResult(applied.revision, body, changes, size, shown(changes.prevs))
+    yield LongApplyResult(applied.revision, body, changes, size, encode_prev_kvs(changes.prevs))
 
 
-def size_of(entries: list[bytes]) -> Generator[None, None, int]:
+def total_size(entries: list[bytes]) -> Generator[None, None, int]:
     """Return the total size of the entries in bytes, yielding between slices."""
     size = 0
     for at in range(0, len(entries), DETACHED):
@@ -60,7 +60,7 @@ def size_of(entries: list[bytes]) -> Generator[None, None, int]:
     return size
 
 
-def shown(prevs: list[bytes]) -> Iterator[bytes]:
+def encode_prev_kvs(prevs: list[bytes]) -> Iterator[bytes]:
     """Yield the field prev_kvs of a DeleteRangeResponse in pieces; each value is freed once it was yielded."""
     for at in range(0, len(prevs), SHOWN):
         part = prevs[at : at + SHOWN]

@@ -72,7 +72,7 @@ def _write(writes: KVApplier, r: Txn, work: SlicedWork) -> Iterator[ApplyResult 
 
 
 def _choose_path(store: Store, r: Txn) -> Generator[None, None, Path]:
-    taken = yield from txn.all_hold(r.compare, [txn.entries_of(store, c) for c in r.compare])
+    taken = yield from txn.all_hold(r.compare, [txn.compared_entries(store, c) for c in r.compare])
     path = [taken]
     for inner in txn.transactions_in(r, taken):
         path += yield from _choose_path(store, inner)
@@ -82,7 +82,7 @@ def _choose_path(store: Store, r: Txn) -> Generator[None, None, Path]:
 def _check(writes: KVApplier, r: Txn, path: Iterator[bool]) -> Iterator[None]:
     """Run the checks of txn.check in time slices."""
     store = writes.store
-    for at, op in enumerate(txn.branch_of(r, path), start=1):
+    for at, op in enumerate(txn.next_branch(r, path), start=1):
         kind = op.WhichOneof("request")
         if kind == "request_range":
             txn.check_revision(store, op.request_range.revision)
@@ -158,7 +158,7 @@ class LongExecution(txn.Execution):
         body = Body(self.header(), b"\x10" + varint(len(changes)) if changes else b"")
         yield from incremental.free_list(changes.keys)
         if r.prev_kv:
-            body.add((yield from incremental.size_of(changes.prevs)), incremental.shown(changes.prevs))
+            body.add((yield from incremental.total_size(changes.prevs)), incremental.encode_prev_kvs(changes.prevs))
         else:
             yield from incremental.free_list(changes.prevs)
         return body

@@ -104,11 +104,11 @@ def compare(store: Store, c: rpc.Compare, weight: TxnBudget | None = None) -> bo
     """Return whether one compare holds; with a range_end it must hold for every key there."""
     if c.range_end and weight is not None:
         weight.add_range(store, c)
-    found = entries_of(store, c)
+    found = compared_entries(store, c)
     return all(compare_all(c, chunk) for chunk in found) if found else compare_missing_key(c)
 
 
-def entries_of(store: Store, c: rpc.Compare) -> Sequence[Sequence[bytes]]:
+def compared_entries(store: Store, c: rpc.Compare) -> Sequence[Sequence[bytes]]:
     """Return the entries that a compare applies to, in non-empty, immutable chunks."""
     if c.range_end:
         return [chunk for chunk in store.range(Query(key=c.key, end=c.range_end)).kvs.chunks if chunk]
@@ -200,7 +200,7 @@ def read(writes: KVApplier, r: Txn) -> Iterator[ApplyResult | None]:
         begun = _begin(writes, r, taken)
     except NeedsSlices:
         # Capture the compared entries and start both branches now, before another request can write.
-        compared = [entries_of(store, c) for c in r.compare]
+        compared = [compared_entries(store, c) for c in r.compare]
         branches = [_begin(writes, r, either) for either in (False, True)]
         taken = yield from all_hold(r.compare, compared)
         begun = branches[taken]
@@ -270,7 +270,7 @@ def check(writes: KVApplier, r: Txn, path: Path, weight: TxnBudget) -> None:
 
     long_txn.py has a sliced copy of this function. Sharing one generator would cost 5% of a transaction's time.
     """
-    store, operations = writes.store, branch_of(r, path)
+    store, operations = writes.store, next_branch(r, path)
     weight.add(len(operations))
     for op in operations:
         kind = op.WhichOneof("request")
@@ -289,7 +289,7 @@ def check(writes: KVApplier, r: Txn, path: Path, weight: TxnBudget) -> None:
             weight.add_range(store, op.request_delete_range)
 
 
-def branch_of(r: Txn, path: Path) -> Sequence[rpc.RequestOp]:
+def next_branch(r: Txn, path: Path) -> Sequence[rpc.RequestOp]:
     """Return the operations of the branch that ``path`` takes next."""
     return r.success if next(path) else r.failure
 

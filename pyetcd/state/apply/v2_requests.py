@@ -30,7 +30,7 @@ _ATTRIBUTES: Final = re.compile(r"/0/members/([0-9a-f]+)/attributes")
 _VERSION: Final = "/0/version"
 
 
-def modern(entry: Entry) -> Entry:
+def translate_entry(entry: Entry) -> Entry:
     """Return the entry with a payload that the state machine supports, or an empty payload if it is obsolete.
 
     Raises ValueError if a relevant v2 request is malformed.

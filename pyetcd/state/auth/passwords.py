@@ -11,7 +11,7 @@ from typing import Any, Final
 
 from pyetcd.errors import NoPasswordUser, PasswordTooLong
 
-LEAST_COST: Final = 4
+MIN_COST: Final = 4
 MAX_COST: Final = 31
 DEFAULT_COST: Final = 10
 LONGEST: Final = 72
@@ -24,7 +24,7 @@ _TO_BCRYPT: Final = bytes.maketrans(_STANDARD, _BCRYPT)
 
 def allowed_cost(cost: int) -> int:
     """Return the cost as it will be used: outside of 4 to 31 it is 10, as in etcd."""
-    return cost if LEAST_COST <= cost <= MAX_COST else DEFAULT_COST
+    return cost if MIN_COST <= cost <= MAX_COST else DEFAULT_COST
 
 
 def hash_password(password: bytes, cost: int, salt: bytes) -> bytes:

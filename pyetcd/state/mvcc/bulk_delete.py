@@ -53,7 +53,7 @@ class Deletions(Sequence[Change]):
         return Change(True, key, frame(encode_deleted(key, self.main)), prev, False)
 
 
-def keys_of(changes: Sequence[Change]) -> Sequence[bytes]:
+def changed_keys(changes: Sequence[Change]) -> Sequence[bytes]:
     """Return the key of each change, without creating the Change objects of a Deletions."""
     return changes.keys if type(changes) is Deletions else [change.key for change in changes]
 
@@ -123,7 +123,7 @@ def _erase_names(index: Index, names: list[bytes], deleted: Deletions) -> None:
     is_deleted = [key in chosen for key in leaf.keys]
     revs, prevs = list(compress(leaf.revs, is_deleted)), list(compress(leaf.framed, is_deleted))
     _write_tombstones(index, list(compress(leaf.keys, is_deleted)), revs, prevs, 0, deleted)
-    live.thin(i, is_deleted)
+    live.remove_marked(i, is_deleted)
 
 
 def _write_tombstones(

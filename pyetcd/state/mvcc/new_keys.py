@@ -16,7 +16,7 @@ from pyetcd.state.mvcc.query import Change
 from pyetcd.state.mvcc.record import encode_first_version, frame
 from pyetcd.state.mvcc.revision import MAIN_SHIFT, put_keys
 
-MOST: Final = 200
+MAX_KEYS: Final = 200
 """The maximum keys per insertion, so that the leaf is split at most once."""
 
 PutRow = tuple[bytes, bytes, int]

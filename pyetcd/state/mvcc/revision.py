@@ -21,11 +21,11 @@ def pack(main: int, sub: int, tombstone: bool = False) -> int:
     return main << MAIN_SHIFT | sub << 1 | tombstone
 
 
-def main_of(packed: int) -> int:
+def main_revision(packed: int) -> int:
     return packed >> MAIN_SHIFT
 
 
-def sub_of(packed: int) -> int:
+def sub_revision(packed: int) -> int:
     return packed >> 1 & SUB_MASK
 
 
@@ -67,4 +67,4 @@ def main_key(main: int) -> bytes:
 
 def text(packed: int) -> str:
     """Return a revision as text: ``3.0``, or ``3.0(t)`` for a tombstone."""
-    return f"{packed >> MAIN_SHIFT}.{sub_of(packed)}" + ("(t)" if packed & TOMBSTONE else "")
+    return f"{packed >> MAIN_SHIFT}.{sub_revision(packed)}" + ("(t)" if packed & TOMBSTONE else "")

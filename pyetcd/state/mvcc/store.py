@@ -18,7 +18,7 @@ from pyetcd.state.mvcc.bulk_delete import Deletions
 from pyetcd.state.mvcc.compaction import Compaction, schedule
 from pyetcd.state.mvcc.hashes import HashCache, HashResult, hash_steps
 from pyetcd.state.mvcc.index import Index
-from pyetcd.state.mvcc.new_keys import MOST, PutRow, put_new
+from pyetcd.state.mvcc.new_keys import MAX_KEYS, PutRow, put_new
 from pyetcd.state.mvcc.query import Change, Query, RangeResult
 from pyetcd.state.mvcc.range import RangeStreamCursor, range_at, range_steps
 from pyetcd.state.mvcc.record import create_of, encode_first_version, encode_next_version, frame
@@ -225,8 +225,8 @@ class WriteTxn:
     def put_all(self, rows: Sequence[PutRow]) -> None:
         """Put every row."""
         store, main = self._store, self._begin + 1
-        for at in range(0, len(rows), MOST):
-            part = rows[at : at + MOST]
+        for at in range(0, len(rows), MAX_KEYS):
+            part = rows[at : at + MAX_KEYS]
             changes = put_new(store, part, main, len(self.changes))
             if changes is None:
                 for row in part:

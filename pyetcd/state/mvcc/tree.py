@@ -225,7 +225,7 @@ class LiveTree:
         self.counts[i] -= end - begin
         del leaf.keys[begin:end], leaf.framed[begin:end], leaf.revs[begin:end]
 
-    def thin(self, i: int, is_deleted: list[bool]) -> None:
+    def remove_marked(self, i: int, is_deleted: list[bool]) -> None:
         """Remove the marked keys from a leaf. At least one key must remain."""
         leaf = self.leaves[i]
         stays = [not each for each in is_deleted]

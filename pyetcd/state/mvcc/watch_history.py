@@ -9,7 +9,7 @@ from pyetcd.state.mvcc.backend import Bucket
 from pyetcd.state.mvcc.index import Index
 from pyetcd.state.mvcc.query import Change
 from pyetcd.state.mvcc.record import create_of, encode_deleted, frame, key_of_body
-from pyetcd.state.mvcc.revision import MAIN_SHIFT, TOMBSTONE, after, from_key, main_key, pack, sub_of, to_key
+from pyetcd.state.mvcc.revision import MAIN_SHIFT, TOMBSTONE, after, from_key, main_key, pack, sub_revision, to_key
 
 BATCH: Final = 1000
 
@@ -37,7 +37,7 @@ def changes(
             found[-1][1].append(_change(index, rev, body, with_prev))
             max_changes -= 1
             if not max_changes:
-                return found, sub_of(rev) + 1
+                return found, sub_revision(rev) + 1
         if len(batch) < size:
             return found, 0
         at = batch[-1][0] + b"\0"

@@ -15,7 +15,7 @@ from pyetcd.state.mvcc.query import Change
 from pyetcd.state.watch import responses
 from pyetcd.state.watch.registry import Registry
 from pyetcd.state.watch.responses import SharedEvent
-from pyetcd.state.watch.watcher import CROWDED_HIGH_WATER, LargeResponse, Watcher, WatcherState
+from pyetcd.state.watch.watcher import BACKLOGGED_HIGH_WATER, LargeResponse, Watcher, WatcherState
 from pyetcd.state.watch.watcher_group import WatcherGroup
 
 BATCH_REVISIONS: Final = 1000
@@ -201,7 +201,7 @@ class HistoryPass:
         size = sum(map(len, events))
         batch.size += size
         self._size += size
-        if batch.size > CROWDED_HIGH_WATER and watcher.stream.sink.backlogged:
+        if batch.size > BACKLOGGED_HIGH_WATER and watcher.stream.sink.backlogged:
             self._send(watcher)  # send small responses while the connection is backlogged
 
     # -- sending ----------------------------------------------------------------------------------------------

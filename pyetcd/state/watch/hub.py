@@ -10,7 +10,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from typing import Final
 
-from pyetcd.state.mvcc.bulk_delete import keys_of
+from pyetcd.state.mvcc.bulk_delete import changed_keys
 from pyetcd.state.mvcc.query import Change
 from pyetcd.state.watch.catch_up import CatchUp
 from pyetcd.state.watch.large_revision import notify_in_slices
@@ -127,7 +127,7 @@ class WatchHub(Registry):
         """Gather the changes of one revision: one response per watcher, its events in their order."""
         wanted: dict[Watcher, list[SharedEvent]] = {}
         watching = self.synced.watching
-        for at, key in enumerate(keys_of(changes) if len(self.synced) else ()):
+        for at, key in enumerate(changed_keys(changes) if len(self.synced) else ()):
             sets = watching(key)
             if sets:
                 event = SharedEvent(changes[at])

@@ -29,7 +29,7 @@ NO_DELETE: Final = 1
 
 HIGH_WATER: Final = 2 << 20
 """The bytes that may wait for a client's flow control before the stream's watchers become victims."""
-CROWDED_HIGH_WATER: Final = 64 << 10
+BACKLOGGED_HIGH_WATER: Final = 64 << 10
 """The limit while the entire connection is backlogged. It is above the level at which drained() is called."""
 
 
@@ -132,7 +132,7 @@ class ResponseStream:
 
     def _measure(self) -> None:
         pending = self.sink.pending
-        if pending > HIGH_WATER or (pending > CROWDED_HIGH_WATER and self.sink.backlogged):
+        if pending > HIGH_WATER or (pending > BACKLOGGED_HIGH_WATER and self.sink.backlogged):
             self.full = True
 
 

@@ -16,7 +16,7 @@ from google_crc32c import extend
 
 from pyetcd.state.mvcc.backend import Bucket
 from pyetcd.state.mvcc.record import key_of_body
-from pyetcd.state.mvcc.revision import TOMBSTONE, from_key, main_of
+from pyetcd.state.mvcc.revision import TOMBSTONE, from_key, main_revision
 from pyetcd.storage.bbolt.page import Row
 from pyetcd.storage.bbolt.reader import BboltReader, BrokenFile
 
@@ -91,7 +91,7 @@ class _Keys:
                 key = key_of_body(body) if body else b""  # a restore with a revision bump leaves a row without a key
             except (ValueError, IndexError):
                 raise BrokenFile(f"{path}: bucket key: row {raw.hex()} is not a valid key revision") from None
-            self.revision = main_of(packed)
+            self.revision = main_revision(packed)
             if packed & TOMBSTONE:
                 self.live.discard(key)
             else:

@@ -47,7 +47,7 @@ class Tree:
         self._levels: list[_Level] = []
 
     def __iter__(self) -> Iterator[Node]:
-        for rows, used in cut(self.rows):
+        for rows, used in split_into_leaves(self.rows):
             page, pages = self._take(used)
             yield LeafNode(page, pages, rows)
             yield from self._place((rows[0][0], page), 0)
@@ -120,7 +120,7 @@ class _Level:
         return [self._full + self._children]
 
 
-def cut(rows: Iterable[Row]) -> Iterator[tuple[list[Row], int]]:
+def split_into_leaves(rows: Iterable[Row]) -> Iterator[tuple[list[Row], int]]:
     """Yield the rows of each leaf, together with the number of bytes that the leaf uses."""
     node: list[Row] = []
     used = HEADER.size

@@ -7,7 +7,7 @@ from typing import Final, Protocol
 
 from pyetcd.transport.http2.method import Inbound, Metadata, Method
 
-CROWDED_BYTES: Final = 16 * 1024 * 1024
+BACKLOG_BYTES: Final = 16 * 1024 * 1024
 """The buffered bytes above which a connection is backlogged. Handlers then defer or send from shared memory."""
 
 

@@ -49,8 +49,8 @@ from pyetcd.transport.http2.frames import (
     SETTINGS,
     STREAM_MASK,
     WINDOW_UPDATE,
-    ConnectionFault,
     ErrorCode,
+    HTTP2ConnectionError,
     read_head,
     read_prefix,
     settings_frame,
@@ -71,7 +71,7 @@ from pyetcd.transport.http2.resolver import RequestResolver
 from pyetcd.transport.http2.send_buffer import Piece, Traffic
 from pyetcd.transport.http2.sending import take
 from pyetcd.transport.http2.stream_states import StreamState
-from pyetcd.transport.http2.streams import handler_failed, open_stream, overloaded, start
+from pyetcd.transport.http2.streams import handle_overload, handler_failed, open_stream, start
 
 _LARGEST_WORD: Final = MIN_MAX_FRAME << 8 | 0xFF
 _WINDOW_WORD: Final = 4 << 8 | WINDOW_UPDATE
@@ -175,15 +175,15 @@ class Connection:
         must_announce, output.must_announce = output.must_announce, False
         try:
             if output.held > state.settings.max_held:
-                overloaded(state)
+                handle_overload(state)
             if not output.writable and len(output.frames) > MAX_UNSENT_FRAMES:
-                raise ConnectionFault(ErrorCode.ENHANCE_YOUR_CALM, "answers are not read")
+                raise HTTP2ConnectionError(ErrorCode.ENHANCE_YOUR_CALM, "answers are not read")
             state.rest = _parse(state, state.rest + data if state.rest else data)
             if state.complete_calls:
                 _start_complete(state)
             if output.acks:
                 _acknowledge(state)
-        except ConnectionFault as fault:
+        except HTTP2ConnectionError as fault:
             lifetime.fail(state, fault.code, fault.debug)
         output.must_announce = must_announce and not (output.frames or (output.waiting and output.room > 0))
         if state.draining:
@@ -206,7 +206,7 @@ def _parse(state: ConnectionState, buffer: bytes) -> bytes:
     while size - position >= HEAD_SIZE:
         word, flags, stream = read_head(buffer, position)
         if word > _LARGEST_WORD:
-            raise ConnectionFault(ErrorCode.FRAME_SIZE_ERROR, "frame above MAX_FRAME_SIZE")
+            raise HTTP2ConnectionError(ErrorCode.FRAME_SIZE_ERROR, "frame above MAX_FRAME_SIZE")
         start_at = position + HEAD_SIZE
         end = start_at + (word >> 8)
         if end > size:
@@ -218,7 +218,7 @@ def _parse(state: ConnectionState, buffer: bytes) -> bytes:
         elif kind == DATA:
             state.window -= end - start_at
             if state.window < half_window:
-                _give_back(state)
+                _replenish_window(state)
             call = streams.get(stream)
             if (
                 call is not None
@@ -272,23 +272,23 @@ def _parse(state: ConnectionState, buffer: bytes) -> bytes:
 def _read_preface(state: ConnectionState, buffer: bytes) -> bool:
     """Return whether the preface and the header of the client's SETTINGS frame have arrived."""
     if not buffer.startswith(PREFACE[: len(buffer)]):
-        raise ConnectionFault(ErrorCode.PROTOCOL_ERROR, "bogus greeting")
+        raise HTTP2ConnectionError(ErrorCode.PROTOCOL_ERROR, "bogus greeting")
     if len(buffer) < len(PREFACE) + HEAD_SIZE:
         return False
     word, flags, _stream = read_head(buffer, len(PREFACE))
     if word & 0xFF != SETTINGS or flags & ACK:
-        raise ConnectionFault(ErrorCode.PROTOCOL_ERROR, "first frame is not SETTINGS")
+        raise HTTP2ConnectionError(ErrorCode.PROTOCOL_ERROR, "first frame is not SETTINGS")
     state.greeted = True
     state.preface_at = NEVER
     state.wake_at = state.ping_at
     return True
 
 
-def _give_back(state: ConnectionState) -> None:
+def _replenish_window(state: ConnectionState) -> None:
     """Return the connection's receive window to the client, because half of it is used (RFC 9113 §6.9)."""
     whole = state.settings.connection_window
     if state.window < 0:
-        raise ConnectionFault(ErrorCode.FLOW_CONTROL_ERROR, "connection window exceeded")
+        raise HTTP2ConnectionError(ErrorCode.FLOW_CONTROL_ERROR, "connection window exceeded")
     state.output.put(window_frame(0, whole - state.window))
     state.window = whole
 

@@ -9,7 +9,14 @@ from typing import Final
 from pyetcd.transport.http2.frames import MAX_WINDOW
 from pyetcd.transport.http2.head_cache import HeadCache
 from pyetcd.transport.http2.header_assembly import BlockAssembly
-from pyetcd.transport.http2.limits import CONTROL, LASTING, RESETS, ConnectionSettings, PingPolicy, TokenBucket
+from pyetcd.transport.http2.limits import (
+    CONTROL,
+    LONG_LIVED_SECONDS,
+    RESETS,
+    ConnectionSettings,
+    PingPolicy,
+    TokenBucket,
+)
 from pyetcd.transport.http2.output import Output, Stream
 from pyetcd.transport.http2.resolver import RequestResolver
 
@@ -84,7 +91,7 @@ class ConnectionState:
 
         Streams up to ``recent`` will be at ``aging_at``.
         """
-        self.aging_at = now + LASTING
+        self.aging_at = now + LONG_LIVED_SECONDS
         self.resets = TokenBucket("resets", RESETS, now)
         self.control = TokenBucket("frames", CONTROL, now)
         self.pings = PingPolicy(settings)

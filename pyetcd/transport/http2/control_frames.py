@@ -24,14 +24,14 @@ from pyetcd.transport.http2.frames import (
     SETTINGS_ACK,
     STREAM_MASK,
     WINDOW_UPDATE,
-    ConnectionFault,
     ErrorCode,
+    HTTP2ConnectionError,
     read_u32,
 )
 from pyetcd.transport.http2.lifetime import DRAIN_PING, drain_acknowledged
-from pyetcd.transport.http2.limits import ACK_PATIENCE, MOST_FOR_WOKEN, TINY_WINDOW, WOKEN
+from pyetcd.transport.http2.limits import ACK_DELAY, MAX_RESUME_COST, TINY_WINDOW, WOKEN
 from pyetcd.transport.http2.stream_states import StreamInput, StreamState
-from pyetcd.transport.http2.streams import charge, judge, stream_error
+from pyetcd.transport.http2.streams import apply_input, charge, stream_error
 
 _MAX_ACK_BYTES: Final = 1024
 """The maximum bytes of PING acknowledgments in one buffer. Each new acknowledgment copies the buffer."""
@@ -59,7 +59,7 @@ def on_probe(state: ConnectionState, buffer: bytes, at: int) -> bool:
     output.wrote = False
     state.pings.allows(state.now, 0, True)
     if not output.acks:
-        state.acks_due = state.now + ACK_PATIENCE
+        state.acks_due = state.now + ACK_DELAY
     output.acks += PING_ACK + data
     return True
 
@@ -73,9 +73,9 @@ def on_priority(state: ConnectionState, stream: int, _flags: int, payload: bytes
     """Reset a stream that depends on itself; priorities are ignored."""
     charge(state)
     if not stream:
-        raise ConnectionFault(ErrorCode.PROTOCOL_ERROR, "PRIORITY on stream 0")
+        raise HTTP2ConnectionError(ErrorCode.PROTOCOL_ERROR, "PRIORITY on stream 0")
     if len(payload) != 5:
-        raise ConnectionFault(ErrorCode.FRAME_SIZE_ERROR, "PRIORITY payload is not five bytes")
+        raise HTTP2ConnectionError(ErrorCode.FRAME_SIZE_ERROR, "PRIORITY payload is not five bytes")
     if read_u32(payload, 0)[0] & STREAM_MASK != stream:
         return
     call = state.streams.get(stream)
@@ -87,15 +87,15 @@ def on_priority(state: ConnectionState, stream: int, _flags: int, payload: bytes
 
 def on_reset(state: ConnectionState, stream: int, _flags: int, payload: bytes) -> None:
     if not stream:
-        raise ConnectionFault(ErrorCode.PROTOCOL_ERROR, "RST_STREAM on stream 0")
+        raise HTTP2ConnectionError(ErrorCode.PROTOCOL_ERROR, "RST_STREAM on stream 0")
     if len(payload) != 4:
-        raise ConnectionFault(ErrorCode.FRAME_SIZE_ERROR, "RST_STREAM payload is not four bytes")
+        raise HTTP2ConnectionError(ErrorCode.FRAME_SIZE_ERROR, "RST_STREAM payload is not four bytes")
     call = state.streams.get(stream)
     if call is None and stream & 1 and stream <= state.last_stream:
         # A Go client resets every finished stream. The state table ignores the frame in all final states.
         charge(state)
         return
-    if not judge(state, stream, StreamInput.RECV_RESET) or call is None:
+    if not apply_input(state, stream, StreamInput.RECV_RESET) or call is None:
         return
     state.output.drop(call, StreamState.CLOSED)
     state.output.cancel(call)
@@ -107,16 +107,16 @@ def on_reset(state: ConnectionState, stream: int, _flags: int, payload: bytes) -
 def on_settings(state: ConnectionState, stream: int, flags: int, payload: bytes) -> None:
     charge(state)
     if stream:
-        raise ConnectionFault(ErrorCode.PROTOCOL_ERROR, "SETTINGS on a stream")
+        raise HTTP2ConnectionError(ErrorCode.PROTOCOL_ERROR, "SETTINGS on a stream")
     if flags & ACK:
         if payload:
-            raise ConnectionFault(ErrorCode.FRAME_SIZE_ERROR, "SETTINGS acknowledgement with a payload")
+            raise HTTP2ConnectionError(ErrorCode.FRAME_SIZE_ERROR, "SETTINGS acknowledgement with a payload")
         return
     output = state.output
     for name, value in _parameters(payload):
         if name == INITIAL_WINDOW_SIZE and value != output.initial_window:
             woken = output.initial_window_changed(value)
-            charge(state, min(woken // WOKEN, MOST_FOR_WOKEN))
+            charge(state, min(woken // WOKEN, MAX_RESUME_COST))
         elif name == MAX_FRAME_SIZE:
             output.max_frame = value
     output.put(SETTINGS_ACK)
@@ -125,27 +125,27 @@ def on_settings(state: ConnectionState, stream: int, flags: int, payload: bytes)
 def _parameters(payload: bytes) -> list[tuple[int, int]]:
     """Validate all parameters of a SETTINGS frame, and return them in order."""
     if len(payload) % 6:
-        raise ConnectionFault(ErrorCode.FRAME_SIZE_ERROR, "SETTINGS payload is not a multiple of six")
+        raise HTTP2ConnectionError(ErrorCode.FRAME_SIZE_ERROR, "SETTINGS payload is not a multiple of six")
     parameters = list(SETTING.iter_unpack(payload))
     for name, value in parameters:
         if name == ENABLE_PUSH and value > 1:
-            raise ConnectionFault(ErrorCode.PROTOCOL_ERROR, "ENABLE_PUSH is neither 0 nor 1")
+            raise HTTP2ConnectionError(ErrorCode.PROTOCOL_ERROR, "ENABLE_PUSH is neither 0 nor 1")
         if name == INITIAL_WINDOW_SIZE and value > MAX_WINDOW:
-            raise ConnectionFault(ErrorCode.FLOW_CONTROL_ERROR, "INITIAL_WINDOW_SIZE above 2^31-1")
+            raise HTTP2ConnectionError(ErrorCode.FLOW_CONTROL_ERROR, "INITIAL_WINDOW_SIZE above 2^31-1")
         if name == MAX_FRAME_SIZE and not MIN_MAX_FRAME <= value <= MAX_MAX_FRAME:
-            raise ConnectionFault(ErrorCode.PROTOCOL_ERROR, "MAX_FRAME_SIZE out of range")
+            raise HTTP2ConnectionError(ErrorCode.PROTOCOL_ERROR, "MAX_FRAME_SIZE out of range")
     return parameters
 
 
 def on_push_promise(_state: ConnectionState, _stream: int, _flags: int, _payload: bytes) -> None:
-    raise ConnectionFault(ErrorCode.PROTOCOL_ERROR, "a client may not push")
+    raise HTTP2ConnectionError(ErrorCode.PROTOCOL_ERROR, "a client may not push")
 
 
 def on_ping(state: ConnectionState, stream: int, flags: int, payload: bytes) -> None:
     if stream:
-        raise ConnectionFault(ErrorCode.PROTOCOL_ERROR, "PING on a stream")
+        raise HTTP2ConnectionError(ErrorCode.PROTOCOL_ERROR, "PING on a stream")
     if len(payload) != 8:
-        raise ConnectionFault(ErrorCode.FRAME_SIZE_ERROR, "PING payload is not eight bytes")
+        raise HTTP2ConnectionError(ErrorCode.FRAME_SIZE_ERROR, "PING payload is not eight bytes")
     if flags & ACK:
         charge(state)
         if payload == DRAIN_PING:
@@ -153,36 +153,36 @@ def on_ping(state: ConnectionState, stream: int, flags: int, payload: bytes) -> 
         return
     output = state.output
     if not output.acks:
-        state.acks_due = state.now + ACK_PATIENCE
+        state.acks_due = state.now + ACK_DELAY
     output.acks += PING_ACK + payload
     if len(output.acks) > _MAX_ACK_BYTES:
         output.acknowledge()
     wrote, output.wrote = output.wrote, False
     if not state.pings.allows(state.now, len(state.streams), wrote):
-        raise ConnectionFault(ErrorCode.ENHANCE_YOUR_CALM, "too_many_pings")
+        raise HTTP2ConnectionError(ErrorCode.ENHANCE_YOUR_CALM, "too_many_pings")
 
 
 def on_goaway(state: ConnectionState, stream: int, _flags: int, payload: bytes) -> None:
     """Let the in-flight streams continue. The client opens no new streams. gRPC-Go also ignores this frame."""
     charge(state)
     if stream:
-        raise ConnectionFault(ErrorCode.PROTOCOL_ERROR, "GOAWAY on a stream")
+        raise HTTP2ConnectionError(ErrorCode.PROTOCOL_ERROR, "GOAWAY on a stream")
     if len(payload) < 8:
-        raise ConnectionFault(ErrorCode.FRAME_SIZE_ERROR, "GOAWAY payload is too short")
+        raise HTTP2ConnectionError(ErrorCode.FRAME_SIZE_ERROR, "GOAWAY payload is too short")
 
 
 def on_window_update(state: ConnectionState, stream: int, _flags: int, payload: bytes) -> None:
     if len(payload) != 4:
-        raise ConnectionFault(ErrorCode.FRAME_SIZE_ERROR, "WINDOW_UPDATE payload is not four bytes")
+        raise HTTP2ConnectionError(ErrorCode.FRAME_SIZE_ERROR, "WINDOW_UPDATE payload is not four bytes")
     increment = read_u32(payload, 0)[0] & MAX_WINDOW
     if increment < TINY_WINDOW:
         charge(state)
     if not stream:
         if not increment:
-            raise ConnectionFault(ErrorCode.PROTOCOL_ERROR, "WINDOW_UPDATE of zero")
+            raise HTTP2ConnectionError(ErrorCode.PROTOCOL_ERROR, "WINDOW_UPDATE of zero")
         state.output.window_update(increment)
         return
-    if not judge(state, stream, StreamInput.RECV_WINDOW):
+    if not apply_input(state, stream, StreamInput.RECV_WINDOW):
         return
     call = state.streams[stream]
     if not increment:

@@ -5,13 +5,27 @@ from __future__ import annotations
 from typing import Final
 
 from pyetcd.transport.http2.connection_state import ConnectionState
-from pyetcd.transport.http2.frames import END_STREAM, ConnectionFault, ErrorCode, read_prefix, unpadded, window_frame
-from pyetcd.transport.http2.messages import StatusFault
+from pyetcd.transport.http2.frames import (
+    END_STREAM,
+    ErrorCode,
+    HTTP2ConnectionError,
+    read_prefix,
+    unpadded,
+    window_frame,
+)
+from pyetcd.transport.http2.messages import GrpcStatusError
 from pyetcd.transport.http2.method import Code, Kind
 from pyetcd.transport.http2.output import Stream
 from pyetcd.transport.http2.request_head import CallPhase
 from pyetcd.transport.http2.stream_states import StreamInput, StreamState
-from pyetcd.transport.http2.streams import charge, end_of_requests, handler_failed, judge, overloaded, stream_error
+from pyetcd.transport.http2.streams import (
+    apply_input,
+    charge,
+    end_of_requests,
+    handle_overload,
+    handler_failed,
+    stream_error,
+)
 
 _TWO_MESSAGES: Final = "cardinality violation: received multiple request messages for non-client-streaming RPC"
 
@@ -19,12 +33,12 @@ _TWO_MESSAGES: Final = "cardinality violation: received multiple request message
 def on_data(state: ConnectionState, stream: int, flags: int, payload: bytes) -> None:
     """Handle any DATA frame. The caller has already charged it to the connection window."""
     if not stream:
-        raise ConnectionFault(ErrorCode.PROTOCOL_ERROR, "DATA on stream 0")
+        raise HTTP2ConnectionError(ErrorCode.PROTOCOL_ERROR, "DATA on stream 0")
     data = unpadded(flags, payload)
     ended = bool(flags & END_STREAM)
     if not data and not ended:
         charge(state)
-    if not judge(state, stream, StreamInput.RECV_DATA_END if ended else StreamInput.RECV_DATA):
+    if not apply_input(state, stream, StreamInput.RECV_DATA_END if ended else StreamInput.RECV_DATA):
         return
     call = state.streams[stream]
     if not _charge_frame(state, call, len(payload), len(data), ended):
@@ -91,10 +105,10 @@ def _read(state: ConnectionState, call: Stream, data: bytes) -> None:
             if message is None:
                 break
             _on_message(state, call, message)
-    except StatusFault as fault:
+    except GrpcStatusError as fault:
         call.abandon(fault.code, fault.text)
     if output.held > state.settings.max_held:
-        overloaded(state)
+        handle_overload(state)
 
 
 def _on_message(state: ConnectionState, call: Stream, message: bytes) -> None:
@@ -113,4 +127,4 @@ def _on_message(state: ConnectionState, call: Stream, message: bytes) -> None:
         if kind is Kind.UNARY:
             state.complete_calls.append(call)
     elif kind is Kind.SERVER_STREAM:
-        raise StatusFault(Code.INTERNAL, _TWO_MESSAGES)
+        raise GrpcStatusError(Code.INTERNAL, _TWO_MESSAGES)

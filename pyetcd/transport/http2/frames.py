@@ -80,7 +80,7 @@ class ErrorCode(IntEnum):
     HTTP_1_1_REQUIRED = 13
 
 
-class ConnectionFault(Exception):
+class HTTP2ConnectionError(Exception):
     """A connection error by the peer. The server sends GOAWAY with ``code`` and ``debug``, and then closes."""
 
     def __init__(self, code: ErrorCode, debug: str = "") -> None:
@@ -138,10 +138,10 @@ def unpadded(flags: int, payload: bytes) -> bytes:
     if not flags & PADDED:
         return payload
     if not payload:
-        raise ConnectionFault(ErrorCode.FRAME_SIZE_ERROR, "padded frame without its pad length")
+        raise HTTP2ConnectionError(ErrorCode.FRAME_SIZE_ERROR, "padded frame without its pad length")
     end = len(payload) - payload[0]
     if end < 1:
-        raise ConnectionFault(ErrorCode.PROTOCOL_ERROR, "padding longer than the frame")
+        raise HTTP2ConnectionError(ErrorCode.PROTOCOL_ERROR, "padding longer than the frame")
     return payload[1:end]
 
 
@@ -151,5 +151,5 @@ def header_fragment(stream: int, flags: int, payload: bytes) -> tuple[bytes, boo
     if not flags & PRIORITIZED:
         return fragment, False
     if len(fragment) < 5:
-        raise ConnectionFault(ErrorCode.FRAME_SIZE_ERROR, "HEADERS frame too short for its priority")
+        raise HTTP2ConnectionError(ErrorCode.FRAME_SIZE_ERROR, "HEADERS frame too short for its priority")
     return fragment[5:], read_u32(fragment, 0)[0] & STREAM_MASK == stream

@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Final
 
-from pyetcd.transport.http2.call import CROWDED_BYTES
+from pyetcd.transport.http2.call import BACKLOG_BYTES
 from pyetcd.transport.http2.frames import MIN_MAX_FRAME, pack_message, pack_u32
 from pyetcd.transport.http2.method import Code
 from pyetcd.transport.http2.output import Output, Stream
@@ -54,7 +54,7 @@ class GrpcCall(Stream):
 
     @property
     def backlogged(self) -> bool:
-        return self.output.held > CROWDED_BYTES
+        return self.output.held > BACKLOG_BYTES
 
     @property
     def peer(self) -> str:

@@ -37,7 +37,7 @@ class HeadCache:
             self.blocks.clear()
         return fields
 
-    def judge(self, block: bytes) -> tuple[RequestHead, float | None]:
+    def resolve_block(self, block: bytes) -> tuple[RequestHead, float | None]:
         """Return the RequestHead of a block, and its timeout in seconds."""
         head = self.blocks.get(block)
         if head is not None:

@@ -10,7 +10,7 @@ from __future__ import annotations
 from typing import Final
 
 from pyetcd.pb.varint import varint
-from pyetcd.transport.http2.frames import END_HEADERS, MIN_MAX_FRAME, ConnectionFault, ErrorCode
+from pyetcd.transport.http2.frames import END_HEADERS, MIN_MAX_FRAME, ErrorCode, HTTP2ConnectionError
 from pyetcd.transport.http2.headers import HuffmanString
 
 MAX_CONTINUATIONS: Final = 128
@@ -50,21 +50,21 @@ class BlockAssembly:
     def add(self, stream: int, flags: int, fragment: bytes) -> bytes | None:
         """Add a fragment. Return the complete block if this was the last fragment."""
         if stream != self.stream:
-            raise ConnectionFault(ErrorCode.PROTOCOL_ERROR, "CONTINUATION of another stream")
+            raise HTTP2ConnectionError(ErrorCode.PROTOCOL_ERROR, "CONTINUATION of another stream")
         self._frames += 1
         self._take(fragment)
         if self._frames > MAX_CONTINUATIONS + self._size // MIN_MAX_FRAME:
-            raise ConnectionFault(ErrorCode.ENHANCE_YOUR_CALM, "header block in too many frames")
+            raise HTTP2ConnectionError(ErrorCode.ENHANCE_YOUR_CALM, "header block in too many frames")
         if not flags & END_HEADERS:
             return None
         if self._missing:
-            raise ConnectionFault(ErrorCode.COMPRESSION_ERROR, "truncated string")
+            raise HTTP2ConnectionError(ErrorCode.COMPRESSION_ERROR, "truncated string")
         return b"".join((*self._parts, self._rest))
 
     def _take(self, fragment: bytes) -> None:
         self._size += len(fragment)
         if self._size > 2 * self._limit:
-            raise ConnectionFault(ErrorCode.ENHANCE_YOUR_CALM, "header block too large")
+            raise HTTP2ConnectionError(ErrorCode.ENHANCE_YOUR_CALM, "header block too large")
         if self._missing:
             fragment = self._continue_string(fragment)
         block = self._rest + fragment
@@ -96,7 +96,7 @@ class BlockAssembly:
         self._strings = (1 if index else 2) if literal else 0
         self._fields += 1
         if self._fields > MAX_FIELDS:
-            raise ConnectionFault(ErrorCode.ENHANCE_YOUR_CALM, "too many header fields")
+            raise HTTP2ConnectionError(ErrorCode.ENHANCE_YOUR_CALM, "too many header fields")
         return at
 
     def _begin(self, block: bytes, at: int, size: int, body: int) -> int:
@@ -134,4 +134,4 @@ def _number(block: bytes, at: int, prefix: int) -> tuple[int, int]:
         value += (block[at] & 0x7F) << shift
         if block[at] < 0x80:
             return value, at + 1
-    raise ConnectionFault(ErrorCode.COMPRESSION_ERROR, "invalid integer")
+    raise HTTP2ConnectionError(ErrorCode.COMPRESSION_ERROR, "invalid integer")

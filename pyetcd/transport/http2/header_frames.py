@@ -10,8 +10,8 @@ from pyetcd.transport.http2.frames import (
     END_HEADERS,
     END_STREAM,
     STREAM_MASK,
-    ConnectionFault,
     ErrorCode,
+    HTTP2ConnectionError,
     header_fragment,
 )
 from pyetcd.transport.http2.grpc_call import GrpcCall
@@ -22,7 +22,7 @@ from pyetcd.transport.http2.request_head import CallPhase, RequestHead
 from pyetcd.transport.http2.resolver import Malformed, check_trailers
 from pyetcd.transport.http2.status import trailer_block
 from pyetcd.transport.http2.stream_states import StreamInput, StreamState
-from pyetcd.transport.http2.streams import end_of_requests, judge, open_stream, stream_error
+from pyetcd.transport.http2.streams import apply_input, end_of_requests, open_stream, stream_error
 
 _MAX_GAPS: Final = 64
 _LARGE_HEADER_BYTES: Final = 64 * 1024
@@ -31,7 +31,7 @@ _DEADLINE: Final = trailer_block(Code.DEADLINE_EXCEEDED, "context deadline excee
 
 def on_headers(state: ConnectionState, stream: int, flags: int, payload: bytes) -> None:
     if not stream:
-        raise ConnectionFault(ErrorCode.PROTOCOL_ERROR, "HEADERS on stream 0")
+        raise HTTP2ConnectionError(ErrorCode.PROTOCOL_ERROR, "HEADERS on stream 0")
     if flags & ~END_STREAM == END_HEADERS:
         _on_block(state, stream, flags, payload, False)
         return
@@ -48,7 +48,7 @@ def on_continuation(
 ) -> None:
     """Handle any frame that arrives while a header block is being assembled."""
     if kind != CONTINUATION:
-        raise ConnectionFault(ErrorCode.PROTOCOL_ERROR, "header block interrupted by another frame")
+        raise HTTP2ConnectionError(ErrorCode.PROTOCOL_ERROR, "header block interrupted by another frame")
     block = assembly.add(stream & STREAM_MASK, flags, payload)
     if block is not None:
         state.assembly = None
@@ -56,18 +56,18 @@ def on_continuation(
 
 
 def on_stray_continuation(_state: ConnectionState, _stream: int, _flags: int, _payload: bytes) -> None:
-    raise ConnectionFault(ErrorCode.PROTOCOL_ERROR, "CONTINUATION without HEADERS")
+    raise HTTP2ConnectionError(ErrorCode.PROTOCOL_ERROR, "CONTINUATION without HEADERS")
 
 
 def _on_block(state: ConnectionState, stream: int, flags: int, block: bytes, self_dependent: bool) -> None:
     """Handle a complete header block, which opens a stream, contains trailers, or is an error."""
     ended = bool(flags & END_STREAM)
     if not stream & 1:
-        raise ConnectionFault(ErrorCode.PROTOCOL_ERROR, "a client opened an even stream")
+        raise HTTP2ConnectionError(ErrorCode.PROTOCOL_ERROR, "a client opened an even stream")
     if stream <= state.last_stream:
         _on_late_block(state, stream, ended, block)
         return
-    head, timeout = state.heads.judge(block)
+    head, timeout = state.heads.resolve_block(block)
     _remember(state, stream)
     output = state.output
     if self_dependent:
@@ -149,7 +149,7 @@ def _record_content_length(state: ConnectionState, stream: int, length: int) -> 
 def _on_late_block(state: ConnectionState, stream: int, ended: bool, block: bytes) -> None:
     """Handle a header block on an existing stream: as trailers if it is open, or else by the state table."""
     fields = state.heads.decode(block)
-    if not judge(state, stream, StreamInput.RECV_HEADERS_END if ended else StreamInput.RECV_HEADERS):
+    if not apply_input(state, stream, StreamInput.RECV_HEADERS_END if ended else StreamInput.RECV_HEADERS):
         return
     call = state.streams[stream]
     try:

@@ -16,7 +16,7 @@ from hpack.hpack import decode_integer
 from hpack.huffman_table import HUFFMAN_COMPLETE, HUFFMAN_EMIT_SYMBOL, HUFFMAN_FAIL, HUFFMAN_TABLE
 from hpack.table import HeaderTable
 
-from pyetcd.transport.http2.frames import ConnectionFault, ErrorCode
+from pyetcd.transport.http2.frames import ErrorCode, HTTP2ConnectionError
 
 Field = tuple[bytes, bytes]
 
@@ -41,7 +41,7 @@ class _HuffmanSteps(dict[int, tuple[int, bytes, bool]]):
         for nibble in (byte >> 4, byte & 0xF):
             state, flags, symbol = HUFFMAN_TABLE[(state << 4) + nibble]
             if flags & HUFFMAN_FAIL:
-                raise ConnectionFault(ErrorCode.COMPRESSION_ERROR, "invalid Huffman code")
+                raise HTTP2ConnectionError(ErrorCode.COMPRESSION_ERROR, "invalid Huffman code")
             if flags & HUFFMAN_EMIT_SYMBOL:
                 out.append(symbol)
         step = self[key] = (state << 8, bytes(out), bool(flags & HUFFMAN_COMPLETE))
@@ -61,7 +61,7 @@ def unhuffman(data: bytes) -> bytes:
         state, symbols, complete = steps[state | byte]
         out.append(symbols)
     if not complete:
-        raise ConnectionFault(ErrorCode.COMPRESSION_ERROR, "invalid Huffman padding")
+        raise HTTP2ConnectionError(ErrorCode.COMPRESSION_ERROR, "invalid Huffman padding")
     return b"".join(out)
 
 
@@ -87,7 +87,7 @@ class HuffmanString:
     def end(self) -> bytes:
         """Return the whole string; COMPRESSION_ERROR when the code or its padding is wrong."""
         if not self._complete:
-            raise ConnectionFault(ErrorCode.COMPRESSION_ERROR, "invalid Huffman padding")
+            raise HTTP2ConnectionError(ErrorCode.COMPRESSION_ERROR, "invalid Huffman padding")
         return b"".join(self._out)
 
 
@@ -97,7 +97,7 @@ def _integer(block: bytes, position: int, prefix: int) -> tuple[int, int]:
     try:
         number, consumed = decode_integer(window, prefix)
     except HPACKError as problem:
-        raise ConnectionFault(ErrorCode.COMPRESSION_ERROR, "invalid integer") from problem
+        raise HTTP2ConnectionError(ErrorCode.COMPRESSION_ERROR, "invalid integer") from problem
     return number, position + consumed
 
 
@@ -111,7 +111,7 @@ def _string(block: bytes, position: int) -> tuple[bytes, int]:
         position += 1
     end = position + length
     if end > len(block):
-        raise ConnectionFault(ErrorCode.COMPRESSION_ERROR, "truncated string")
+        raise HTTP2ConnectionError(ErrorCode.COMPRESSION_ERROR, "truncated string")
     value = block[position:end]
     return (unhuffman(value) if huffman else value), end
 
@@ -138,7 +138,7 @@ class HeaderDecoder:
         try:
             return self._decode(block)
         except IndexError:
-            raise ConnectionFault(ErrorCode.COMPRESSION_ERROR, "invalid index or truncated block") from None
+            raise HTTP2ConnectionError(ErrorCode.COMPRESSION_ERROR, "invalid index or truncated block") from None
 
     def _decode(self, block: bytes) -> tuple[Field, ...]:
         entries = self._entries
@@ -166,7 +166,7 @@ class HeaderDecoder:
                 full, index = 6, byte & 0x3F
                 position = self._literal(block, position, full, 0x3F, index, fields)
             elif byte & 0x20:
-                raise ConnectionFault(ErrorCode.COMPRESSION_ERROR, "table size update inside a block")
+                raise HTTP2ConnectionError(ErrorCode.COMPRESSION_ERROR, "table size update inside a block")
             else:
                 position = self._literal(block, position, 4, 0x0F, byte & 0x0F, fields)
         return tuple(fields)
@@ -211,7 +211,7 @@ class HeaderDecoder:
         else:
             size, position = block[position] & 0x1F, position + 1
         if size > TABLE_SIZE:
-            raise ConnectionFault(ErrorCode.COMPRESSION_ERROR, "table size above SETTINGS_HEADER_TABLE_SIZE")
+            raise HTTP2ConnectionError(ErrorCode.COMPRESSION_ERROR, "table size above SETTINGS_HEADER_TABLE_SIZE")
         self.changes += 1
         self._max_size = size
         while self._size > size:

@@ -6,7 +6,7 @@ from typing import Final
 
 from pyetcd.transport.http2.connection_state import NEVER, ConnectionState
 from pyetcd.transport.http2.frames import MAX_WINDOW, ErrorCode, goaway_frame, ping_frame
-from pyetcd.transport.http2.limits import LASTING
+from pyetcd.transport.http2.limits import LONG_LIVED_SECONDS
 from pyetcd.transport.http2.method import Code
 from pyetcd.transport.http2.stream_states import StreamState
 
@@ -35,9 +35,9 @@ def deadline(state: ConnectionState, timeout: float) -> float:
 
 def age(state: ConnectionState) -> None:
     """Mark the streams that were open at the last call as long-lived, or all streams if that call was long ago."""
-    state.lasting = state.last_stream if state.now >= state.aging_at + LASTING else state.recent
+    state.lasting = state.last_stream if state.now >= state.aging_at + LONG_LIVED_SECONDS else state.recent
     state.recent = state.last_stream
-    state.aging_at = state.now + LASTING
+    state.aging_at = state.now + LONG_LIVED_SECONDS
 
 
 def tick(state: ConnectionState, now: float) -> None:

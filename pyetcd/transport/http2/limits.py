@@ -13,7 +13,7 @@ from dataclasses import dataclass
 from math import inf
 from typing import Final
 
-from pyetcd.transport.http2.frames import ConnectionFault, ErrorCode
+from pyetcd.transport.http2.frames import ErrorCode, HTTP2ConnectionError
 
 UNLIMITED_STREAMS: Final = 0xFFFF_FFFF
 LARGEST_HEADER_LIST: Final = 16 * 1024 * 1024
@@ -27,7 +27,7 @@ long-lived streams are free, because those streams counted against the limit. Ex
 watches, or that cancels as many calls during a disk stall.
 """
 
-LASTING: Final = 0.1
+LONG_LIVED_SECONDS: Final = 0.1
 """Seconds after which an open stream counts as long-lived."""
 
 CONTROL: Final = (10_000, 1_000.0)
@@ -41,7 +41,7 @@ TINY_WINDOW: Final = 1_024
 
 WOKEN: Final = 16
 """The number of stalled calls that a SETTINGS frame may resume per token."""
-MOST_FOR_WOKEN: Final = 1_000
+MAX_RESUME_COST: Final = 1_000
 """The maximum tokens that a SETTINGS frame costs for resuming calls."""
 
 MAX_UNSENT_FRAMES: Final = 10_000
@@ -52,7 +52,7 @@ MAX_STRIKES: Final = 2
 IDLE_PING_INTERVAL: Final = 7200.0
 """The minimum seconds between PINGs from a client that has no call in flight."""
 
-ACK_PATIENCE: Final = 0.1
+ACK_DELAY: Final = 0.1
 """Seconds for which a PING acknowledgment may wait, so that it shares a write with a response.
 
 Go's client sends a PING with nearly every request to measure the bandwidth. The delay does not affect keepalive PINGs,
@@ -127,7 +127,7 @@ class TokenBucket:
         self._filled_at = now
         self._worked = work
         if self._tokens < 0:
-            raise ConnectionFault(ErrorCode.ENHANCE_YOUR_CALM, f"too many {self.name}")
+            raise HTTP2ConnectionError(ErrorCode.ENHANCE_YOUR_CALM, f"too many {self.name}")
 
 
 class PingPolicy:

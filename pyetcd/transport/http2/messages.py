@@ -12,7 +12,7 @@ from pyetcd.transport.http2.frames import PREFIX
 from pyetcd.transport.http2.method import Code
 
 
-class StatusFault(Exception):
+class GrpcStatusError(Exception):
     """A client error that fails its call with this status. The connection stays open."""
 
     def __init__(self, code: int, text: str) -> None:
@@ -56,7 +56,7 @@ class MessageReader:
         flag, length = PREFIX.unpack_from(buffer)
         if length > self._max_receive:
             text = f"grpc: received message larger than max ({length} vs. {self._max_receive})"
-            raise StatusFault(Code.RESOURCE_EXHAUSTED, text)
+            raise GrpcStatusError(Code.RESOURCE_EXHAUSTED, text)
         end = self._need = 5 + length
         if len(buffer) < end:
             return None
@@ -67,9 +67,9 @@ class MessageReader:
 
     def _uncompressed(self, flag: int, body: bytes) -> bytes:
         if flag != 1:
-            raise StatusFault(Code.INTERNAL, f"grpc: received unexpected payload format {flag}")
+            raise GrpcStatusError(Code.INTERNAL, f"grpc: received unexpected payload format {flag}")
         if self._encoding is None:
-            raise StatusFault(Code.INTERNAL, "grpc: compressed flag set with identity or empty encoding")
+            raise GrpcStatusError(Code.INTERNAL, "grpc: compressed flag set with identity or empty encoding")
         return gunzip(body, self._max_receive)
 
 
@@ -80,11 +80,11 @@ def decompressor_missing(encoding: bytes) -> tuple[int, str]:
 def gunzip(body: bytes, limit: int) -> bytes:
     """Uncompress a message, never inflating more than ``limit`` + 1 bytes.  Raises GrpcStatusError."""
     if len(body) < 10:
-        raise StatusFault(
+        raise GrpcStatusError(
             Code.INTERNAL, f"grpc: failed to decompress the message: {'unexpected EOF' if body else 'EOF'}"
         )
     if body[:3] != b"\x1f\x8b\x08":
-        raise StatusFault(Code.INTERNAL, "grpc: failed to decompress the message: gzip: invalid header")
+        raise GrpcStatusError(Code.INTERNAL, "grpc: failed to decompress the message: gzip: invalid header")
     rest, out = memoryview(body), bytearray()
     while rest:
         rest = _next_member(rest, out, limit)
@@ -101,13 +101,15 @@ def _next_member(body: memoryview, out: bytearray, limit: int) -> memoryview:
     at, step = 0, 64
     while not engine.eof:
         if at >= len(body):
-            raise StatusFault(Code.INTERNAL, "grpc: failed to read decompressed data: unexpected EOF")
+            raise GrpcStatusError(Code.INTERNAL, "grpc: failed to read decompressed data: unexpected EOF")
         try:
             out += engine.decompress(body[at : at + step], limit + 1 - len(out))
         except zlib.error as problem:
-            raise StatusFault(Code.INTERNAL, f"grpc: failed to read decompressed data: {_go_text(problem)}") from None
+            raise GrpcStatusError(
+                Code.INTERNAL, f"grpc: failed to read decompressed data: {_go_text(problem)}"
+            ) from None
         if len(out) > limit:
-            raise StatusFault(
+            raise GrpcStatusError(
                 Code.RESOURCE_EXHAUSTED, f"grpc: received message after decompression larger than max {limit}"
             )
         at, step = min(at + step, len(body)), 2 * step

@@ -15,8 +15,8 @@ from pyetcd.transport.http2.frames import (
     FRAME,
     MAX_WINDOW,
     MIN_MAX_FRAME,
-    ConnectionFault,
     ErrorCode,
+    HTTP2ConnectionError,
     header_frames,
     pack_u32,
     reset_frame,
@@ -162,7 +162,7 @@ class Output:
         self._burst -= used
         self._window += increment - used
         if self._window > MAX_WINDOW:
-            raise ConnectionFault(ErrorCode.FLOW_CONTROL_ERROR, "connection window above 2^31-1")
+            raise HTTP2ConnectionError(ErrorCode.FLOW_CONTROL_ERROR, "connection window above 2^31-1")
         self._grant()
 
     def stream_window_update(self, call: Stream, increment: int) -> bool:
@@ -189,7 +189,7 @@ class Output:
         if size + self._most_credit > MAX_WINDOW:
             self._most_credit = max((call.credit for call in self.streams.values()), default=0)
             if size + self._most_credit > MAX_WINDOW:
-                raise ConnectionFault(ErrorCode.FLOW_CONTROL_ERROR, "stream window above 2^31-1")
+                raise HTTP2ConnectionError(ErrorCode.FLOW_CONTROL_ERROR, "stream window above 2^31-1")
         woken = len(self.stalled) if grown else 0
         if woken:
             self.waiting |= self.stalled

@@ -114,11 +114,11 @@ class MixedResolver(RequestResolver):
         self._answer = answer
         self._plain = Method(b"", Kind.BIDI, self._open)
 
-    def judge(
+    def route_request(
         self, head: RequestHead, pseudo: dict[bytes, bytes], fields: tuple[Field, ...], timeout: bytes | None
     ) -> None:
         if self.is_grpc(fields):
-            super().judge(head, pseudo, fields, timeout)
+            super().route_request(head, pseudo, fields, timeout)
             return
         head.metadata = Metadata(pseudo.get(b":path", b""), pseudo.get(b":authority", b""), fields)
         head.method = head.handler = self._plain

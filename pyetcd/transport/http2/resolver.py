@@ -100,7 +100,7 @@ class RequestResolver:
             pseudo = parse_pseudo_headers(fields)
             self._check_request(pseudo)
             head.expected = _content_length(fields)
-            self.judge(head, pseudo, fields, timeout)
+            self.route_request(head, pseudo, fields, timeout)
         except Malformed as problem:
             head.reset = problem.code
         return head
@@ -113,7 +113,7 @@ class RequestResolver:
         if connect == bool(pseudo.get(b":path")) or connect == bool(pseudo.get(b":scheme")):
             raise Malformed
 
-    def judge(
+    def route_request(
         self, head: RequestHead, pseudo: dict[bytes, bytes], fields: tuple[Field, ...], timeout: bytes | None
     ) -> None:
         """Fills ``head`` for a well-formed request."""

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Final
 
 from pyetcd.transport.http2.connection_state import ConnectionState
-from pyetcd.transport.http2.frames import ConnectionFault, ErrorCode
+from pyetcd.transport.http2.frames import ErrorCode, HTTP2ConnectionError
 from pyetcd.transport.http2.method import Code, Kind
 from pyetcd.transport.http2.output import Stream
 from pyetcd.transport.http2.request_head import CallPhase
@@ -25,7 +25,7 @@ def charge(state: ConnectionState, cost: int = 1) -> None:
     state.control.spend(state.now, state.last_stream // 2 + state.output.data_frames, cost)
 
 
-def state_of(state: ConnectionState, stream: int) -> StreamState:
+def stream_state(state: ConnectionState, stream: int) -> StreamState:
     """Return the state of a stream that has no call."""
     if not stream & 1 or stream > state.last_stream:
         return StreamState.IDLE
@@ -36,10 +36,10 @@ def state_of(state: ConnectionState, stream: int) -> StreamState:
     return StreamState.CLOSED
 
 
-def judge(state: ConnectionState, stream: int, stream_input: StreamInput) -> bool:
+def apply_input(state: ConnectionState, stream: int, stream_input: StreamInput) -> bool:
     """Apply a frame to the state table. Return False to drop it. A connection error raises HTTP2ConnectionError."""
     call = state.streams.get(stream)
-    outcome = TABLE[call.state if call is not None else state_of(state, stream), stream_input]
+    outcome = TABLE[call.state if call is not None else stream_state(state, stream), stream_input]
     verdict = outcome.verdict
     if verdict is Verdict.MOVE:
         if call is not None:
@@ -52,7 +52,7 @@ def judge(state: ConnectionState, stream: int, stream_input: StreamInput) -> boo
         else:
             state.output.reset_stream(stream, outcome.code)
     elif verdict is Verdict.CONNECTION_ERROR:
-        raise ConnectionFault(outcome.code, f"{stream_input.name} on a stream that is {outcome.state.name}")
+        raise HTTP2ConnectionError(outcome.code, f"{stream_input.name} on a stream that is {outcome.state.name}")
     return False
 
 
@@ -63,11 +63,11 @@ def stream_error(state: ConnectionState, call: Stream, code: ErrorCode) -> None:
     state.resets.spend(state.now)
 
 
-def overloaded(state: ConnectionState) -> None:
+def handle_overload(state: ConnectionState) -> None:
     """Refuse new calls because too much data is buffered. Above twice the limit, close the connection."""
     state.refusing = True
     if state.output.held > 2 * state.settings.max_held:
-        raise ConnectionFault(ErrorCode.ENHANCE_YOUR_CALM, "too much data held for this connection")
+        raise HTTP2ConnectionError(ErrorCode.ENHANCE_YOUR_CALM, "too much data held for this connection")
 
 
 # -- handlers ----------------------------------------------------------------------------------------------------------

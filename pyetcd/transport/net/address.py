@@ -180,7 +180,7 @@ def tune(connected: socket.socket, user_timeout: float = 0) -> None:
             connected.setsockopt(socket.IPPROTO_TCP, getattr(socket, name), value)
 
 
-def printed(name: object) -> str:
+def format_peer(name: object) -> str:
     """Return a socket address as gRPC prints a peer: ``127.0.0.1:4711``, ``[::1]:4711``, a path, or ``@``."""
     if isinstance(name, tuple):
         host, port = name[0], name[1]
@@ -191,11 +191,11 @@ def printed(name: object) -> str:
 
 
 def printed_address(address: Any) -> str:
-    """Format a Twisted IAddress as ``printed`` does."""
-    return printed((address.host, address.port) if hasattr(address, "host") else address.name)
+    """Format a Twisted IAddress as ``format_peer`` does."""
+    return format_peer((address.host, address.port) if hasattr(address, "host") else address.name)
 
 
-def host_of(address: Any) -> str:
+def address_host(address: Any) -> str:
     """Return the host of an IAddress; empty for Unix sockets."""
     host: str = getattr(address, "host", "")
     return host.removeprefix("::ffff:")
@@ -204,4 +204,4 @@ def host_of(address: Any) -> str:
 def host_port(listening: socket.socket) -> str:
     """Return the address a socket listens on as Go prints it: every address of both families is ``[::]``."""
     name = listening.getsockname()
-    return printed(name)
+    return format_peer(name)

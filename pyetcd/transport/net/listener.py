@@ -8,11 +8,11 @@ from typing import Any
 from twisted.internet.interfaces import IAddress
 from twisted.internet.protocol import Factory
 
-from pyetcd.transport.net.address import PathSocket, printed
+from pyetcd.transport.net.address import PathSocket, format_peer
 from pyetcd.transport.net.fd_limit import first_reserved
 from pyetcd.transport.net.port import Port, ProtocolDetection, TLSOptions
 from pyetcd.transport.net.protocol_detection import ProtocolDetector
-from pyetcd.transport.net.reactor_loop import Reactor, Turns
+from pyetcd.transport.net.reactor_loop import Reactor, ReactorLoop
 from pyetcd.transport.net.session import ConnectionFactory
 
 
@@ -30,8 +30,8 @@ def listen_on(
     ``listening`` must be bound and listening, and the port takes ownership of it. ``greeting`` selects how the protocol
     of a plain connection is determined. ``secured`` enables TLS.
     """
-    name = printed(listening.getsockname())
-    port = Port(Turns(reactor), new_connection, http_factory, name, greeting=greeting, secured=secured)
+    name = format_peer(listening.getsockname())
+    port = Port(ReactorLoop(reactor), new_connection, http_factory, name, greeting=greeting, secured=secured)
     accepting = reactor.adoptStreamPort(listening.fileno(), listening.family, PortFactory(port))
 
     def close() -> None:

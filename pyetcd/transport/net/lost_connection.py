@@ -7,7 +7,7 @@ from typing import Any
 from twisted.internet.error import ConnectionDone
 
 
-def cause_of(reason: Any) -> str:
+def describe_cause(reason: Any) -> str:
     """Return a short description of the cause, or an empty string if the peer closed the connection cleanly."""
     if reason is None or reason.check(ConnectionDone):
         return ""

@@ -14,18 +14,18 @@ is Any because type checkers do not understand Zope interfaces.
 """
 
 
-def soon_of(reactor: Reactor) -> Callable[..., object]:
+def soon_function(reactor: Reactor) -> Callable[..., object]:
     """Return a function that runs a callback in the next iteration. LoopReactor has a faster one than callLater."""
     return getattr(reactor, "soon", None) or partial(reactor.callLater, 0)
 
 
-class Turns:
+class ReactorLoop:
     """An EventLoop on an IReactorTime: a reactor, or twisted.internet.task.Clock in a test."""
 
     def __init__(self, reactor: Reactor) -> None:
         self._call_later = reactor.callLater
         self.now: Callable[[], float] = reactor.seconds
-        self.soon: Callable[[Callable[[], object]], object] = soon_of(reactor)
+        self.soon: Callable[[Callable[[], object]], object] = soon_function(reactor)
 
     def later(self, seconds: float, action: Callable[[], object]) -> Callable[[], None]:
         return partial(cancel, self._call_later(seconds, action))

@@ -8,7 +8,7 @@ from typing import Any
 from twisted.internet.defer import Deferred
 from twisted.internet.protocol import Protocol
 
-from pyetcd.transport.net.lost_connection import cause_of
+from pyetcd.transport.net.lost_connection import describe_cause
 from pyetcd.transport.net.tls_transport import TLSTransport
 
 
@@ -33,7 +33,7 @@ class ClientHandshake(Protocol):
         self._step()
 
     def connectionLost(self, reason: Any = None) -> None:
-        self._fail(ConnectionError(cause_of(reason) or "unexpected EOF"))
+        self._fail(ConnectionError(describe_cause(reason) or "unexpected EOF"))
 
     def _step(self) -> None:
         try:

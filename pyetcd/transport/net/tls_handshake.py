@@ -13,15 +13,15 @@ from twisted.internet.interfaces import IHalfCloseableProtocol
 from twisted.internet.protocol import Protocol
 from zope.interface import classImplements
 
-from pyetcd.transport.net.address import host_of, printed_address
-from pyetcd.transport.net.lost_connection import cause_of
+from pyetcd.transport.net.address import address_host, printed_address
+from pyetcd.transport.net.lost_connection import describe_cause
 from pyetcd.transport.net.port import Port, TLSOptions
 from pyetcd.transport.net.session import Session
 from pyetcd.transport.net.tls_transport import TLSTransport
 from pyetcd.transport.tls.client_hello import ClientHello, hello_size, looks_like_tls, read_hello
 from pyetcd.transport.tls.go_errors import EOF, NOT_TLS, handshake_error
 from pyetcd.transport.tls.identity import SecurePeer
-from pyetcd.transport.tls.security import ClientRefused, Rejection
+from pyetcd.transport.tls.security import ClientRejected, Rejection
 from pyetcd.transport.tls.suites import forbidden_for_http2
 
 HANDSHAKE_TIMEOUT: Final = 10.0
@@ -74,7 +74,7 @@ class ServerHandshake(Protocol):
 
     def connectionLost(self, reason: Any = None) -> None:
         self._cancel_timeout()
-        cause = cause_of(reason)
+        cause = describe_cause(reason)
         self._reject(f"read {self._ends()}: read: {cause}" if cause else EOF)
         self._done = True
         self._tls = None
@@ -104,7 +104,7 @@ class ServerHandshake(Protocol):
     def _begin(self, hello: ClientHello) -> None:
         try:
             context = self._security.begin(hello)
-        except ClientRefused as refusal:
+        except ClientRejected as refusal:
             self._reject(str(refusal))
             self.transport.write(b"\x15\x03\x03\x00\x02\x02" + bytes((refusal.alert or 80,)))
             self.transport.loseConnection()
@@ -138,7 +138,7 @@ class ServerHandshake(Protocol):
         else:
             self._flush()
             self._handshaken = True
-            self._security.judge(tls, host_of(self.transport.getPeer()), self._client_checked)
+            self._security.check_client(tls, address_host(self.transport.getPeer()), self._client_checked)
 
     def _flush(self) -> None:
         data = self._outgoing.read()

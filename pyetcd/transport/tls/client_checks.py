@@ -12,7 +12,7 @@ from collections.abc import Iterable
 from cryptography import x509
 
 from pyetcd.transport.tls.client_certificate import Certificate
-from pyetcd.transport.tls.files import TLSProblem, read_file
+from pyetcd.transport.tls.files import TLSError, read_file
 
 _cached_lists: dict[str, tuple[bytes, frozenset[int]]] = {}
 
@@ -23,9 +23,9 @@ def check_allowed(certificate: Certificate, cns: tuple[str, ...], hostnames: tup
     The names come from --client-cert-allowed-hostname, --peer-cert-allowed-cn and --peer-cert-allowed-hostname.
     """
     if cns and certificate.common_name not in cns:
-        raise TLSProblem("client certificate authentication failed")
+        raise TLSError("client certificate authentication failed")
     if hostnames and not any(certificate.covers(host) for host in hostnames):
-        raise TLSProblem("client certificate authentication failed")
+        raise TLSError("client certificate authentication failed")
 
 
 def check_revoked(path: str, chain: Iterable[x509.Certificate]) -> None:
@@ -38,7 +38,7 @@ def check_revoked(path: str, chain: Iterable[x509.Certificate]) -> None:
         serial = certificate.serial_number
         if serial in revoked:
             serial_hex = serial.to_bytes((serial.bit_length() + 7) // 8, "big").hex()
-            raise TLSProblem(f"transport: certificate serial {serial_hex} revoked")
+            raise TLSError(f"transport: certificate serial {serial_hex} revoked")
 
 
 def _revoked(path: str, content: bytes) -> frozenset[int]:
@@ -48,7 +48,7 @@ def _revoked(path: str, content: bytes) -> frozenset[int]:
     try:
         serials = frozenset(entry.serial_number for entry in x509.load_der_x509_crl(content))
     except ValueError:
-        raise TLSProblem("x509: malformed crl") from None
+        raise TLSError("x509: malformed crl") from None
     _cached_lists[path] = content, serials
     return serials
 
@@ -65,7 +65,7 @@ def check_address(certificate: Certificate, address: str) -> tuple[str, ...]:
             return ()
         if not certificate.dns_names:
             valid = ", ".join(map(str, certificate.ip_addresses))
-            raise TLSProblem(f"x509: certificate is valid for {valid}, not {address}")
+            raise TLSError(f"x509: certificate is valid for {valid}, not {address}")
     return certificate.dns_names
 
 
@@ -86,7 +86,7 @@ def check_names(address: str, names: tuple[str, ...]) -> None:
         if address in found:
             return
     listed = " ".join(f'"{name}"' for name in names)
-    raise TLSProblem(f'tls: "{address}" does not match any of DNSNames [{listed}]{error_text}')
+    raise TLSError(f'tls: "{address}" does not match any of DNSNames [{listed}]{error_text}')
 
 
 def _named(found: tuple[str, list[str], list[str]], names: tuple[str, ...]) -> bool:

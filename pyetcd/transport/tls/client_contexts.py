@@ -25,17 +25,17 @@ class ClientContexts:
 
     def current(self) -> ssl.SSLContext:
         """Return the context for a new handshake, and rebuild it if a file has changed. Raises ConnectionError."""
-        from pyetcd.transport.tls.files import TLSProblem, read_file
+        from pyetcd.transport.tls.files import TLSError, read_file
 
         try:
             files = tuple(map(read_file, filter(None, (*self._pair, self._info.trusted_ca_file))))
             if self._context is None or files != self._files:
                 self._context, self._files = self._new_context(), files
-        except TLSProblem as problem:
+        except TLSError as problem:
             raise ConnectionError(str(problem)) from None
         return self._context
 
-    def judge(self, tls: ssl.SSLObject) -> None:
+    def verify_server(self, tls: ssl.SSLObject) -> None:
         """Raise ConnectionError if the server's certificate has none of the names that are allowed for peers."""
         info = self._info
         der = tls.getpeercert(binary_form=True)
@@ -44,12 +44,12 @@ class ClientContexts:
 
             from pyetcd.transport.tls.client_certificate import read_certificate
             from pyetcd.transport.tls.client_checks import check_allowed
-            from pyetcd.transport.tls.files import TLSProblem
+            from pyetcd.transport.tls.files import TLSError
 
             certificate = read_certificate(x509.load_der_x509_certificate(der))
             try:
                 check_allowed(certificate, info.allowed_cns, info.allowed_hostnames)
-            except TLSProblem as problem:
+            except TLSError as problem:
                 raise ConnectionError(str(problem)) from None
 
     @property

@@ -13,9 +13,9 @@ from contextlib import contextmanager
 from tempfile import NamedTemporaryFile
 
 from pyetcd.log_interface import LineLog
-from pyetcd.transport.tls.files import FileMissing, TLSProblem, authorities, blocks, check_pair, read_file, read_pair
+from pyetcd.transport.tls.files import FileMissing, TLSError, authorities, blocks, check_pair, read_file, read_pair
 from pyetcd.transport.tls.info import TLSInfo
-from pyetcd.transport.tls.suites import USUAL, openssl_names
+from pyetcd.transport.tls.suites import DEFAULT_SUITES, openssl_names
 
 _VERSIONS = {
     "": ssl.TLSVersion.MAXIMUM_SUPPORTED,
@@ -50,7 +50,7 @@ class ServerContexts:
             if pair != self._pair:
                 check_pair(*pair)
                 self._context, self._pair = self._new_context(), pair
-        except TLSProblem as problem:
+        except TLSError as problem:
             missing = isinstance(problem, FileMissing)
             message = "failed to find peer cert files" if missing else "failed to create peer certificate"
             self._log.warn(message, cert_file=info.cert_file, key_file=info.key_file, error=str(problem))
@@ -84,7 +84,7 @@ def trust(context: ssl.SSLContext, known: bytes | None, purpose: ssl.Purpose) ->
 
 
 def _no_password() -> str:
-    raise TLSProblem("tls: failed to parse private key")
+    raise TLSError("tls: failed to parse private key")
 
 
 def load_pair(context: ssl.SSLContext, cert_file: str, key_file: str) -> None:
@@ -94,7 +94,7 @@ def load_pair(context: ssl.SSLContext, cert_file: str, key_file: str) -> None:
         with _normalized_file(cert_file) as cert, _normalized_file(key_file) as key:
             context.load_cert_chain(cert, key, refuse)
     except (ssl.SSLError, OSError) as error:
-        raise TLSProblem(f"tls: {str(error).lower()}") from None
+        raise TLSError(f"tls: {str(error).lower()}") from None
 
 
 @contextmanager
@@ -118,19 +118,19 @@ def choose_suites(context: ssl.SSLContext, info: TLSInfo) -> None:
     """Set the protocol versions and cipher suites from the flags. Raises TLSError."""
     context.minimum_version = _VERSIONS[info.min_version or "TLS1.2"]
     context.maximum_version = _VERSIONS[info.max_version]
-    names = openssl_names(info.cipher_suites) if info.cipher_suites else list(USUAL)
+    names = openssl_names(info.cipher_suites) if info.cipher_suites else list(DEFAULT_SUITES)
     if names:
         context.set_ciphers(f"{':'.join(names)}:{_SECURITY_LEVEL}")
     elif info.max_version != "TLS1.2":
         context.minimum_version = ssl.TLSVersion.TLSv1_3
     else:
-        raise TLSProblem("tls: none of the cipher suites is available")
+        raise TLSError("tls: none of the cipher suites is available")
 
 
 def check_settings(info: TLSInfo) -> None:
     """Raise TLSError for settings that cannot be used, whatever the files hold."""
     if not info.key_file or not info.cert_file:
-        raise TLSProblem(f"KeyFile and CertFile must both be present[key: {info.key_file}, cert: {info.cert_file}]")
+        raise TLSError(f"KeyFile and CertFile must both be present[key: {info.key_file}, cert: {info.cert_file}]")
 
 
 def check_client_pair(info: TLSInfo) -> None:
@@ -139,7 +139,7 @@ def check_client_pair(info: TLSInfo) -> None:
     It is also an error to set both allowed common names and allowed host names.
     """
     if bool(info.client_key_file) != bool(info.client_cert_file):
-        raise TLSProblem(
+        raise TLSError(
             f"ClientKeyFile and ClientCertFile must both be present or both absent: key: {info.client_key_file}, "
             f"cert: {info.client_cert_file}]"
         )
@@ -147,9 +147,7 @@ def check_client_pair(info: TLSInfo) -> None:
         read_pair(info.client_cert_file, info.client_key_file)
     if info.allowed_cns and info.allowed_hostnames:
         cns, hostnames = (_quoted(names) for names in (info.allowed_cns, info.allowed_hostnames))
-        raise TLSProblem(
-            f"AllowedCNs and AllowedHostnames are mutually exclusive (cns=[{cns}], hostnames=[{hostnames}])"
-        )
+        raise TLSError(f"AllowedCNs and AllowedHostnames are mutually exclusive (cns=[{cns}], hostnames=[{hostnames}])")
 
 
 def _quoted(names: tuple[str, ...]) -> str:

@@ -16,11 +16,11 @@ _WIDTH = 64
 _ENCODING, _FORMAT = serialization.Encoding.DER, serialization.PublicFormat.SubjectPublicKeyInfo
 
 
-class TLSProblem(Exception):
+class TLSError(Exception):
     """An error in certificates, keys or settings; the text is what etcd logs."""
 
 
-class FileMissing(TLSProblem):
+class FileMissing(TLSError):
     """A file does not exist."""
 
 
@@ -33,7 +33,7 @@ def read_file(path: str) -> bytes:
         raise FileMissing(f"open {path}: no such file or directory") from None
     except OSError as error:
         step = "read" if isinstance(error, IsADirectoryError) else "open"
-        raise TLSProblem(f"{step} {path}: {reason(error)}") from None
+        raise TLSError(f"{step} {path}: {reason(error)}") from None
 
 
 def blocks(pem: bytes) -> Iterator[tuple[str, bytes]]:
@@ -60,7 +60,7 @@ def certificates(pem: bytes) -> list[x509.Certificate]:
         else:
             skipped.append(kind)
     if not found:
-        raise TLSProblem(_no_certificate(skipped))
+        raise TLSError(_no_certificate(skipped))
     return [_certificate(text) for text in found]
 
 
@@ -82,7 +82,7 @@ def _certificate(text: bytes) -> x509.Certificate:
     try:
         return x509.load_pem_x509_certificate(text)
     except ValueError:
-        raise TLSProblem("x509: malformed certificate") from None
+        raise TLSError("x509: malformed certificate") from None
 
 
 def _key_block(pem: bytes) -> bytes:
@@ -92,10 +92,10 @@ def _key_block(pem: bytes) -> bytes:
             return text
         skipped.append(kind)
     if not skipped:
-        raise TLSProblem("tls: failed to find any PEM data in key input")
+        raise TLSError("tls: failed to find any PEM data in key input")
     if skipped == ["CERTIFICATE"]:
-        raise TLSProblem("tls: found a certificate rather than a key in the PEM for the private key")
-    raise TLSProblem(
+        raise TLSError("tls: found a certificate rather than a key in the PEM for the private key")
+    raise TLSError(
         'tls: failed to find PEM block with type ending in "PRIVATE KEY" in key input after skipping PEM blocks of the '
         f"following types: {_listed(skipped)}"
     )
@@ -108,12 +108,12 @@ def check_pair(cert_pem: bytes, key_pem: bytes) -> None:
     try:
         key = serialization.load_pem_private_key(block, None)
     except (ValueError, TypeError, UnsupportedAlgorithm):
-        raise TLSProblem("tls: failed to parse private key") from None
+        raise TLSError("tls: failed to parse private key") from None
     private, certified = key.public_key(), leaf.public_key()
     if type(private) is not type(certified):
-        raise TLSProblem("tls: private key type does not match public key type")
+        raise TLSError("tls: private key type does not match public key type")
     if private.public_bytes(_ENCODING, _FORMAT) != certified.public_bytes(_ENCODING, _FORMAT):
-        raise TLSProblem("tls: private key does not match public key")
+        raise TLSError("tls: private key does not match public key")
 
 
 def read_pair(cert_file: str, key_file: str) -> tuple[bytes, bytes]:

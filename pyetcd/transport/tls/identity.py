@@ -17,6 +17,6 @@ class SecurePeer(str):
         return peer
 
 
-def common_name_of(peer: str) -> str | None:
+def peer_common_name(peer: str) -> str | None:
     """Return the common name in the certificate of the client at ``peer``; None when there is no certificate."""
     return peer.common_name if isinstance(peer, SecurePeer) else None

@@ -12,14 +12,14 @@ from pyetcd.transport.tls.client_certificate import Certificate, read_certificat
 from pyetcd.transport.tls.client_checks import check_address, check_allowed, check_names, check_revoked
 from pyetcd.transport.tls.client_hello import ClientHello
 from pyetcd.transport.tls.contexts import ServerContexts
-from pyetcd.transport.tls.files import TLSProblem
+from pyetcd.transport.tls.files import TLSError
 from pyetcd.transport.tls.go_errors import unsupported_protocols, unsupported_versions
 
 ALERT_PROTOCOL_VERSION, ALERT_INTERNAL_ERROR, ALERT_NO_PROTOCOL = 70, 80, 120
 _NUMBERS = {"TLS1.2": 0x0303, "TLS1.3": 0x0304}
 
 
-class ClientRefused(Exception):
+class ClientRejected(Exception):
     """A client was rejected.
 
     ``alert`` is sent to the client if the handshake has not started. ``certificate`` is the certificate that the client
@@ -74,16 +74,16 @@ class Security:
     def begin(self, hello: ClientHello) -> ssl.SSLContext:
         """Return the context for a client that sent ``hello``. Raises ClientRejected."""
         if hello.versions and self._versions.isdisjoint(hello.versions):
-            raise ClientRefused(unsupported_versions(hello.versions), ALERT_PROTOCOL_VERSION)
+            raise ClientRejected(unsupported_versions(hello.versions), ALERT_PROTOCOL_VERSION)
         if hello.protocols and not {"h2", "http/1.1"} & set(hello.protocols):
-            raise ClientRefused(unsupported_protocols(hello.protocols), ALERT_NO_PROTOCOL)
+            raise ClientRejected(unsupported_protocols(hello.protocols), ALERT_NO_PROTOCOL)
         try:
             return self._contexts.current()
-        except TLSProblem as problem:
-            raise ClientRefused(str(problem), ALERT_INTERNAL_ERROR) from None
+        except TLSError as problem:
+            raise ClientRejected(str(problem), ALERT_INTERNAL_ERROR) from None
 
-    def judge(
-        self, tls: ssl.SSLObject, address: str, done: Callable[[Certificate | ClientRefused | None], None]
+    def check_client(
+        self, tls: ssl.SSLObject, address: str, done: Callable[[Certificate | ClientRejected | None], None]
     ) -> None:
         """Check the client after a completed handshake.
 
@@ -99,20 +99,20 @@ class Security:
             certificate = read_certificate(chain[0])
             check_allowed(certificate, self._info.allowed_cns, self._info.allowed_hostnames)
             names = check_address(certificate, address) if self._own_address_only else ()
-        except (TLSProblem, ValueError) as problem:
-            done(ClientRefused(str(problem), None, certificate))
+        except (TLSError, ValueError) as problem:
+            done(ClientRejected(str(problem), None, certificate))
             return
         if names:
             self._check_dns_names(names, certificate, chain, address, done)
         else:
             done(self._unless_revoked(certificate, chain))
 
-    def _unless_revoked(self, certificate: Certificate, chain: list[x509.Certificate]) -> Certificate | ClientRefused:
+    def _unless_revoked(self, certificate: Certificate, chain: list[x509.Certificate]) -> Certificate | ClientRejected:
         if self._info.crl_file:
             try:
                 check_revoked(self._info.crl_file, chain)
-            except TLSProblem as problem:
-                return ClientRefused(str(problem), None, certificate)
+            except TLSError as problem:
+                return ClientRejected(str(problem), None, certificate)
         return certificate
 
     def _check_dns_names(
@@ -121,13 +121,13 @@ class Security:
         certificate: Certificate,
         chain: list[x509.Certificate],
         address: str,
-        done: Callable[[Certificate | ClientRefused | None], None],
+        done: Callable[[Certificate | ClientRejected | None], None],
     ) -> None:
         def answered(problem: BaseException | None) -> None:
             done(
                 self._unless_revoked(certificate, chain)
                 if problem is None
-                else ClientRefused(str(problem), None, certificate)
+                else ClientRejected(str(problem), None, certificate)
             )
 
         self._run_on_thread(lambda: check_names(address, names), answered)

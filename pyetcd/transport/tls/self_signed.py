@@ -14,7 +14,7 @@ from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
 from pyetcd.errors import naming
 from pyetcd.log_interface import LineLog
-from pyetcd.transport.tls.files import TLSProblem
+from pyetcd.transport.tls.files import TLSError
 
 _DIRECTORY_MODE, _KEY_MODE = 0o700, 0o600
 _PEM = serialization.Encoding.PEM
@@ -28,7 +28,7 @@ def self_signed(directory: Path, hosts: Iterable[str], years: int, log: LineLog)
     if years == 0:
         problem = "selfSignedCertValidity is invalid,it should be greater than 0"
         log.warn("cannot generate cert", error=problem)
-        raise TLSProblem(problem)
+        raise TLSError(problem)
     directory.mkdir(parents=True, exist_ok=True, mode=_DIRECTORY_MODE)
     cert, key = directory.absolute() / "cert.pem", directory.absolute() / "key.pem"
     if not (cert.exists() and key.exists()):

@@ -40,7 +40,7 @@ OPENSSL_NAMES: dict[str, str | None] = {
     "TLS_ECDHE_RSA_WITH_AES_128_CBC_SHA256": "ECDHE-RSA-AES128-SHA256",
 }
 
-USUAL = tuple(
+DEFAULT_SUITES = tuple(
     f"ECDHE-{key}-{cipher}" for cipher in (*_GCM, "CHACHA20-POLY1305", "AES128-SHA", "AES256-SHA")
     for key in ("ECDSA", "RSA")
 )  # fmt: skip
@@ -60,7 +60,7 @@ def openssl_names(names: Iterable[str]) -> list[str]:
     return list(dict.fromkeys(name for name in known if name is not None))
 
 
-def http2_complaint(names: tuple[str, ...], min_version: str) -> str | None:
+def http2_suite_error(names: tuple[str, ...], min_version: str) -> str | None:
     """Return the error of Go's http2 package for a list that makes HTTP/2 impossible (RFC 9113 §9.2.2), else None."""
     if not names or min_version == "TLS1.3" or any(name in _HTTP2_NEEDS for name in names):
         return None

@@ -30,16 +30,16 @@ class FakeMember:
         done(self._read)
 
 
-class Silent:
+class SilentLog:
     def debug(self, text: str, fields: object = None, /, **more: object) -> None: ...
 
     warn = error = debug
 
 
-def talk(member: FakeMember, request: str, **rules: tuple[str, ...]) -> tuple[str, bool]:
+def send_request(member: FakeMember, request: str, **rules: tuple[str, ...]) -> tuple[str, bool]:
     counters = HealthCounters()
-    handlers = {"/version": version_handler(member, "3.7.1"), **health_handlers(member, counters, Silent())}
-    channel = GatewayFactory(HTTPRouter(handlers, log=Silent(), **rules), timeout=None).buildProtocol(None)
+    handlers = {"/version": version_handler(member, "3.7.1"), **health_handlers(member, counters, SilentLog())}
+    channel = GatewayFactory(HTTPRouter(handlers, log=SilentLog(), **rules), timeout=None).buildProtocol(None)
     transport = StringTransport()
     channel.makeConnection(transport)
     channel.dataReceived(request.encode("latin-1"))

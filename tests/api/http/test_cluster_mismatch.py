@@ -5,12 +5,12 @@ from __future__ import annotations
 from pyetcd.api.http.peer_port import PeerHandlers
 from pyetcd.api.http.response_writer import Request, Response
 from pyetcd.consensus.rafthttp.headers import MemberIdentity
-from tests.consensus.rafthttp.follower import Lines
+from tests.consensus.rafthttp.follower import RecordingLog
 from tests.member.stepped import World
 
 
 def test_a_member_of_another_cluster_is_rejected_and_logged_once_with_both_ids() -> None:
-    log, responses = Lines(), list[Response]()
+    log, responses = RecordingLog(), list[Response]()
     peer = PeerHandlers(World().member, "3.7.1", strict=True, log=log)
     sent = MemberIdentity(0xB, 0xC0FFEE, "3.7.1", ()).request_headers()
     headers = {name.lower(): value for name, value in sent.items()}

@@ -15,7 +15,7 @@ from pyetcd.api.http.member_view import HealthCounters
 from pyetcd.api.http.router import HTTPRouter
 from pyetcd.api.http.site import GatewayFactory
 from tests.api.http.exchanges import RECORDED
-from tests.api.http.fakes import FakeMember, Silent, talk
+from tests.api.http.fakes import FakeMember, SilentLog, send_request
 
 EXCHANGES = json.loads(RECORDED.read_text())
 MEMBERS = {
@@ -30,50 +30,50 @@ RULES = {"listed": {"host_whitelist": ("good.example",), "cors": ("http://friend
 @pytest.mark.parametrize("exchange", EXCHANGES, ids=lambda e: f"{e['state']} {e['request'][:60]!r}")
 def test_http_response_matches_the_recorded_etcd_response(exchange: dict[str, str]) -> None:
     state = exchange["state"]
-    answer, still_open = talk(MEMBERS[state], exchange["request"], **RULES.get(state, {}))
+    answer, still_open = send_request(MEMBERS[state], exchange["request"], **RULES.get(state, {}))
     assert answer == exchange["answer"]
     assert still_open == exchange["open"]
 
 
 def test_health_and_livez_report_a_failed_read() -> None:
     member = FakeMember(read="etcdserver: no leader")
-    answer, _ = talk(member, "GET /health HTTP/1.1\r\nHost: a\r\n\r\n")
+    answer, _ = send_request(member, "GET /health HTTP/1.1\r\nHost: a\r\n\r\n")
     assert answer.endswith('\r\n\r\n{"health":"false","reason":"RANGE ERROR:etcdserver: no leader"}\n')
-    answer, _ = talk(member, "GET /livez HTTP/1.1\r\nHost: a\r\n\r\n")
+    answer, _ = send_request(member, "GET /livez HTTP/1.1\r\nHost: a\r\n\r\n")
     assert answer.endswith("\r\n\r\n[-]serializable_read failed: etcdserver: no leader\n\n")
 
 
 def test_no_leader_only_matters_for_linearizable_health() -> None:
     member = FakeMember()
     member.has_leader = False
-    answer, _ = talk(member, "GET /health HTTP/1.1\r\nHost: a\r\n\r\n")
+    answer, _ = send_request(member, "GET /health HTTP/1.1\r\nHost: a\r\n\r\n")
     assert answer.startswith("HTTP/1.1 503 ") and '"reason":"RAFT NO LEADER"' in answer
-    answer, _ = talk(member, "GET /health?serializable=true HTTP/1.1\r\nHost: a\r\n\r\n")
+    answer, _ = send_request(member, "GET /health?serializable=true HTTP/1.1\r\nHost: a\r\n\r\n")
     assert answer.startswith("HTTP/1.1 200 ")
 
 
 def test_version_endpoint_reports_not_decided_before_the_cluster_version_is_set() -> None:
     member = FakeMember()
     member.cluster_version = member.storage_version = None
-    answer, _ = talk(member, "GET /version HTTP/1.1\r\nHost: a\r\n\r\n")
+    answer, _ = send_request(member, "GET /version HTTP/1.1\r\nHost: a\r\n\r\n")
     assert answer.endswith('{"etcdserver":"3.7.1","etcdcluster":"not_decided","storage":"unknown"}')
 
 
 def test_learner_is_not_ready() -> None:
     member = FakeMember()
     member.is_learner = True
-    answer, _ = talk(member, "GET /readyz/non_learner HTTP/1.1\r\nHost: a\r\n\r\n")
+    answer, _ = send_request(member, "GET /readyz/non_learner HTTP/1.1\r\nHost: a\r\n\r\n")
     assert answer.endswith("[-]non_learner failed: not supported for learner\n\n")
 
 
 def test_invalid_or_oversized_request_gets_exactly_one_error_response() -> None:
-    answer, still_open = talk(
+    answer, still_open = send_request(
         FakeMember(), "POST /foo HTTP/1.1\r\nHost: a\r\nContent-Length: 900000\r\n\r\n" + "x" * 900_000
     )
     assert answer.count("HTTP/1.1 404 Not Found") == 1 and "\r\nConnection: close\r\n" in answer and not still_open
-    answer, still_open = talk(FakeMember(), "GET / HTTP/1.1\r\nX: " + "x" * 1_100_000)
+    answer, still_open = send_request(FakeMember(), "GET / HTTP/1.1\r\nX: " + "x" * 1_100_000)
     assert answer.startswith("HTTP/1.1 431 Request Header Fields Too Large\r\n") and not still_open
-    answer, _ = talk(
+    answer, _ = send_request(
         FakeMember(), "GET / HTTP/1.1\r\nHost: a\r\nContent-Length: -1\r\n\r\nGET /version HTTP/1.1\r\n\r\n"
     )
     assert answer.count("HTTP/1.1") == 1
@@ -87,8 +87,8 @@ def test_response_for_a_disconnected_client_is_dropped() -> None:
         def check_read(self, linearizable: bool, done: Callable[[str | None], object]) -> None:
             waiting.append(done)
 
-    handlers = health_handlers(Slow(), HealthCounters(), Silent())
-    channel = GatewayFactory(HTTPRouter(handlers, log=Silent()), timeout=None).buildProtocol(None)
+    handlers = health_handlers(Slow(), HealthCounters(), SilentLog())
+    channel = GatewayFactory(HTTPRouter(handlers, log=SilentLog()), timeout=None).buildProtocol(None)
     transport = StringTransport()
     channel.makeConnection(transport)
     channel.dataReceived(b"GET /health HTTP/1.1\r\nHost: a\r\n\r\n")

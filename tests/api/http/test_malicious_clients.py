@@ -10,10 +10,10 @@ from twisted.internet.testing import StringTransport
 
 from pyetcd.api.http.channel import GatewayChannel
 from pyetcd.api.http.json_gateway.frames import FrameReader, frame
-from pyetcd.api.http.peer_port import asked_revision
+from pyetcd.api.http.peer_port import parse_requested_revision
 from pyetcd.api.http.router import HTTPRouter
 from pyetcd.api.http.site import GatewayFactory
-from tests.api.http.fakes import Silent, talk
+from tests.api.http.fakes import SilentLog, send_request
 
 HEAD = "POST /v3/kv/range HTTP/1.1\r\nHost: a\r\n"
 
@@ -23,7 +23,7 @@ class Talk:
 
     def __init__(self, timeout: int = 300) -> None:
         self.clock = Clock()
-        self.channel: GatewayChannel = GatewayFactory(HTTPRouter({}, log=Silent()), timeout).buildProtocol(None)
+        self.channel: GatewayChannel = GatewayFactory(HTTPRouter({}, log=SilentLog()), timeout).buildProtocol(None)
         self.channel.callLater = self.clock.callLater  # type: ignore[method-assign]
         self.transport = StringTransport()
         self.channel.makeConnection(self.transport)
@@ -47,7 +47,7 @@ class Talk:
 )
 def test_ambiguous_framing_is_rejected_and_closes_the_connection(rest: str) -> None:
     """Ambiguous framing would allow request smuggling through a proxy."""
-    answer, still_open = talk(Member(), HEAD + rest + "GET /version HTTP/1.1\r\nHost: a\r\n\r\n")
+    answer, still_open = send_request(Member(), HEAD + rest + "GET /version HTTP/1.1\r\nHost: a\r\n\r\n")
     assert answer.startswith(("HTTP/1.1 400 Bad Request", "HTTP/1.1 501 Not Implemented"))
     assert answer.count("HTTP/1.1") == 1 and not still_open
 
@@ -64,12 +64,12 @@ class Member:
 def test_invalid_hashkv_revision_is_rejected(body: bytes) -> None:
     """etcd rejects the same bodies."""
     with pytest.raises((ValueError, RecursionError)):
-        asked_revision(body)
+        parse_requested_revision(body)
 
 
 def test_hashkv_revision_is_parsed_as_in_etcd() -> None:
     bodies = (b"{}", b"null", b'{"revision":null}', b'{"revision":-5}', b'{"revision":7,"x":[]}')
-    assert [asked_revision(body) for body in bodies] == [0, 0, 0, -5, 7]
+    assert [parse_requested_revision(body) for body in bodies] == [0, 0, 0, -5, 7]
 
 
 @pytest.mark.parametrize("line", ["GET  / HTTP/1.1", "GET /\u00c3 HTTP/1.1", "GET / HTTP/1.1 x"])

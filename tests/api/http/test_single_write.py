@@ -10,7 +10,7 @@ from twisted.internet.testing import StringTransport
 from pyetcd.api.http.response_writer import Done, Request, Response
 from pyetcd.api.http.router import HTTPRouter
 from pyetcd.api.http.site import GatewayFactory
-from tests.api.http.fakes import Silent
+from tests.api.http.fakes import SilentLog
 
 
 class Writes(StringTransport):
@@ -33,7 +33,7 @@ def test_headers_and_body_are_sent_in_one_write(size: int, method: str) -> None:
         done(Response(200, b"x" * size))
 
     transport = Writes()
-    channel = GatewayFactory(HTTPRouter({"/a": handler}, log=Silent()), timeout=None).buildProtocol(None)
+    channel = GatewayFactory(HTTPRouter({"/a": handler}, log=SilentLog()), timeout=None).buildProtocol(None)
     channel.makeConnection(transport)
     channel.dataReceived(f"{method} /a HTTP/1.1\r\nHost: a\r\n\r\n".encode())
     head, _, body = transport.pieces[0].partition(b"\r\n\r\n")

@@ -82,7 +82,7 @@ class AuthWorld:
         services: list[Any] = [
             KVService(member, Compactor(self.world.backend, self.world.loop, 0.01), 128, guard),
             AuthService(guard, self.passwords),
-            WatchService(member, permit=guard.watch_refusal),
+            WatchService(member, permit=guard.watch_denial_reason),
             LeaseService(member, guard),
             ClusterService(member, self._new_member, strict=True, guard=guard),
             LeadershipService(member, guard),

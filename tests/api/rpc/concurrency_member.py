@@ -11,10 +11,10 @@ from pyetcd.pb import election_pb2 as election
 from pyetcd.pb import lock_pb2 as lock
 from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.state.mvcc.query import Query
-from tests.api.rpc.watch_member import RecordedCall, Served
+from tests.api.rpc.watch_member import RecordedCall, WatchMember
 
 
-class Standing(Served):
+class ConcurrencyMember(WatchMember):
     """A member with leases 1 to 9.
 
     The helpers finish all pending work and return the call, which may still be waiting.

@@ -135,7 +135,7 @@ def test_canceled_authenticate_skips_the_password_check(world: AuthWorld, monkey
 def test_authenticate_is_rejected_when_password_queue_is_full(
     world: AuthWorld, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(password_worker, "MOST_WAITING", 2)
+    monkeypatch.setattr(password_worker, "MAX_QUEUED_JOBS", 2)
     calls = [world.start("Auth/Authenticate", rpc.AuthenticateRequest(name="u", password=PASSWORD)) for _ in range(3)]
     assert calls[2].status == (Code.UNKNOWN, "etcdserver: too many requests")
     world.settle()

@@ -14,7 +14,7 @@ from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.state.cluster.membership import MemberInfo
 from pyetcd.state.mvcc.backend import Bucket
 from pyetcd.transport.http2.method import Code
-from tests.api.rpc.watch_member import RecordedCall, Served
+from tests.api.rpc.watch_member import RecordedCall, WatchMember
 from tests.member.stepped import MEMBER_ID
 
 SECOND_VOTER = (
@@ -30,7 +30,7 @@ def new_member(peer_urls: Iterable[str], is_learner: bool) -> MemberInfo:
     return MemberInfo(sum(map(len, urls)), urls, is_learner=is_learner)
 
 
-class Cluster(Served):
+class Cluster(WatchMember):
     def __init__(self, *, strict: bool = True) -> None:
         super().__init__()
         self.serve(strict)

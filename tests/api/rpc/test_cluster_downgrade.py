@@ -15,7 +15,7 @@ from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.state.cluster.membership import MemberInfo
 from pyetcd.state.mvcc.backend import Bucket
 from pyetcd.transport.http2.method import Code
-from tests.api.rpc.watch_member import Served
+from tests.api.rpc.watch_member import WatchMember
 from tests.member.stepped import MEMBER_ID
 
 WRONG_FORMAT = (Code.INVALID_ARGUMENT, "etcdserver: wrong downgrade target version format")
@@ -24,7 +24,7 @@ IN_PROGRESS = (Code.FAILED_PRECONDITION, "etcdserver: cluster has a downgrade jo
 BAD_TRANSFEREE = (Code.FAILED_PRECONDITION, "etcdserver: bad leader transferee")
 
 
-class Versioned(Served):
+class Versioned(WatchMember):
     def __init__(self) -> None:
         super().__init__()
         self.build()
@@ -118,7 +118,7 @@ def test_stopped_version_monitor_does_not_change_the_cluster_version() -> None:
 
 @pytest.mark.parametrize(("target", "status"), [(MEMBER_ID, (0, "")), (0, BAD_TRANSFEREE), (7, BAD_TRANSFEREE)])
 def test_move_leader_accepts_only_a_voting_member_as_target(target: int, status: tuple[int, str]) -> None:
-    served = Served()
+    served = WatchMember()
     served.member.membership.add(MemberInfo(7, ("http://l:1",), is_learner=True))
     service = LeadershipService(served.member)
     request = rpc.MoveLeaderRequest(targetID=target)
@@ -127,7 +127,7 @@ def test_move_leader_accepts_only_a_voting_member_as_target(target: int, status:
 
 
 def test_move_leader_on_a_follower_fails_with_not_leader() -> None:
-    served = Served()
+    served = WatchMember()
     served.member.engine.role = Role.FOLLOWER  # type: ignore[misc]
     request = rpc.MoveLeaderRequest(targetID=MEMBER_ID)
     answer = served.unary(LeadershipService(served.member).move_leader, request, rpc.MoveLeaderResponse)

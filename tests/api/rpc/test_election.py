@@ -6,7 +6,7 @@ from pyetcd.errors import NoLeader
 from pyetcd.pb import election_pb2 as election
 from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.transport.http2.method import Code
-from tests.api.rpc.concurrency_member import Standing
+from tests.api.rpc.concurrency_member import ConcurrencyMember
 from tests.api.rpc.recorded_call import RecordedCall
 
 OK = (0, "")
@@ -22,7 +22,7 @@ def seen(call: RecordedCall) -> list[tuple[int, bytes]]:
 
 
 def test_second_candidate_waits_until_the_leader_resigns() -> None:
-    standing = Standing()
+    standing = ConcurrencyMember()
     first, second = standing.campaign(1, b"one"), standing.campaign(2, b"two")
     assert (first.status, second.status) == (OK, None)
     leader = first.sent[0].leader
@@ -32,7 +32,7 @@ def test_second_candidate_waits_until_the_leader_resigns() -> None:
 
 
 def test_repeated_campaign_updates_the_leader_value() -> None:
-    standing = Standing()
+    standing = ConcurrencyMember()
     observer = standing.observe()
     standing.campaign(1, b"one")
     assert standing.campaign(1, b"two").sent[0].header.revision == 2
@@ -40,7 +40,7 @@ def test_repeated_campaign_updates_the_leader_value() -> None:
 
 
 def test_candidate_key_is_deleted_when_a_repeated_campaign_fails() -> None:
-    standing = Standing()
+    standing = ConcurrencyMember()
     standing.campaign(1, b"one")
     leader = election.LeaderKey(key=b"e/1", rev=2, lease=404)
     assert standing.proclaim(leader, b"x").status == refused("etcdserver: requested lease not found")
@@ -51,7 +51,7 @@ def test_candidate_key_is_deleted_when_a_repeated_campaign_fails() -> None:
 
 
 def test_canceled_campaign_deletes_its_key() -> None:
-    standing = Standing()
+    standing = ConcurrencyMember()
     standing.campaign(1)
     second = standing.campaign(2)
     standing.hang_up(second)
@@ -61,7 +61,7 @@ def test_canceled_campaign_deletes_its_key() -> None:
 
 def test_candidate_wins_even_after_its_lease_is_revoked() -> None:
     """etcd also does not check the lease again."""
-    standing = Standing()
+    standing = ConcurrencyMember()
     first, second = standing.campaign(1), standing.campaign(2)
     standing.revoke(2)
     standing.resign(first.sent[0].leader)
@@ -69,7 +69,7 @@ def test_candidate_wins_even_after_its_lease_is_revoked() -> None:
 
 
 def test_missing_or_stale_leader_key_cannot_proclaim_or_resign() -> None:
-    standing = Standing()
+    standing = ConcurrencyMember()
     missing = refused('"leader" field must be provided')
     assert standing.proclaim(None, b"x").status == missing
     assert standing.resign(None).status == missing
@@ -81,7 +81,7 @@ def test_missing_or_stale_leader_key_cannot_proclaim_or_resign() -> None:
 
 
 def test_proclaim_grants_a_lease_if_the_leader_key_has_none() -> None:
-    standing = Standing()
+    standing = ConcurrencyMember()
     leader = standing.campaign(1, b"one").sent[0].leader
     leader.lease = 0
     before = len(standing.member.lessor.leases(0.0))
@@ -91,7 +91,7 @@ def test_proclaim_grants_a_lease_if_the_leader_key_has_none() -> None:
 
 
 def test_observer_receives_each_new_leader_and_value() -> None:
-    standing = Standing()
+    standing = ConcurrencyMember()
     observer = standing.observe()
     assert seen(observer) == []
     first = standing.campaign(1, b"one").sent[0].leader
@@ -107,7 +107,7 @@ def test_observer_receives_each_new_leader_and_value() -> None:
 
 
 def test_slow_observer_uses_bounded_memory_and_misses_no_value() -> None:
-    standing = Standing()
+    standing = ConcurrencyMember()
     leader = standing.campaign(1, b"0").sent[0].leader
     observer = standing.observe()
     observer.reading = False
@@ -124,7 +124,7 @@ def test_slow_observer_uses_bounded_memory_and_misses_no_value() -> None:
 
 
 def test_observe_stream_closes_when_its_revision_is_compacted() -> None:
-    standing = Standing()
+    standing = ConcurrencyMember()
     leader = standing.campaign(1, b"0").sent[0].leader
     observer = standing.observe()
     observer.reading = False
@@ -140,7 +140,7 @@ def test_observe_stream_closes_when_its_revision_is_compacted() -> None:
 
 
 def test_failed_read_closes_observe_and_fails_the_leader_request() -> None:
-    standing = Standing()
+    standing = ConcurrencyMember()
     standing.member.linearizable = lambda action, call: action(NoLeader())  # type: ignore[method-assign,assignment]
     assert standing.observe().status == OK
     request = election.LeaderRequest(name=b"e")

@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from pyetcd.api.rpc.fresh_tokens import MOST_BYTES, wait_for_token
+from pyetcd.api.rpc.fresh_tokens import MAX_BUFFERED_BYTES, wait_for_token
 from pyetcd.member.reads import Action, Reads
 from pyetcd.pb import election_pb2, raft_internal_pb2
 from pyetcd.pb import rpc_pb2 as rpc
@@ -84,7 +84,7 @@ def test_stream_messages_are_buffered_until_the_token_is_applied(behind: Behind)
     for key in (b"second", b"third"):
         create = rpc.WatchCreateRequest(key=key, watch_id=len(key))
         patient.session.message(rpc.WatchRequest(create_request=create).SerializeToString())
-    greedy.session.message(rpc.WatchRequest(create_request={"key": bytes(MOST_BYTES)}).SerializeToString())
+    greedy.session.message(rpc.WatchRequest(create_request={"key": bytes(MAX_BUFFERED_BYTES)}).SerializeToString())
     assert [response.canceled for response in greedy.sent] == [True, True]
     behind.settle()
     behind.ask_leader()

@@ -9,12 +9,12 @@ import pytest
 from pyetcd.errors import DiskFailure
 from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.transport.http2.method import Code
-from tests.api.rpc.watch_member import RecordedCall, Served
+from tests.api.rpc.watch_member import RecordedCall, WatchMember
 
 NOT_FOUND = (Code.NOT_FOUND, "etcdserver: requested lease not found")
 
 
-def leased(served: Served, key: bytes, lease: int) -> None:
+def leased(served: WatchMember, key: bytes, lease: int) -> None:
     request = rpc.PutRequest(key=key, lease=lease)
     served.member.propose("put", request.SerializeToString(), request, lambda _: None)
     served.world.settle()
@@ -29,13 +29,13 @@ def ttls(call: RecordedCall) -> list[tuple[int, int]]:
     return [(reply.ID, reply.TTL) for reply in call.take()]
 
 
-def ttl_of(served: Served, id: int, keys: bool = False) -> Any:
+def ttl_of(served: WatchMember, id: int, keys: bool = False) -> Any:
     request = rpc.LeaseTimeToLiveRequest(ID=id, keys=keys)
     return served.unary(served.leases.time_to_live, request, rpc.LeaseTimeToLiveResponse)
 
 
 def test_grant_applies_the_minimum_ttl_and_rejects_duplicate_ids_and_huge_ttls() -> None:
-    served = Served()
+    served = WatchMember()
     answer = served.grant(5, 1)
     assert (answer.ID, answer.TTL, answer.header.revision, answer.error) == (5, 2, 1, "")
     assert served.grant(5, 60) == (Code.FAILED_PRECONDITION, "etcdserver: lease already exists")
@@ -44,7 +44,7 @@ def test_grant_applies_the_minimum_ttl_and_rejects_duplicate_ids_and_huge_ttls()
 
 
 def test_grant_chooses_a_positive_id() -> None:
-    served = Served()
+    served = WatchMember()
     ids = iter([0, 1 << 63, (1 << 63) + 9])
     served.member.next_request_id, real = lambda: next(ids, 77), served.member.next_request_id
     assert served.grant(0, 60).ID == 9
@@ -53,7 +53,7 @@ def test_grant_chooses_a_positive_id() -> None:
 
 
 def test_revoke_deletes_the_keys_at_one_revision() -> None:
-    served = Served()
+    served = WatchMember()
     session, call = served.watch()
     served.grant(5, 60)
     leased(served, b"b", 5)
@@ -67,13 +67,13 @@ def test_revoke_deletes_the_keys_at_one_revision() -> None:
 
 
 def test_revoke_without_keys_creates_no_revision() -> None:
-    served = Served()
+    served = WatchMember()
     served.grant(5, 60)
     assert served.revoke(5).header.revision == 1
 
 
 def test_time_to_live_returns_ttls_and_keys_or_minus_one_for_a_missing_lease() -> None:
-    served = Served()
+    served = WatchMember()
     served.grant(5, 60)
     leased(served, b"k", 5)
     answer = ttl_of(served, 5, keys=True)
@@ -85,7 +85,7 @@ def test_time_to_live_returns_ttls_and_keys_or_minus_one_for_a_missing_lease() -
 
 
 def test_leases_are_listed_in_order_of_remaining_ttl() -> None:
-    served = Served()
+    served = WatchMember()
     for id, ttl in ((1, 60), (2, 10), (-3, 30)):
         served.grant(id, ttl)
     listed = served.unary(served.leases.leases, rpc.LeaseLeasesRequest(), rpc.LeaseLeasesResponse)
@@ -94,7 +94,7 @@ def test_leases_are_listed_in_order_of_remaining_ttl() -> None:
 
 
 def test_keep_alive_answers_in_order_and_missing_leases_with_ttl_0() -> None:
-    served = Served()
+    served = WatchMember()
     served.grant(5, 60)
     session, call = served.keep_alive()
     renew(session, 5, 99, 0, -4, 5)
@@ -103,7 +103,7 @@ def test_keep_alive_answers_in_order_and_missing_leases_with_ttl_0() -> None:
 
 
 def test_keep_alive_response_encoding_matches_protobuf() -> None:
-    served = Served()
+    served = WatchMember()
     served.grant(-5, 60)
     session, call = served.keep_alive()
     renew(session, -5, 3)
@@ -111,7 +111,7 @@ def test_keep_alive_response_encoding_matches_protobuf() -> None:
 
 
 def test_half_close_ends_the_stream_with_ok() -> None:
-    served = Served()
+    served = WatchMember()
     session, call = served.keep_alive()
     renew(session, 1)
     session.half_close()
@@ -119,7 +119,7 @@ def test_half_close_ends_the_stream_with_ok() -> None:
 
 
 def test_renewal_of_an_expired_lease_waits_for_the_revoke_and_responses_stay_in_order() -> None:
-    served = Served()
+    served = WatchMember()
     served.grant(5, 2)
     served.grant(6, 60)
     leased(served, b"k", 5)
@@ -141,7 +141,7 @@ def test_renewal_of_an_expired_lease_waits_for_the_revoke_and_responses_stay_in_
 
 
 def test_waiting_renewal_fails_when_leadership_is_lost() -> None:
-    served = Served()
+    served = WatchMember()
     served.grant(5, 2)
     session, call = served.keep_alive()
     served.world.loop.advance(2.1)
@@ -153,7 +153,7 @@ def test_waiting_renewal_fails_when_leadership_is_lost() -> None:
 
 
 def test_client_disconnect_during_a_waiting_renewal_releases_its_session() -> None:
-    served = Served()
+    served = WatchMember()
     served.grant(5, 2)
     session, call = served.keep_alive()
     served.world.loop.advance(2.1)
@@ -165,7 +165,7 @@ def test_client_disconnect_during_a_waiting_renewal_releases_its_session() -> No
 
 
 def test_renewals_keep_a_lease_alive() -> None:
-    served = Served()
+    served = WatchMember()
     served.grant(5, 2)
     served.expiry.start()
     session, call = served.keep_alive()
@@ -178,7 +178,7 @@ def test_renewals_keep_a_lease_alive() -> None:
 
 
 def test_renewal_clears_a_checkpoint_through_raft_before_responding() -> None:
-    served = Served()
+    served = WatchMember()
     served.member.lessor.checkpoint_interval = 300.0
     served.grant(5, 1000)
     served.member.lessor.checkpoint(5, 400, served.member.now())
@@ -191,7 +191,7 @@ def test_renewal_clears_a_checkpoint_through_raft_before_responding() -> None:
 
 
 def test_malformed_keep_alive_request_fails_the_stream() -> None:
-    served = Served()
+    served = WatchMember()
     session, call = served.keep_alive()
     session.message(b"\x08")
     assert call.status is not None and call.status[0] == Code.INTERNAL
@@ -199,7 +199,7 @@ def test_malformed_keep_alive_request_fails_the_stream() -> None:
 
 @pytest.mark.parametrize("only", [False, True])
 def test_end_all_closes_every_stream_or_only_those_that_require_a_leader(only: bool) -> None:
-    served = Served()
+    served = WatchMember()
     _, insists = served.keep_alive(has_leader=True)
     _, other = served.keep_alive()
     served.leases.end_all(Code.UNAVAILABLE, "etcdserver: no leader", only_with_leader=only)
@@ -209,7 +209,7 @@ def test_end_all_closes_every_stream_or_only_those_that_require_a_leader(only: b
 @pytest.mark.parametrize("waiting", [1, 3])
 def test_keep_alive_stream_fails_once_if_a_checkpoint_cannot_be_cleared(waiting: int) -> None:
     """The proposal is rejected immediately, and the renewals that are queued after it must also fail."""
-    served = Served()
+    served = WatchMember()
     served.grant(5, 1000)
     served.member.lessor.checkpoint_interval = 300.0
     served.member.lessor.checkpoint(5, 400, served.member.now())

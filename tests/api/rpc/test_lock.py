@@ -10,7 +10,7 @@ from hypothesis import strategies as st
 from pyetcd.errors import NoLeader
 from pyetcd.pb import lock_pb2 as lock
 from pyetcd.transport.http2.method import Code
-from tests.api.rpc.concurrency_member import Standing
+from tests.api.rpc.concurrency_member import ConcurrencyMember
 from tests.api.rpc.recorded_call import RecordedCall
 from tests.examples import examples
 
@@ -22,7 +22,7 @@ def refused(text: str) -> tuple[int, str]:
 
 
 def test_waiters_acquire_the_lock_in_order() -> None:
-    standing = Standing()
+    standing = ConcurrencyMember()
     first, second, third = (standing.lock(lease) for lease in (1, 2, 3))
     assert (first.status, second.status, third.status) == (OK, None, None)
     assert first.sent[0].key == b"l/1"
@@ -36,14 +36,14 @@ def test_waiters_acquire_the_lock_in_order() -> None:
 
 
 def test_lock_without_a_lease_grants_a_60_second_lease() -> None:
-    standing = Standing()
+    standing = ConcurrencyMember()
     key = standing.lock(0).sent[0].key
     lease = int(key.removeprefix(b"l/"), 16)
     assert standing.member.lessor.time_to_live(lease, standing.member.now()) == (60, 59, [key])
 
 
 def test_canceled_waiter_is_removed_from_the_queue() -> None:
-    standing = Standing()
+    standing = ConcurrencyMember()
     _, second, third = (standing.lock(lease) for lease in (1, 2, 3))
     standing.hang_up(second)
     assert standing.keys() == [b"l/1", b"l/3"]
@@ -53,7 +53,7 @@ def test_canceled_waiter_is_removed_from_the_queue() -> None:
 
 def test_waiter_canceled_before_its_key_is_written_is_removed_from_the_queue() -> None:
     """Whether the caller has to wait is unknown until its transaction is on disk."""
-    standing = Standing()
+    standing = ConcurrencyMember()
     standing.lock(1)
     standing.world.log.complete, complete = lambda *_: None, standing.world.log.complete  # type: ignore[method-assign]
     call: Any = RecordedCall(lock.LockResponse)
@@ -67,7 +67,7 @@ def test_waiter_canceled_before_its_key_is_written_is_removed_from_the_queue() -
 
 def test_holder_canceled_before_the_response_keeps_its_key() -> None:
     """The holder may already have acquired the lock with the same lease, so only the lease can release the lock."""
-    standing = Standing()
+    standing = ConcurrencyMember()
     call: Any = RecordedCall(lock.LockResponse)
     standing.locks.lock(call, lock.LockRequest(name=b"l", lease=2).SerializeToString())
     call.reset()
@@ -76,7 +76,7 @@ def test_holder_canceled_before_the_response_keeps_its_key() -> None:
 
 
 def test_waiter_with_a_revoked_lease_fails_when_it_reaches_the_front() -> None:
-    standing = Standing()
+    standing = ConcurrencyMember()
     standing.lock(1)
     second = standing.lock(2)
     standing.revoke(2)
@@ -86,16 +86,16 @@ def test_waiter_with_a_revoked_lease_fails_when_it_reaches_the_front() -> None:
 
 
 def test_lock_errors_have_code_unknown_and_the_etcd_message() -> None:
-    standing = Standing(max_txn_ops=2)
+    standing = ConcurrencyMember(max_txn_ops=2)
     assert standing.lock(404).status == refused("etcdserver: requested lease not found")
     assert standing.unlock(b"").status == refused("etcdserver: key is not provided")
     assert standing.unlock(b"nobody").status == OK
-    small = Standing(max_txn_ops=1)
+    small = ConcurrencyMember(max_txn_ops=1)
     assert small.lock(1).status == refused("etcdserver: too many operations in txn request")
 
 
 def test_failed_waiter_is_removed_from_the_queue() -> None:
-    standing = Standing()
+    standing = ConcurrencyMember()
     standing.lock(1)
     second = standing.lock(2)
     standing.member.linearizable = lambda action, call: action(NoLeader())  # type: ignore[method-assign,assignment]
@@ -105,7 +105,7 @@ def test_failed_waiter_is_removed_from_the_queue() -> None:
 
 
 def test_server_stop_fails_waiters_but_keeps_their_keys() -> None:
-    standing = Standing()
+    standing = ConcurrencyMember()
     standing.lock(1)
     second = standing.lock(2)
     standing.sessions.end_all(Code.UNAVAILABLE, "etcdserver: server stopped")
@@ -116,7 +116,7 @@ def test_server_stop_fails_waiters_but_keeps_their_keys() -> None:
 
 
 def test_names_with_a_common_prefix_are_different_locks() -> None:
-    standing = Standing()
+    standing = ConcurrencyMember()
     assert [standing.lock(1, name).status for name in (b"a", b"a/b", b"", b"a0")] == [OK] * 4
     assert standing.lock(2, b"a").status is None  # a/b/1 has the prefix a/, so it blocks the lock as in etcd
     standing.unlock(b"a/1")
@@ -130,7 +130,7 @@ acts = st.lists(st.tuples(st.sampled_from(["lock", "unlock", "hang up", "revoke"
 @settings(deadline=None, max_examples=examples(60))
 def test_lock_ownership_matches_a_fifo_queue_model(story: list[tuple[str, int]]) -> None:
     """The model is a list. Locking appends the caller, and an unlock, cancel or lease revocation removes the caller."""
-    standing = Standing()
+    standing = ConcurrencyMember()
     line: list[int] = []
     calls: dict[int, Any] = {}
     revoked: set[int] = set()

@@ -12,7 +12,7 @@ from pyetcd.member.compactor import Compactor
 from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.state.apply.quota import Quota
 from pyetcd.transport.http2.method import Code
-from tests.api.rpc.watch_member import RecordedCall, Served
+from tests.api.rpc.watch_member import RecordedCall, WatchMember
 from tests.member.stepped import MEMBER_ID
 
 FULL = (Code.RESOURCE_EXHAUSTED, "etcdserver: mvcc: database space exceeded")
@@ -20,7 +20,7 @@ PUT = rpc.PutRequest(key=b"k", value=b"v")
 COST = 258
 
 
-class Tight(Served):
+class Tight(WatchMember):
     """The services of a member whose database is ``room`` bytes below the quota."""
 
     def __init__(self, room: int) -> None:

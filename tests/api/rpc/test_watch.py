@@ -9,7 +9,7 @@ import pytest
 from pyetcd.api.rpc import watch as watch_service
 from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.transport.http2.method import Code
-from tests.api.rpc.watch_member import Served
+from tests.api.rpc.watch_member import WatchMember
 
 
 def message(session: Any, **union: Any) -> None:
@@ -20,7 +20,7 @@ PROGRESS = {"progress_request": rpc.WatchProgressRequest()}
 
 
 def test_watch_sends_created_and_then_events_with_the_member_header() -> None:
-    served = Served()
+    served = WatchMember()
     session, call = served.watch()
     served.create(session, b"k")
     served.put(b"k")
@@ -31,7 +31,7 @@ def test_watch_sends_created_and_then_events_with_the_member_header() -> None:
 
 
 def test_history_is_replayed_in_the_next_loop_iteration() -> None:
-    served = Served()
+    served = WatchMember()
     for _ in range(3):
         served.put(b"k")
     session, call = served.watch()
@@ -44,7 +44,7 @@ def test_history_is_replayed_in_the_next_loop_iteration() -> None:
 
 
 def test_catch_up_passes_start_100_ms_apart() -> None:
-    served = Served()
+    served = WatchMember()
     served.put(b"k")
     session, call = served.watch()
     served.create(session, b"k", start_revision=1)
@@ -57,7 +57,7 @@ def test_catch_up_passes_start_100_ms_apart() -> None:
 
 
 def test_drained_stream_resumes_within_ten_milliseconds() -> None:
-    served = Served()
+    served = WatchMember()
     session, call = served.watch()
     served.create(session, b"k")
     call.reading = False
@@ -72,7 +72,7 @@ def test_drained_stream_resumes_within_ten_milliseconds() -> None:
 
 
 def test_half_close_keeps_the_stream() -> None:
-    served = Served()
+    served = WatchMember()
     session, call = served.watch()
     served.create(session, b"k")
     session.half_close()
@@ -81,7 +81,7 @@ def test_half_close_keeps_the_stream() -> None:
 
 
 def test_watch_request_without_a_known_field_is_ignored() -> None:
-    served = Served()
+    served = WatchMember()
     session, call = served.watch()
     session.message(b"")
     session.message(b"\xa2\x06\x01x")
@@ -89,7 +89,7 @@ def test_watch_request_without_a_known_field_is_ignored() -> None:
 
 
 def test_an_empty_create_request_watches_the_smallest_key() -> None:
-    served = Served()
+    served = WatchMember()
     session, call = served.watch()
     session.message(b"\x0a\x00")
     served.put(b"\0")
@@ -97,7 +97,7 @@ def test_an_empty_create_request_watches_the_smallest_key() -> None:
 
 
 def test_malformed_watch_request_fails_the_stream() -> None:
-    served = Served()
+    served = WatchMember()
     session, call = served.watch()
     session.message(b"\x0a\x05k")
     assert call.status is not None and call.status[0] == Code.INTERNAL
@@ -106,7 +106,7 @@ def test_malformed_watch_request_fails_the_stream() -> None:
 
 
 def test_client_disconnect_removes_its_watchers_and_stream() -> None:
-    served = Served()
+    served = WatchMember()
     session, call = served.watch()
     served.create(session, b"k", progress_notify=True)
     served.create(session, b"a", range_end=b"b", start_revision=1)
@@ -124,7 +124,7 @@ def test_denied_watch_is_canceled_with_the_permission_error() -> None:
         asked.append((key, end))
         return None if key == b"mine" else "rpc error: code = PermissionDenied desc = etcdserver: permission denied"
 
-    served = Served(permit=permit)
+    served = WatchMember(permit=permit)
     session, call = served.watch()
     served.create(session, b"", range_end=b"\0")
     served.create(session, b"mine")
@@ -136,7 +136,7 @@ def test_denied_watch_is_canceled_with_the_permission_error() -> None:
 
 
 def test_progress_and_cancel_requests_are_answered_only_for_existing_watchers() -> None:
-    served = Served()
+    served = WatchMember()
     session, call = served.watch()
     message(session, **PROGRESS)
     served.create(session, b"k")
@@ -151,13 +151,13 @@ def test_progress_and_cancel_requests_are_answered_only_for_existing_watchers() 
     ]
 
 
-def ticks(served: Served, call: Any, seconds: float) -> list[int]:
+def ticks(served: WatchMember, call: Any, seconds: float) -> list[int]:
     served.world.loop.advance(seconds)
     return [r.watch_id for r in call.take()]
 
 
 def test_periodic_progress_follows_the_timer_of_the_stream() -> None:
-    served = Served(progress_interval=10.0)
+    served = WatchMember(progress_interval=10.0)
     session, call = served.watch()
     served.world.loop.advance(7.0)
     served.create(session, b"quiet", progress_notify=True)
@@ -181,7 +181,7 @@ def test_periodic_progress_follows_the_timer_of_the_stream() -> None:
 
 
 def test_jitter_stretches_the_interval_by_a_tenth_at_most() -> None:
-    served = Served(progress_interval=10.0)
+    served = WatchMember(progress_interval=10.0)
     served.watches.jitter = lambda: 1.0
     session, call = served.watch()
     served.create(session, b"k", progress_notify=True)
@@ -191,12 +191,12 @@ def test_jitter_stretches_the_interval_by_a_tenth_at_most() -> None:
 
 
 def test_progress_interval_is_at_least_100_ms() -> None:
-    assert Served(progress_interval=0.001).watches.progress_interval == 0.1
+    assert WatchMember(progress_interval=0.001).watches.progress_interval == 0.1
 
 
 @pytest.mark.parametrize("only", [False, True])
 def test_end_all_closes_every_stream_or_only_those_that_require_a_leader(only: bool) -> None:
-    served = Served()
+    served = WatchMember()
     _, insists = served.watch(has_leader=True)
     _, other = served.watch()
     served.watches.end_all(Code.UNAVAILABLE, "etcdserver: no leader", only_with_leader=only)
@@ -207,7 +207,7 @@ def test_end_all_closes_every_stream_or_only_those_that_require_a_leader(only: b
 
 def test_stream_with_too_many_unread_responses_fails_with_resource_exhausted(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(watch_service, "UNREAD_REPLIES", 50)
-    served = Served()
+    served = WatchMember()
     session, call = served.watch()
     call.reading = False
     served.create(session, b"k")

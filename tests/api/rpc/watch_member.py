@@ -15,7 +15,7 @@ from tests.api.rpc.recorded_call import RecordedCall
 from tests.member.stepped import World
 
 
-class Served:
+class WatchMember:
     """A stepped member with the Watch and Lease services. ``watch`` and ``keep_alive`` open streams."""
 
     def __init__(self, backend: Backend | None = None, now: Callable[[], float] | None = None, **options: Any) -> None:

@@ -10,7 +10,7 @@ from tests.consensus.raft.etcd_raft import Library
 from tests.consensus.raft.extension import raftpb, snapshot
 
 
-class OfficialMember(Member):
+class EtcdRaftMember(Member):
     """A member that is also its own engine. The member completes all work immediately and never crashes."""
 
     engine: Any

@@ -16,7 +16,7 @@ from pyetcd.consensus.raft.conf_change import ConfChange, ConfChangeType, encode
 from pyetcd.errors import NoLeader
 from tests.consensus.raft.cluster import Cluster, Member
 from tests.consensus.raft.etcd_raft import Library, library
-from tests.consensus.raft.etcd_raft_member import OfficialMember
+from tests.consensus.raft.etcd_raft_member import EtcdRaftMember
 
 __all__ = ["library"]  # re-exports the fixture
 
@@ -97,7 +97,7 @@ def test_raft_invariants_hold_in_a_mixed_cluster_with_etcd_raft(
 ) -> None:
     cluster = Cluster(3, seed)
     for id in officials:
-        cluster.members[id] = OfficialMember(id, cluster, library)
+        cluster.members[id] = EtcdRaftMember(id, cluster, library)
     live_through(cluster)
 
 

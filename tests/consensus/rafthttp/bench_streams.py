@@ -22,12 +22,12 @@ from pyetcd.api.http.response_writer import ResponseWriter
 from pyetcd.api.http.router import HTTPRouter
 from pyetcd.consensus.rafthttp.chunks import chunk
 from pyetcd.consensus.rafthttp.peer_status import PeerStatus
-from pyetcd.consensus.rafthttp.read_buffer import Cutter
+from pyetcd.consensus.rafthttp.read_buffer import ReadBuffer
 from pyetcd.consensus.rafthttp.stream_codecs import decode_appends, encode_append
-from pyetcd.consensus.rafthttp.stream_reader import StreamAnswer
+from pyetcd.consensus.rafthttp.stream_reader import StreamResponseReader
 from pyetcd.consensus.rafthttp.stream_writer import StreamWriter
 from pyetcd.pb import raft_pb2
-from tests.consensus.rafthttp.follower import Lines
+from tests.consensus.rafthttp.follower import RecordingLog
 
 HEAD = b"HTTP/1.1 200 OK\r\nX-Server-Version: 3.7.1\r\nTransfer-Encoding: chunked\r\n\r\n"
 ENTRY = raft_pb2.Entry(Term=2, Index=8, Data=b"v" * 300).SerializeToString()
@@ -49,14 +49,14 @@ class DiscardingTransport(StringTransport):
 
 @pytest.fixture
 def status() -> PeerStatus:
-    return PeerStatus(2, Lines(), lambda: 0.0)
+    return PeerStatus(2, RecordingLog(), lambda: 0.0)
 
 
 def deliver(_message: bytes) -> None: ...
 
 
 def test_reading(benchmark: Benchmark, status: PeerStatus) -> None:
-    answer = StreamAnswer(Clock(), decode_appends(deliver, 1, 2), lambda: None, status)
+    answer = StreamResponseReader(Clock(), decode_appends(deliver, 1, 2), lambda: None, status)
     answer.makeConnection(StringTransport())
     answer.dataReceived(HEAD + chunk(encode_append(MESSAGE)))
     benchmark(lambda: [answer.dataReceived(CONTINUED) for _ in range(TIMES)])
@@ -67,7 +67,7 @@ def test_reading_by_twisted(benchmark: Benchmark) -> None:
     parser = HTTPClientParser(Request(b"GET", b"/", Headers({b"host": [b"a"]}), None), lambda _: None)
     parser.makeConnection(DiscardingTransport())
     parser.dataReceived(HEAD)
-    cutter = Cutter(decode_appends(deliver, 1, 2))
+    cutter = ReadBuffer(decode_appends(deliver, 1, 2))
 
     class Body:
         def makeConnection(self, transport: object) -> None: ...
@@ -81,7 +81,7 @@ def test_reading_by_twisted(benchmark: Benchmark) -> None:
 
 @pytest.fixture
 def exchange() -> Iterator[ResponseWriter]:
-    channel = GatewayChannel(HTTPRouter({}, log=Lines()))
+    channel = GatewayChannel(HTTPRouter({}, log=RecordingLog()))
     channel.makeConnection(DiscardingTransport())
     yield GatewayRequest(channel, False)
 

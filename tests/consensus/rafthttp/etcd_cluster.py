@@ -16,11 +16,11 @@ from tests.consensus.rafthttp.follower import Follower
 from tests.servers import Server, etcdctl, free_ports
 from tests.upstream_tools import need
 
-PATIENCE = 60
+TIMEOUT = 60
 
 
 async def until(fact: Callable[[], object]) -> None:
-    async with asyncio.timeout(PATIENCE):
+    async with asyncio.timeout(TIMEOUT):
         while not fact():
             await asyncio.sleep(0.01)
 
@@ -62,7 +62,7 @@ class Cluster:
         """Return the values of etcd's metrics that begin with ``prefix``, by name and labels."""
 
         def ask() -> bytes:
-            with urllib.request.urlopen(f"http://{self.server.endpoint}/metrics", timeout=PATIENCE) as answer:
+            with urllib.request.urlopen(f"http://{self.server.endpoint}/metrics", timeout=TIMEOUT) as answer:
                 return bytes(answer.read())
 
         lines = (await asyncio.to_thread(ask)).decode().splitlines()

@@ -28,7 +28,7 @@ from pyetcd.transport.net.handshakes import HandshakeQueue
 from pyetcd.transport.net.listener import listen_on
 from pyetcd.transport.net.port import ProtocolDetection, TLSOptions
 from pyetcd.transport.net.reactor.reactor import LoopReactor
-from pyetcd.transport.net.reactor_loop import Turns
+from pyetcd.transport.net.reactor_loop import ReactorLoop
 from pyetcd.transport.tls.client_contexts import ClientContexts
 from pyetcd.transport.tls.contexts import ServerContexts
 from pyetcd.transport.tls.info import TLSInfo
@@ -36,7 +36,7 @@ from pyetcd.transport.tls.security import Rejection, Security
 from tests.plugins.cleanup import after_test
 
 
-class Lines:
+class RecordingLog:
     """A logger that records its messages."""
 
     def __init__(self) -> None:
@@ -78,7 +78,7 @@ class Follower:
         self.was_removed = False
         self.folder = str(folder)
         self._worker = ThreadWorker(asyncio.get_running_loop().call_soon_threadsafe, "disk")
-        self.log = Lines()
+        self.log = RecordingLog()
         self.reactor = LoopReactor(asyncio.get_running_loop())
         after_test.callback(self.reactor.close)
         self.refused = 0
@@ -94,7 +94,7 @@ class Follower:
 
     def _secured(self, tls: TLSInfo) -> TLSOptions:
         security = Security(ServerContexts(tls, self.log), self.rejected.append, run_on_thread=lambda job, done: None)
-        return TLSOptions(security, HandshakeQueue(Turns(self.reactor)))
+        return TLSOptions(security, HandshakeQueue(ReactorLoop(self.reactor)))
 
     def _serve(self, own: MemberIdentity, secured: TLSOptions | None) -> Any:
         member: Any = SimpleNamespace(membership=Membership(MemoryBackend(), own.cluster_id))

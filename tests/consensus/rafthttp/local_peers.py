@@ -30,7 +30,7 @@ def heartbeat(to: int, size: int = 0) -> tuple[int, int, bytes]:
     return to, message.type, message.SerializeToString()
 
 
-class Recording(Follower):
+class RecordingFollower(Follower):
     """A follower that records the messages that it receives."""
 
     def __init__(self, *arguments: Any) -> None:
@@ -42,11 +42,11 @@ class Recording(Follower):
 
 
 @asynccontextmanager
-async def members(*clusters: int) -> AsyncIterator[list[Recording]]:
+async def members(*clusters: int) -> AsyncIterator[list[RecordingFollower]]:
     """Yield members 1, 2, … as peers of each other. Each member has the cluster ID that is given for it."""
     urls = {number: url() for number in range(1, len(clusters) + 1)}
     found = [
-        Recording(
+        RecordingFollower(
             MemberIdentity(id, cluster, "3.7.1", (urls[id],)), {other: urls[other] for other in urls if other != id}
         )
         for id, cluster in zip(urls, clusters, strict=True)
@@ -62,7 +62,7 @@ def streams(member: Follower, id: int) -> int:
     return len(member.transport.peers[id]._writers)
 
 
-class Deaf:
+class UnresponsivePeer:
     """A peer that accepts connections but reads nothing, or accepts stream requests but sends no messages."""
 
     def __init__(self, answer: bytes = b"") -> None:
@@ -70,7 +70,7 @@ class Deaf:
         self._answer = answer
         self.connections = 0
 
-    async def __aenter__(self) -> Deaf:
+    async def __aenter__(self) -> UnresponsivePeer:
         port = int(self.url.rpartition(":")[2])
         self._server = await asyncio.start_server(self._serve, "127.0.0.1", port, limit=1)
         return self

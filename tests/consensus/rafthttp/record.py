@@ -71,7 +71,7 @@ def members(folder: Path) -> tuple[list[Server], list[Recorder]]:
     return servers, recorders
 
 
-def live(servers: list[Server], joiner_url: str) -> None:
+def run_scenario(servers: list[Server], joiner_url: str) -> None:
     """Run the recorded scenario: an election, some writes, a learner that needs a snapshot, and more writes."""
     a, b, c = servers
     a.launch()
@@ -108,7 +108,7 @@ async def main() -> None:
         for recorder in recorders:
             await recorder.start()
         try:
-            await asyncio.to_thread(live, servers, f"http://127.0.0.1:{recorders[2].port}")
+            await asyncio.to_thread(run_scenario, servers, f"http://127.0.0.1:{recorders[2].port}")
         finally:
             for server in servers:
                 await asyncio.to_thread(server.stop)

@@ -83,7 +83,7 @@ def test_held_appends_are_passed_to_raft_when_the_gap_persists() -> None:
 
 
 def test_appends_beyond_the_buffer_limit_are_not_held(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(append_reorder, "MOST_HELD", 2 * len(append(5)))
+    monkeypatch.setattr(append_reorder, "MAX_HELD_BYTES", 2 * len(append(5)))
     log = Log()
     for index in (7, 6, 5):
         log.early.take(append(index))

@@ -12,7 +12,7 @@ from hypothesis import strategies as st
 from pyetcd.consensus.rafthttp import snapshot_body, stream_codecs
 from pyetcd.consensus.rafthttp.chunks import Unchunker, chunk
 from pyetcd.consensus.rafthttp.message import Header, log_end, read_header
-from pyetcd.consensus.rafthttp.read_buffer import Cutter, Decoder
+from pyetcd.consensus.rafthttp.read_buffer import Decoder, ReadBuffer
 from pyetcd.consensus.rafthttp.stream_codecs import APPEND_HEARTBEAT, MESSAGE_HEARTBEAT, decode_appends, decode_messages
 from pyetcd.pb import raft_pb2
 from tests.consensus.rafthttp.recorded import TESTDATA, recorded
@@ -23,7 +23,7 @@ HEAD = 1000  # covers all frame types, and is short enough to be split at every 
 
 def decoded(make: Callable[[Callable[[bytes], object]], Decoder], pieces: Iterable[bytes]) -> list[bytes]:
     found: list[bytes] = []
-    cutter = Cutter(make(found.append))
+    cutter = ReadBuffer(make(found.append))
     for piece in pieces:
         cutter.feed(piece)
     return found

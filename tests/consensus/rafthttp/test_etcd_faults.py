@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 
 from pyetcd.consensus.rafthttp import stream_reader
-from tests.consensus.rafthttp.etcd_cluster import PATIENCE, Cluster, keys, until
+from tests.consensus.rafthttp.etcd_cluster import TIMEOUT, Cluster, keys, until
 from tests.consensus.rafthttp.follower import Follower
 from tests.servers import Server, etcdctl
 from tests.upstream_tools import need
@@ -40,7 +40,7 @@ class Three(Cluster):
 
     async def put(self, key: str) -> None:
         """Put a key, and retry while there is no leader. A put that fails may still be applied."""
-        async with asyncio.timeout(PATIENCE):
+        async with asyncio.timeout(TIMEOUT):
             while (await asyncio.to_thread(etcdctl, self.server.endpoint, "put", key, "x")).returncode:
                 pass
 

@@ -14,10 +14,10 @@ from pyetcd.consensus.rafthttp.headers import (
     MemberIdentity,
     Refusal,
     StreamRequest,
-    introduced,
-    judge_stream_request,
     parse_id,
+    parse_sender,
     supports_streams,
+    validate_stream_request,
 )
 from tests.consensus.rafthttp.recorded import recorded
 from tests.servers import Server, etcdctl
@@ -99,10 +99,10 @@ def test_pyetcd_accepts_or_rejects_stream_requests_as_in_the_table(row: Row) -> 
     own = MemberIdentity(SELF, CLUSTER, "3.7.1", ())
     if row.answer is HUNG_UP:
         with pytest.raises(ValueError, match="dotted-tri"):
-            judge_stream_request(path, headers, own, Members())
+            validate_stream_request(path, headers, own, Members())
     else:
         granted = StreamRequest(row.path.partition("/")[0], PEER)
-        assert judge_stream_request(path, headers, own, Members()) == (row.answer or granted)
+        assert validate_stream_request(path, headers, own, Members()) == (row.answer or granted)
 
 
 class Official(NamedTuple):
@@ -171,8 +171,8 @@ def test_streams_require_peer_version_2_1_or_later(version: str | None, known: b
 
 def test_sender_is_identified_only_with_both_id_and_url_headers() -> None:
     both = {"x-server-from": "1f", "x-peerurls": "http://a:1,http://b:2"}
-    assert introduced(both) == (31, ("http://a:1", "http://b:2"))
-    assert all(introduced({name: both[name]}) is None for name in both)
+    assert parse_sender(both) == (31, ("http://a:1", "http://b:2"))
+    assert all(parse_sender({name: both[name]}) is None for name in both)
 
 
 def test_member_ids_are_parsed_as_strict_hexadecimal() -> None:

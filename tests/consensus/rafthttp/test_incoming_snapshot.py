@@ -159,7 +159,7 @@ def test_full_disk_fails_the_snapshot_with_status_500(tmp_path: Path, monkeypatc
 
 
 def test_slow_disk_applies_backpressure_to_the_sender(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(received_snapshot, "_MOST_PENDING", 10)
+    monkeypatch.setattr(received_snapshot, "_MAX_PENDING_BYTES", 10)
     arrival = Arrival(tmp_path)
     assert arrival.send(encode_snapshot_message(MESSAGE), b"x" * 10, b"x") == [True, True, False]
     while arrival.raft.worker.step() and not arrival.went_on:

@@ -75,7 +75,7 @@ def test_message_is_dropped_and_reported_when_the_queue_is_full(active: bool) ->
             if active:
                 status.activate()
             one.transport.send([heartbeat(2)] * 100)
-            assert 100 - pipeline.MOST_WAITING - 4 <= status.sent_failures <= 100 - pipeline.MOST_WAITING
+            assert 100 - pipeline.MAX_QUEUED_MESSAGES - 4 <= status.sent_failures <= 100 - pipeline.MAX_QUEUED_MESSAGES
             text = "dropped internal Raft message since sending buffer is full" + " (overloaded network)" * active
             assert one.log.count(text) == status.sent_failures
             assert dict(one.log.lines)[text]["message-type"] == "MsgHeartbeat"

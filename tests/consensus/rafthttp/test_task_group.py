@@ -9,7 +9,7 @@ import pytest
 from twisted.internet.defer import CancelledError, Deferred
 from twisted.logger import globalLogPublisher
 
-from pyetcd.consensus.rafthttp.task_group import together
+from pyetcd.consensus.rafthttp.task_group import gather
 
 
 @pytest.fixture(autouse=True)
@@ -29,7 +29,7 @@ def asked(*answers: Deferred) -> tuple[Deferred, list]:
         return await answer
 
     results = []
-    return Deferred.fromCoroutine(together(map(wait, answers))).addBoth(results.append), results
+    return Deferred.fromCoroutine(gather(map(wait, answers))).addBoth(results.append), results
 
 
 def test_results_are_returned_in_request_order() -> None:

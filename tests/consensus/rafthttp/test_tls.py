@@ -17,7 +17,7 @@ from pyetcd.transport.net.reactor.reactor import LoopReactor
 from pyetcd.transport.tls.client_contexts import ClientContexts
 from pyetcd.transport.tls.info import TLSInfo
 from tests.consensus.rafthttp.follower import Follower
-from tests.consensus.rafthttp.local_peers import Deaf, heartbeat, until
+from tests.consensus.rafthttp.local_peers import UnresponsivePeer, heartbeat, until
 from tests.plugins.cleanup import after_test
 from tests.servers import free_ports
 
@@ -79,7 +79,7 @@ def test_allowed_cn_is_also_checked_on_the_server_certificate(tmp_path: Path) ->
 
 def test_stalled_tls_handshake_times_out(tmp_path: Path) -> None:
     async def main() -> None:
-        async with Deaf() as deaf:
+        async with UnresponsivePeer() as deaf:
             contexts = ClientContexts(Certificates(tmp_path).info("a"))
             with pytest.raises(TimeoutError):
                 await dial(0.05, contexts, deaf.url.replace("http:", "https:"))

@@ -14,7 +14,16 @@ from pyetcd.consensus.rafthttp import http_client, stream_reader, stream_writer,
 from pyetcd.consensus.rafthttp.headers import MemberIdentity
 from pyetcd.pb import raft_pb2
 from tests.consensus.rafthttp.follower import Follower
-from tests.consensus.rafthttp.local_peers import CLUSTER, Deaf, Recording, heartbeat, members, streams, until, url
+from tests.consensus.rafthttp.local_peers import (
+    CLUSTER,
+    RecordingFollower,
+    UnresponsivePeer,
+    heartbeat,
+    members,
+    streams,
+    until,
+    url,
+)
 
 TOLD = "request sent was ignored by remote peer due to cluster ID mismatch"
 
@@ -129,7 +138,9 @@ def test_peer_is_reached_at_its_updated_address(run: Run) -> None:
             await until(lambda: streams(one, 2) == 0 and one.transport.peers[2].status.active_since is None)
             one.transport.send([heartbeat(2)])
             await until(lambda: one.lost == [2])
-            moved = Recording(MemberIdentity(2, CLUSTER, "3.7.1", (url(),)), {1: one.transport.own.peer_urls[0]})
+            moved = RecordingFollower(
+                MemberIdentity(2, CLUSTER, "3.7.1", (url(),)), {1: one.transport.own.peer_urls[0]}
+            )
             one.transport.update_peer(2, moved.transport.own.peer_urls)
             moved.transport.send([heartbeat(1)])
             await until(lambda: one.seen)
@@ -152,7 +163,7 @@ def test_peer_process_exit_is_reported_once(run: Run) -> None:
                 one.ended.clear()
                 ends[-1].close()
                 await until(lambda: one.ended)
-                ends.append(Recording(two.transport.own, {1: one.transport.own.peer_urls[0]}))
+                ends.append(RecordingFollower(two.transport.own, {1: one.transport.own.peer_urls[0]}))
             await until(lambda: streams(ends[-1], 1) == 2)
             ends[-1].close()
             assert one.ended == [2]
@@ -162,7 +173,7 @@ def test_peer_process_exit_is_reported_once(run: Run) -> None:
 
 def test_message_is_reported_as_unsent_only_if_the_connection_was_refused(run: Run) -> None:
     async def main() -> None:
-        async with members(CLUSTER) as (one,), Deaf(b"junk\r\n\r\n") as odd:
+        async with members(CLUSTER) as (one,), UnresponsivePeer(b"junk\r\n\r\n") as odd:
             one.transport.add_remote(2, [url()])
             one.transport.add_remote(3, [odd.url])
             one.transport.send([heartbeat(3), heartbeat(2)])
@@ -217,11 +228,11 @@ async def ask_for_stream(own: MemberIdentity, kind: str, to: Follower) -> asynci
 
 
 def test_peer_that_stops_reading_does_not_delay_other_peers(run: Run, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(stream_writer, "MOST_PENDING", 4 << 20)
+    monkeypatch.setattr(stream_writer, "MAX_PENDING_BYTES", 4 << 20)
     monkeypatch.setattr("pyetcd.consensus.rafthttp.transport.BEAT", 0.05)
 
     async def main() -> None:
-        async with members(CLUSTER, CLUSTER) as (one, two), Deaf() as deaf:
+        async with members(CLUSTER, CLUSTER) as (one, two), UnresponsivePeer() as deaf:
             one.transport.add_peer(3, [deaf.url])
             await ask_for_stream(MemberIdentity(3, CLUSTER, "3.7.1", (deaf.url,)), "message", one)
             await until(lambda: streams(one, 3) == 1 and streams(one, 2) == 2)
@@ -241,7 +252,7 @@ def test_silent_stream_is_redialed(run: Run, monkeypatch: pytest.MonkeyPatch) ->
     head = b"HTTP/1.1 200 OK\r\nX-Server-Version: 3.7.1\r\nTransfer-Encoding: chunked\r\n\r\n"
 
     async def main() -> None:
-        async with members(CLUSTER) as (one,), Deaf(head) as silent:
+        async with members(CLUSTER) as (one,), UnresponsivePeer(head) as silent:
             one.transport.add_peer(3, [silent.url])
             await until(lambda: silent.connections > 4)
             assert one.log.count("lost TCP streaming connection with remote peer") > 1
@@ -262,7 +273,7 @@ def test_silent_stream_is_redialed(run: Run, monkeypatch: pytest.MonkeyPatch) ->
 )
 def test_invalid_stream_response_is_retried(run: Run, answer: bytes) -> None:
     async def main() -> None:
-        async with members(CLUSTER) as (one,), Deaf(answer) as odd:
+        async with members(CLUSTER) as (one,), UnresponsivePeer(answer) as odd:
             one.transport.add_peer(3, [odd.url])
             await until(lambda: odd.connections > 4)
             assert not one.seen
@@ -272,7 +283,7 @@ def test_invalid_stream_response_is_retried(run: Run, answer: bytes) -> None:
 
 def test_a_new_stream_replaces_the_old_one(run: Run) -> None:
     async def main() -> None:
-        async with members(CLUSTER) as (one,), Deaf() as peer:
+        async with members(CLUSTER) as (one,), UnresponsivePeer() as peer:
             one.transport.add_peer(3, [peer.url])
             own = MemberIdentity(3, CLUSTER, "3.7.1", (peer.url,))
             first = await ask_for_stream(own, "message", one)
@@ -290,8 +301,8 @@ def test_number_of_unknown_remotes_is_limited(run: Run) -> None:
         async with members(CLUSTER) as (one,):
             for id in range(100, 300):
                 headers = MemberIdentity(id, CLUSTER, "3.7.1", ("http://a:1",)).request_headers()
-                assert one.transport.judge_message({name.lower(): value for name, value in headers.items()}) is None
-            assert len(one.transport.peers) == transport.MOST_REMOTES
+                assert one.transport.validate_message({name.lower(): value for name, value in headers.items()}) is None
+            assert len(one.transport.peers) == transport.MAX_REMOTES
             assert not one.transport.has_peer(100)
             one.transport.add_peer(100, ["http://127.0.0.1:1"])
             assert one.transport.has_peer(100)
@@ -309,7 +320,7 @@ def test_table_snapshot_support_follows_the_latest_headers_of_the_peer(run: Run)
             found = []
             for tables in ("1 3.7.1", "", "1 3.7.1", "2 3.7.1"):
                 headers = MemberIdentity(7, CLUSTER, "3.7.1", ("http://a:1",), tables).request_headers()
-                one.transport.judge_message({name.lower(): value for name, value in headers.items()})
+                one.transport.validate_message({name.lower(): value for name, value in headers.items()})
                 found.append(one.transport.peers[7].takes_tables)
             assert found == [True, False, True, False]
 

@@ -240,7 +240,7 @@ def _run(case: Case, seconds: float) -> tuple[int, str, str, str]:
             return server.returncode, out, err, path
 
 
-def ask_official(case: Case) -> dict[str, Any]:
+def run_etcd(case: Case) -> dict[str, Any]:
     return outcome(*_run(case, 10))
 
 
@@ -261,7 +261,7 @@ def _etcd_flags() -> dict[str, str]:
 def main() -> None:
     FOLDER.mkdir(parents=True, exist_ok=True)
     for path, found in (
-        (RECORDED, [{"case": case, **ask_official(case)} for case in REFUSED]),
+        (RECORDED, [{"case": case, **run_etcd(case)} for case in REFUSED]),
         (STARTED, [{"case": case, "fields": start_etcd(case)} for case in STARTING]),
         (OFFICIAL_FLAGS, _etcd_flags()),
     ):

@@ -106,5 +106,5 @@ def test_recordings_match_the_installed_etcd_binary() -> None:
     """A sample of the cases is run again."""
     need("etcd")
     for row in REFUSED[::12]:
-        again = cases.ask_official(case_of(row))
+        again = cases.run_etcd(case_of(row))
         assert again == {key: row[key] for key in again}, row["case"]

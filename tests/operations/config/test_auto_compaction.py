@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from pyetcd.go_compat.flag_values import ValueSyntax
+from pyetcd.go_compat.flag_values import ValueSyntaxError
 from pyetcd.operations.config.auto_compaction import (
     PeriodicCompactor,
     RevisionCompactor,
@@ -107,5 +107,5 @@ def test_valid_retention_is_parsed(mode: str, text: str, expected: int) -> None:
 
 @pytest.mark.parametrize("text", ["x", "-5", "1_0", "5 ", "", "1.5"])
 def test_invalid_retention_is_rejected(text: str) -> None:
-    with pytest.raises(ValueSyntax):
+    with pytest.raises(ValueSyntaxError):
         parse_retention("periodic", text)

@@ -24,7 +24,7 @@ from pyetcd.operations.metrics import duration_collectors, server_collectors
 from pyetcd.operations.metrics.call_timings import CallTimings
 from pyetcd.operations.metrics.endpoint import Metrics
 from pyetcd.operations.metrics.exposition import number_text, render
-from pyetcd.operations.metrics.families import FAMILIES, bound_text, bounds_of, histogram, number, numbers
+from pyetcd.operations.metrics.families import FAMILIES, bound_text, bucket_bounds, histogram, number, numbers
 from pyetcd.operations.metrics.membership_copies import MembershipCopies
 from pyetcd.operations.metrics.negotiate import format_for
 from pyetcd.operations.metrics.peer_collector import PeerCollector
@@ -122,7 +122,7 @@ def everything() -> Metrics:
         server_collectors.ServerCollector(
             server, version="3.7.1", interpreter="CPython 3", quota_bytes=2 << 30, gates=stages({})
         ),
-        server_collectors.TroubleCollector(trouble),
+        server_collectors.RareEventCollector(trouble),
         MembershipCopies(SimpleNamespace(applied_index=101), members, 0),
         server_collectors.HealthCollector(health),
         PeerCollector(0x8E9E05C52164694D, lambda: [peer()], lambda: {"0": 1}),
@@ -138,7 +138,7 @@ def test_metric_names_types_buckets_and_help_match_etcd() -> None:
     assert set(FAMILIES) == set(listed)
     for name, family in listed.items():
         kind, text, *_ = FAMILIES[name]
-        assert (kind, [bound_text(bound) for bound in bounds_of(name)]) == (family.kind, family.bounds), name
+        assert (kind, [bound_text(bound) for bound in bucket_bounds(name)]) == (family.kind, family.bounds), name
         assert text == family.help or name.startswith("go_"), name
 
 

@@ -11,9 +11,9 @@ import pytest
 
 from pyetcd.cli.check import NOT_CHECKED, main
 from pyetcd.operations.logs.logger import Logger, LogOutput
-from pyetcd.server.bootstrap import initialise
-from pyetcd.server.datadir.contents import EXPORTED, MIGRATED, REPLACED, SERVED, DirKind, examine
-from pyetcd.server.datadir.etcd_directory import Unusable
+from pyetcd.server.bootstrap import initialize
+from pyetcd.server.datadir.contents import EXPORTED, MIGRATED, REPLACED, SERVED, DirKind, classify_directory
+from pyetcd.server.datadir.etcd_directory import UnusableDirectory
 from pyetcd.server.datadir.import_etcd import open_directory
 from pyetcd.storage.directory import DataDirectory
 from pyetcd.storage.rocks import RocksBackend
@@ -57,7 +57,7 @@ class Maker:
     def first_start_that_failed(self) -> None:
         directory = DataDirectory(str(self.path))
         backend = RocksBackend(directory.state)
-        initialise(backend)
+        initialize(backend)
         backend.close()
         directory.close()
 
@@ -131,7 +131,7 @@ def test_directory_is_classified_by_its_contents_without_being_modified(case: st
     path = tmp_path / "data"
     make(Maker(path, whole))
     before = bytes_in(path)
-    found = examine(str(path))
+    found = classify_directory(str(path))
     assert found.kind is kind
     refusals = {name: found.refusal(kinds) for name, kinds in WHO.items()}
     assert [name for name, text in refusals.items() if not text] == ALLOWED[kind].split()
@@ -149,9 +149,9 @@ def bytes_in(path: Path) -> dict[str, str]:
 @pytest.mark.parametrize("case", [name for name, (_, kind) in CASES.items() if kind is DirKind.UNCLEAR])
 def test_opening_an_ambiguous_directory_fails_with_the_reason(case: str, whole: Path, tmp_path: Path) -> None:
     CASES[case][0](Maker(tmp_path / "data", whole))
-    with pytest.raises(Unusable) as error:
+    with pytest.raises(UnusableDirectory) as error:
         open_directory(str(tmp_path / "data"), "", Logger(LogOutput([])))
-    assert str(error.value) == examine(str(tmp_path / "data")).why
+    assert str(error.value) == classify_directory(str(tmp_path / "data")).why
 
 
 def test_check_rejects_a_directory_without_member_data(

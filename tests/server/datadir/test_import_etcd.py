@@ -16,14 +16,14 @@ from pathlib import Path
 import pytest
 
 from pyetcd.operations.logs.logger import Logger
-from pyetcd.server.datadir.etcd_directory import Unusable
+from pyetcd.server.datadir.etcd_directory import UnusableDirectory
 from pyetcd.server.datadir.import_etcd import open_directory
 from pyetcd.state.mvcc.backend import Bucket
 from pyetcd.storage.bbolt.reader import BrokenFile
 from pyetcd.storage.file_ops import Files
 from pyetcd.storage.rocks import RocksBackend
 from pyetcd.storage.wal_reader import CorruptWal, WalContents, read_wal
-from tests.server.history import FLAGS, Client, answers, copy, fill, fingerprint, without_reserve
+from tests.server.history import FLAGS, Client, copy, fill, fingerprint, read_everything, trim_preallocated_space
 from tests.servers import ADVERTISED_PEER, OFFICIAL, NotReady, Server, our_command
 from tests.upstream_tools import need
 
@@ -68,21 +68,21 @@ def test_imported_directory_serves_the_same_data_as_etcd(release: str, tmp_path:
     fill(old, 3000, alarm=release != "etcd-3.5")
     with Client(old, "root") as call:
         call("Auth/UserAdd", "AuthUserAddRequest", name="late", password="late")
-    expected = answers(old)
+    expected = read_everything(old)
     old.kill()
     before = fingerprint(old.data_dir)
     new = ours_on(old.data_dir, tmp_path / "new", *FLAGS)
     stopped.append(new)
     new.start()
-    assert answers(new) == expected
+    assert read_everything(new) == expected
     with Client(new, "root") as call:
         call("Maintenance/Alarm", "AlarmRequest", action=2, memberID=77, alarm=1)
         call.put("more", "written by us")
         call("Auth/UserDelete", "AuthUserDeleteRequest", name="late")
-    expected = answers(new)
+    expected = read_everything(new)
     new.kill()
     new.start()
-    assert answers(new) == expected
+    assert read_everything(new) == expected
     assert back_to_official(new, tmp_path, stopped) == expected
     new.stop()
     after = {name: file for name, file in fingerprint(old.data_dir).items() if not name.startswith("pyetcd/")}
@@ -103,7 +103,7 @@ def back_to_official(ours: Server, folder: Path, stopped: list[Server]) -> dict[
     )
     assert done.returncode == 0, done.stderr
     server.start()
-    return answers(server)
+    return read_everything(server)
 
 
 # -- a small data directory that is created once --------------------------------------------------------------------
@@ -119,7 +119,7 @@ def small(tmp_path_factory: pytest.TempPathFactory) -> Path:
         put(server, "2")
     finally:
         server.kill()
-    return without_reserve(server.data_dir)
+    return trim_preallocated_space(server.data_dir)
 
 
 @pytest.fixture
@@ -206,7 +206,7 @@ def test_import_removes_only_its_own_leftovers(data_dir: Path, tmp_path: Path) -
     for place in (log / "pyetcd", data_dir / "pyetcd"):
         place.mkdir()
         (place / "file").write_text("another's")
-        with pytest.raises(Unusable, match=f"{place}, because that directory is not empty"):
+        with pytest.raises(UnusableDirectory, match=f"{place}, because that directory is not empty"):
             open_directory(str(data_dir), str(log), Logger())
         assert (place / "file").read_text() == "another's"
         shutil.rmtree(place)
@@ -284,7 +284,7 @@ def test_killed_import_restarts_from_scratch(tmp_path: Path, stopped: list[Serve
     stopped.append(old)
     old.start()
     fill(old, 10_000)
-    expected = answers(old)
+    expected = read_everything(old)
     old.stop()
     before = fingerprint(old.data_dir)
     new = ours_on(old.data_dir, tmp_path / "new", *FLAGS)
@@ -296,7 +296,7 @@ def test_killed_import_restarts_from_scratch(tmp_path: Path, stopped: list[Serve
         shutil.rmtree(old.data_dir / "pyetcd")
         killed += kill_when(new, old.data_dir / "pyetcd.partial", 0.0)
     new.start()
-    assert answers(new) == expected
+    assert read_everything(new) == expected
     new.stop()
     after = {name: file for name, file in fingerprint(old.data_dir).items() if not name.startswith("pyetcd/")}
     assert after == before

@@ -15,7 +15,7 @@ from pyetcd.operations.config.command_line import parse_command_line
 from pyetcd.operations.config.load import load_config
 from pyetcd.operations.logs.logger import Logger, LogOutput
 from pyetcd.server.joining import running_cluster
-from pyetcd.server.joining.lookups import Lookups, addresses, side_by_side
+from pyetcd.server.joining.lookups import Lookups, addresses, run_concurrently
 
 SOON = 0.2
 OWN, SILENT = "http://127.0.0.1:1", "http://silent.test:2"
@@ -54,7 +54,7 @@ class Member(BaseHTTPRequestHandler):
 
 @pytest.mark.usefixtures("names")
 def test_member_joins_when_one_peer_name_cannot_be_resolved(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(running_cluster, "_PATIENCE", SOON)
+    monkeypatch.setattr(running_cluster, "_REQUEST_TIMEOUT", SOON)
     server = ThreadingHTTPServer(("127.0.0.1", 0), Member)
     Thread(target=server.serve_forever, daemon=True).start()
     cluster = f"a={SILENT},b={OWN},c=http://127.0.0.1:{server.server_address[1]}"
@@ -62,7 +62,7 @@ def test_member_joins_when_one_peer_name_cannot_be_resolved(monkeypatch: pytest.
     config, _ = load_config(["test"], parse_command_line(flags), {}, Logger(LogOutput([])))
     monkeypatch.setattr(running_cluster, "Lookups", lambda hosts, resolve: Lookups(hosts, SOON, resolve))
     try:
-        assert running_cluster.find_place(config).own_id == 2
+        assert running_cluster.fetch_join_info(config).own_id == 2
     finally:
         server.shutdown()
         server.server_close()
@@ -84,5 +84,5 @@ def test_unanswered_lookup_does_not_delay_other_lookups() -> None:
 
 def test_first_result_is_returned_while_other_tasks_are_still_running() -> None:
     over = Event()
-    assert next(side_by_side([over.wait, lambda: True])) is True
+    assert next(run_concurrently([over.wait, lambda: True])) is True
     over.set()

@@ -14,7 +14,7 @@ from pyetcd.operations.config.load import load_config
 from pyetcd.operations.logs.logger import Logger, LogOutput
 from pyetcd.server.joining import running_cluster
 from pyetcd.server.joining.discovery import with_discovered_cluster
-from pyetcd.server.joining.running_cluster import JoinInfo, find_place
+from pyetcd.server.joining.running_cluster import JoinInfo, fetch_join_info
 
 URL_A, URL_B = "http://127.0.0.1:1", "http://127.0.0.1:2"
 A = {"id": 1, "peerURLs": [URL_A], "name": "another name", "clientURLs": ["http://127.0.0.1:3"]}
@@ -41,7 +41,7 @@ def join(monkeypatch: pytest.MonkeyPatch) -> Join:
             return {"x-etcd-cluster-id": "1f"}, response
 
         monkeypatch.setattr(running_cluster, "get_json", get_json)
-        return find_place(configured(f"--initial-cluster=a={URL_A},b={URL_B}", *flags))
+        return fetch_join_info(configured(f"--initial-cluster=a={URL_A},b={URL_B}", *flags))
 
     return join
 

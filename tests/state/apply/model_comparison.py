@@ -77,7 +77,7 @@ CHECKS = {
 }
 
 
-class Twins(RuleBasedStateMachine):
+class ModelComparison(RuleBasedStateMachine):
     """Applies the same requests to the state machine and to the reference model."""
 
     def __init__(self) -> None:

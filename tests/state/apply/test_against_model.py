@@ -2,6 +2,6 @@
 
 from __future__ import annotations
 
-from tests.state.apply.model_comparison import Twins
+from tests.state.apply.model_comparison import ModelComparison
 
-TestTwins = Twins.TestCase
+TestTwins = ModelComparison.TestCase

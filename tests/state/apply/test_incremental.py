@@ -12,18 +12,18 @@ from pyetcd.state.apply.result import ApplyResult, LongApplyResult, SlicedWork
 from pyetcd.state.mvcc.query import Query
 from tests.examples import examples
 from tests.model import Event, Range
-from tests.state.apply.model_comparison import Twins
+from tests.state.apply.model_comparison import ModelComparison
 from tests.state.mvcc.helpers import answer, event, query
-from tests.state.small_slices import OF_THE_STORE, ONE_KEY_AT_A_TIME, small_slices
+from tests.state.small_slices import ONE_KEY_AT_A_TIME, STORE_SIZES, small_slices
 
 EVERYTHING = Range(b"\0", b"\0")
 
 
-class SlicedTwins(Twins):
+class SlicedTwins(ModelComparison):
     """Compares the state machine with the model while every eligible request is applied one key at a time."""
 
     def __init__(self) -> None:
-        self.small = small_slices(OF_THE_STORE, ONE_KEY_AT_A_TIME)
+        self.small = small_slices(STORE_SIZES, ONE_KEY_AT_A_TIME)
         self.small.__enter__()
         self.heard: list[Event] = []
         super().__init__()

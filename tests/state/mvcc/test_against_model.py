@@ -16,7 +16,7 @@ from pyetcd.state.mvcc import HashResult, MemoryBackend, RangeResult, RangeStrea
 from tests.examples import examples
 from tests.model import COMPACTED, DeleteRange, Model, Put, Range, RangeAnswer, Refused
 from tests.state.mvcc.helpers import SlowHash, answer, event, kv, query
-from tests.state.small_slices import OF_THE_STORE, small_slices
+from tests.state.small_slices import STORE_SIZES, small_slices
 
 ERRORS = {Compacted: COMPACTED, FutureRevision: "etcdserver: mvcc: required revision is a future revision"}
 
@@ -49,7 +49,7 @@ deletes = st.builds(DeleteRange, key=keys, end=ends)
 class Twins(RuleBasedStateMachine):
     def __init__(self) -> None:
         super().__init__()
-        self.small = small_slices(OF_THE_STORE)
+        self.small = small_slices(STORE_SIZES)
         self.small.__enter__()
         self.backend = MemoryBackend(crashable=True)
         self.store = Store(self.backend)

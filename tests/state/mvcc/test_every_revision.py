@@ -9,7 +9,7 @@ import pytest
 from pyetcd.state.mvcc import MemoryBackend, Store
 from tests.model import DeleteRange, Model, Put, Range
 from tests.state.mvcc.helpers import answer, event, kv, query, run_compaction
-from tests.state.small_slices import OF_THE_STORE, small_slices
+from tests.state.small_slices import STORE_SIZES, small_slices
 
 KEYS = [b"k%02d" % n for n in range(40)]
 
@@ -30,7 +30,7 @@ def workload(draw: random.Random, store: Store, model: Model) -> None:
 @pytest.mark.parametrize("seed", range(12))
 def test_reads_at_every_revision_match_the_model(seed: int) -> None:
     draw = random.Random(seed)
-    with small_slices(OF_THE_STORE):
+    with small_slices(STORE_SIZES):
         store, model = Store(MemoryBackend()), Model()
         workload(draw, store, model)
         if seed % 2:

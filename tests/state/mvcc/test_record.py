@@ -63,7 +63,7 @@ def test_revision_key_round_trips(main: int, sub: int, tombstone: bool) -> None:
     packed = revision.pack(main, sub, tombstone)
     raw = main.to_bytes(8, "big") + b"_" + sub.to_bytes(8, "big") + (b"t" if tombstone else b"")
     assert revision.to_key(packed) == raw and revision.from_key(raw) == packed
-    assert (revision.main_of(packed), revision.sub_of(packed)) == (main, sub)
+    assert (revision.main_revision(packed), revision.sub_revision(packed)) == (main, sub)
     assert revision.text(packed) == f"{main}.{sub}" + ("(t)" if tombstone else "")
 
 

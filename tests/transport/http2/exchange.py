@@ -46,7 +46,7 @@ def client_bytes(request: Request) -> bytes:
     return sent + (f.frame(f.DATA, f.END_STREAM, 1) if request.end == "later" else b"")
 
 
-def described(frames: list[tuple[int, int, int, bytes]]) -> list[str]:
+def describe_frames(frames: list[tuple[int, int, int, bytes]]) -> list[str]:
     """Describe the server's frames on stream 1, one line per frame. For a long DATA frame, show only the length."""
     decoder = hpack.Decoder()
     lines: list[str] = []
@@ -82,7 +82,7 @@ def over_tcp(port: int, request: Request, patience: float = 0.7) -> list[str]:
                 break
             received += data
     whole = received[: _whole(received)]
-    return described(parse_frames(whole))
+    return describe_frames(parse_frames(whole))
 
 
 def _whole(data: bytes) -> int:
@@ -106,4 +106,4 @@ def in_memory(connect: Callable[[], Any], request: Request) -> list[str]:
         while has_output(connection):
             data = connection.take()
             said += data if isinstance(data, bytes) else b"".join(data)
-    return described(parse_frames(said))
+    return describe_frames(parse_frames(said))

@@ -189,7 +189,7 @@ def parse_frames(data: bytes) -> list[tuple[int, int, int, bytes]]:
     return found
 
 
-class Honest:
+class H2Client:
     """An in-memory client that uses the h2 package, which validates every frame from the server."""
 
     def __init__(self, settings: ConnectionSettings | None = None, router: Any = None, **more: Any) -> None:

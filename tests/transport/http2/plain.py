@@ -71,7 +71,7 @@ class PlainResolver(RequestResolver):
         super().__init__(PlainRouter(), settings)
         self._method = Method(b"*", Kind.BIDI, Answer)
 
-    def judge(
+    def route_request(
         self, head: RequestHead, pseudo: dict[bytes, bytes], fields: tuple[Field, ...], timeout: bytes | None
     ) -> None:
         head.metadata = Metadata(pseudo.get(b":path", b""), pseudo.get(b":authority", b""), fields)

@@ -21,7 +21,7 @@ from tests.transport.http2.peer import (
     UNARY,
     WAIT,
     EchoRouter,
-    Honest,
+    H2Client,
     Raw,
     has_output,
     headers,
@@ -76,7 +76,7 @@ def test_request_metadata_is_available_to_the_handler() -> None:
 
 @pytest.mark.parametrize("size", [0, 1, 16379, 16380, 70_000, 1_000_000])
 def test_message_of_any_size_is_echoed(size: int) -> None:
-    peer = Honest()
+    peer = H2Client()
     peer.client.send_headers(1, headers())
     body = message(bytes(size))
     sent = 0
@@ -93,7 +93,7 @@ def test_message_of_any_size_is_echoed(size: int) -> None:
 
 
 def test_server_streaming_and_bidi_calls_deliver_all_messages() -> None:
-    peer = Honest()
+    peer = H2Client()
     peer.client.send_headers(1, headers(DOWN))
     peer.client.send_data(1, message(b"ab"), end_stream=True)
     peer.client.send_headers(3, headers(ECHO))
@@ -270,7 +270,7 @@ def test_send_many_packs_messages_into_few_frames() -> None:
 
 
 def test_a_rope_is_pulled_as_the_client_reads() -> None:
-    peer = Honest()
+    peer = H2Client()
     peer.router.rope_size = 3_000_000
     peer.acknowledge = False
     peer.client.send_headers(1, headers(ROPE))
@@ -298,7 +298,7 @@ def test_rope_shorter_than_its_declared_size_resets_the_stream() -> None:
 
 def test_response_over_two_gigabytes_fails_with_resource_exhausted() -> None:
     """etcd returns the same message for a transaction whose ranges add up to this size."""
-    peer = Honest()
+    peer = H2Client()
     peer.router.rope_size = 2_176_004_509
     peer.client.send_headers(1, headers(ROPE))
     peer.client.send_data(1, message(b""), end_stream=True)

@@ -11,7 +11,7 @@ from hypothesis import strategies as st
 from pyetcd.transport.http2 import frames as f
 from pyetcd.transport.http2.stream_states import StreamState
 from tests.examples import examples
-from tests.transport.http2.peer import DOWN, ECHO, ROPE, UNARY, WAIT, Honest, Raw, headers, message, parse_frames
+from tests.transport.http2.peer import DOWN, ECHO, ROPE, UNARY, WAIT, H2Client, Raw, headers, message, parse_frames
 
 paths = st.sampled_from([UNARY, WAIT, DOWN, ECHO, ROPE, b"/no/Such", b"nonsense"])
 streams = st.sampled_from([0, 1, 2, 3, 5, 7, 9, 2**31 - 1, 2**31 + 1])
@@ -146,7 +146,7 @@ actions = st.lists(
 @given(actions, st.integers(1, 40))
 def test_h2_client_accepts_every_response_to_random_requests(script: list[tuple[str, bytes]], cut: int) -> None:
     """The h2 package validates every frame from the server. Data is delivered in small pieces in both directions."""
-    peer = Honest()
+    peer = H2Client()
     kinds = {"unary": UNARY, "echo": ECHO, "down": DOWN, "wait": WAIT, "rope": ROPE}
     sent: dict[int, bytes] = {}
     echoes: list[int] = []

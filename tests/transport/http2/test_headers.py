@@ -7,7 +7,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from pyetcd.transport.http2.frames import ConnectionFault, ErrorCode
+from pyetcd.transport.http2.frames import ErrorCode, HTTP2ConnectionError
 from pyetcd.transport.http2.headers import HeaderDecoder, list_size, unhuffman
 
 names = st.sampled_from([b":path", b":method", b"te", b"x-a", b"x-long-name", b"user-agent", b"authorization"])
@@ -39,7 +39,7 @@ def test_decoder_agrees_with_the_hpack_library_on_random_bytes(data: list[bytes]
         try:
             expected = [(bytes(n), bytes(v)) for n, v in theirs.decode(block, raw=True)]
         except hpack.HPACKError:
-            with pytest.raises(ConnectionFault) as caught:
+            with pytest.raises(HTTP2ConnectionError) as caught:
                 ours.decode(block)
             assert caught.value.code is ErrorCode.COMPRESSION_ERROR
             return
@@ -54,7 +54,7 @@ def test_huffman_agrees_with_the_library(data: bytes) -> None:
     try:
         expected = decode_huffman(data)
     except hpack.HPACKError:
-        with pytest.raises(ConnectionFault):
+        with pytest.raises(HTTP2ConnectionError):
             unhuffman(data)
     else:
         assert unhuffman(data) == expected
@@ -89,6 +89,6 @@ def test_header_list_size_adds_32_bytes_per_field() -> None:
     ],
 )
 def test_malformed_header_block_is_a_compression_error(block: bytes) -> None:
-    with pytest.raises(ConnectionFault) as caught:
+    with pytest.raises(HTTP2ConnectionError) as caught:
         HeaderDecoder().decode(block)
     assert caught.value.code is ErrorCode.COMPRESSION_ERROR

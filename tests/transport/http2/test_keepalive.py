@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from pyetcd.transport.http2 import frames as f
-from pyetcd.transport.http2.limits import ACK_PATIENCE, ConnectionSettings
+from pyetcd.transport.http2.limits import ACK_DELAY, ConnectionSettings
 from tests.transport.http2.peer import ECHO, WAIT, Raw, headers, message
 
 PING = f.ping_frame(b"12345678")
@@ -62,12 +62,12 @@ def test_ping_ack_is_sent_together_with_the_pending_response() -> None:
 
 def test_delayed_ping_ack_is_sent_after_a_short_timeout() -> None:
     raw = waiting_with_a_ping()
-    assert raw.connection.state.wake_at == ACK_PATIENCE
-    raw.connection.tick(ACK_PATIENCE / 2)
-    assert raw.take() == [] and raw.connection.state.wake_at == ACK_PATIENCE
-    raw.now = ACK_PATIENCE * 0.9
+    assert raw.connection.state.wake_at == ACK_DELAY
+    raw.connection.tick(ACK_DELAY / 2)
+    assert raw.take() == [] and raw.connection.state.wake_at == ACK_DELAY
+    raw.now = ACK_DELAY * 0.9
     assert raw.feed(PING) == []
-    raw.connection.tick(ACK_PATIENCE)
+    raw.connection.tick(ACK_DELAY)
     assert raw.take() == [PONG, PONG]
     assert raw.connection.state.wake_at == 7200.0
 

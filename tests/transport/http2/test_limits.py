@@ -14,7 +14,7 @@ from pyetcd.transport.http2 import frames as f
 from pyetcd.transport.http2 import header_assembly
 from pyetcd.transport.http2.header_assembly import BlockAssembly
 from pyetcd.transport.http2.headers import HeaderDecoder
-from pyetcd.transport.http2.limits import CONTROL, LARGEST_HEADER_LIST, LASTING, RESETS, ConnectionSettings
+from pyetcd.transport.http2.limits import CONTROL, LARGEST_HEADER_LIST, LONG_LIVED_SECONDS, RESETS, ConnectionSettings
 from tests.transport.http2.peer import ECHO, UNARY, WAIT, Raw, headers, message
 
 BODY = message(b"hello")
@@ -36,7 +36,7 @@ def test_resetting_many_long_lived_streams_together_keeps_the_connection(path: b
     opened = opener(raw, path)
     streams = range(1, 3 * RESETS[0], 2)
     raw.connection.receive(b"".join(map(opened, streams)), raw.now)
-    raw.now += 2 * LASTING
+    raw.now += 2 * LONG_LIVED_SECONDS
     raw.connection.take()
     raw.feed(*(f.reset_frame(stream, f.ErrorCode.CANCEL) for stream in streams))
     assert raw.goaway() is None and not raw.connection.state.streams

@@ -6,7 +6,7 @@ import pytest
 
 from pyetcd.transport.http2 import frames as f
 from pyetcd.transport.http2.stream_states import TABLE, StreamInput, StreamState, Verdict
-from pyetcd.transport.http2.streams import state_of
+from pyetcd.transport.http2.streams import stream_state
 from tests.transport.http2.peer import DOWN, ECHO, Raw, headers, message
 
 
@@ -26,7 +26,7 @@ def in_state(state: StreamState) -> tuple[Raw, int]:
         raw.feed(raw.call(5))
         stream = 3
     call = raw.connection.state.streams.get(stream)
-    assert (call.state if call else state_of(raw.connection.state, stream)) is state
+    assert (call.state if call else stream_state(raw.connection.state, stream)) is state
     raw.sent.clear()
     return raw, stream
 
@@ -64,7 +64,7 @@ def test_stream_follows_the_state_transition_table(state: StreamState, given: St
     else:
         assert resets == []
     call = raw.connection.state.streams.get(stream)
-    after = call.state if call else state_of(raw.connection.state, stream)
+    after = call.state if call else stream_state(raw.connection.state, stream)
     if given is StreamInput.RECV_DATA_END and state is StreamState.OPEN:
         assert after is StreamState.CLOSED, "the echo handler must finish as soon as the request ends"
     elif given is StreamInput.RECV_HEADERS_END and state is StreamState.OPEN:

@@ -7,7 +7,7 @@ import socket
 import pytest
 
 from pyetcd.transport.http2.frames import PREFACE
-from pyetcd.transport.net.address import Address, bind, parse_url, printed
+from pyetcd.transport.net.address import Address, bind, format_peer, parse_url
 from pyetcd.transport.net.protocol_detection import detect_protocol
 
 
@@ -61,10 +61,10 @@ def test_port_can_be_shared_only_if_both_sockets_enable_reuse() -> None:
 
 
 def test_peer_addresses_are_formatted_as_in_grpc() -> None:
-    assert printed(("127.0.0.1", 4711)) == "127.0.0.1:4711"
-    assert printed(("::1", 4711, 0, 0)) == "[::1]:4711"
-    assert printed(("::ffff:10.0.0.1", 4711, 0, 0)) == "10.0.0.1:4711"
-    assert printed("") == "@"
+    assert format_peer(("127.0.0.1", 4711)) == "127.0.0.1:4711"
+    assert format_peer(("::1", 4711, 0, 0)) == "[::1]:4711"
+    assert format_peer(("::ffff:10.0.0.1", 4711, 0, 0)) == "10.0.0.1:4711"
+    assert format_peer("") == "@"
 
 
 def test_protocol_is_detected_from_the_first_bytes() -> None:

@@ -10,7 +10,7 @@ from twisted.internet.testing import StringTransport
 from pyetcd.transport.http2.frames import PREFACE
 from pyetcd.transport.net.port import DETECTION_TIMEOUT, Port
 from pyetcd.transport.net.protocol_detection import ProtocolDetector
-from pyetcd.transport.net.reactor_loop import Turns
+from pyetcd.transport.net.reactor_loop import ReactorLoop
 
 
 class Wire(StringTransport):
@@ -21,7 +21,7 @@ class Wire(StringTransport):
 def test_connection_is_closed_when_protocol_detection_times_out() -> None:
     """CVE-2026-56853: the timeout also applies to a client that keeps sending single bytes."""
     clock, transport = Clock(), Wire()
-    detector = ProtocolDetector(Port(Turns(clock), None, None, ""))
+    detector = ProtocolDetector(Port(ReactorLoop(clock), None, None, ""))
     detector.makeConnection(transport)
     for byte in PREFACE[:-1]:
         detector.dataReceived(bytes((byte,)))

@@ -10,7 +10,7 @@ from twisted.internet.testing import StringTransport
 from pyetcd.transport.http2 import frames as f
 from pyetcd.transport.http2.connection import Connection
 from pyetcd.transport.net.connections import Connections
-from pyetcd.transport.net.reactor_loop import Turns
+from pyetcd.transport.net.reactor_loop import ReactorLoop
 from pyetcd.transport.net.session import Session
 from tests.transport.http2.peer import EchoRouter
 
@@ -28,7 +28,7 @@ class Wire(StringTransport):
 def test_connection_lost_while_closing_is_not_closed_again() -> None:
     for lost, ended in ((False, 1), (True, 0)):
         clock, wire = Clock(), Wire()
-        session = Session(Connections(Turns(clock)), "me:1", partial(Connection, EchoRouter()))
+        session = Session(Connections(ReactorLoop(clock)), "me:1", partial(Connection, EchoRouter()))
         session.makeConnection(wire)
         session.dataReceived(f.PREFACE + f.settings_frame({}) + f.frame(f.PING, 0, 1, bytes(8)))  # a protocol error
         if lost:

@@ -21,7 +21,7 @@ Result = TypeVar("Result")
 SIDES = {"official": OFFICIAL, "ours": our_command()}
 CURL_STREAM_RESET = 92
 REJECTED = "rejected connection on client endpoint"
-KNOCKS = "5s"  # allows several connection attempts, even if the machine pauses
+REJECTION_TIMEOUT = "5s"  # allows several connection attempts, even if the machine pauses
 # These patterns match values that differ between two runs of the same server: ports, dates and IDs.
 _MASKS = (
     (re.compile(r"127\.0\.0\.1:\d+"), "ADDRESS"),
@@ -38,7 +38,7 @@ def masked(text: str) -> str:
     return text
 
 
-class Secure(Server):
+class TLSServer(Server):
     """A server whose flags are templates.
 
     {client}, {http}, {peer} and {metrics} are replaced with ports, and {folder} is replaced with the server's
@@ -111,7 +111,7 @@ class Secure(Server):
         return heard.replace(port, "N"), self.lines(REJECTED, who=f"127.0.0.1:{port}")[0]
 
 
-def together(sides: Mapping[str, Secure], work: Callable[[Secure], Result]) -> dict[str, Result]:
+def run_on_both(sides: Mapping[str, TLSServer], work: Callable[[TLSServer], Result]) -> dict[str, Result]:
     """Run ``work`` on both servers concurrently."""
     with ThreadPoolExecutor() as pool:
         waiting = {side: pool.submit(work, server) for side, server in sides.items()}
@@ -119,12 +119,12 @@ def together(sides: Mapping[str, Secure], work: Callable[[Secure], Result]) -> d
 
 
 @contextmanager
-def both(folder: Path, *flags: str) -> Iterator[Mapping[str, Secure]]:
+def both(folder: Path, *flags: str) -> Iterator[Mapping[str, TLSServer]]:
     """Start both servers, and yield them."""
     need("etcd")
-    servers = {side: Secure(side, folder / side, *flags) for side in SIDES}
+    servers = {side: TLSServer(side, folder / side, *flags) for side in SIDES}
     try:
-        together(servers, lambda server: server.start())
+        run_on_both(servers, lambda server: server.start())
         yield servers
     finally:
         for server in servers.values():

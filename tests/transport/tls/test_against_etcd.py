@@ -9,12 +9,12 @@ from pathlib import Path
 import pytest
 
 from pyetcd.launch.certificates import CLIENT, SERVER, Authority, SignedPair
-from tests.transport.tls.side_by_side import KNOCKS, REJECTED, Secure, both, together
+from tests.transport.tls.side_by_side import REJECTED, REJECTION_TIMEOUT, TLSServer, both, run_on_both
 
 CLIENT_URL = "https://127.0.0.1:{client}"
 PEER_URL = "https://127.0.0.1:{peer}"
 CUT_OFF = re.compile("connection reset by peer|broken pipe|EOF")
-Sides = Mapping[str, Secure]
+Sides = Mapping[str, TLSServer]
 
 
 class World:
@@ -79,9 +79,9 @@ def test_client_with_an_invalid_certificate_is_rejected_and_logged_as_in_etcd(
 ) -> None:
     """The etcdctl output and the log lines match, except for the timestamps in the expiry message."""
 
-    def refused(server: Secure) -> dict[str, object]:
+    def refused(server: TLSServer) -> dict[str, object]:
         before = len(server.lines(REJECTED, 0))
-        done = server.etcdctl(CLIENT_URL, *world.shown(name, "etcdctl"), "put", "a", "b", patience=KNOCKS)
+        done = server.etcdctl(CLIENT_URL, *world.shown(name, "etcdctl"), "put", "a", "b", patience=REJECTION_TIMEOUT)
         assert done.returncode == 1
         assert done.stderr.endswith("Error: context deadline exceeded\n")
         # etcdctl retries many times. The first line may belong to an earlier test, and the last line may belong to an
@@ -91,7 +91,7 @@ def test_client_with_an_invalid_certificate_is_rejected_and_logged_as_in_etcd(
         line["error"] = re.sub(r": current time .*", "", str(line["error"]))
         return line
 
-    logged = together(sides, refused)
+    logged = run_on_both(sides, refused)
     assert logged["ours"] == logged["official"]
 
 
@@ -99,7 +99,7 @@ def test_plaintext_client_on_the_tls_port_is_rejected_as_in_etcd(sides: Sides) -
     logged = {}
     for side, server in sides.items():
         before = len(server.lines(REJECTED, 0))
-        assert server.etcdctl("http://127.0.0.1:{client}", "get", "a", patience=KNOCKS).returncode == 1
+        assert server.etcdctl("http://127.0.0.1:{client}", "get", "a", patience=REJECTION_TIMEOUT).returncode == 1
         heard, last = server.rejected("http://127.0.0.1:{client}/version")
         assert "Empty reply from server" in heard
         lines = [last, *server.lines(REJECTED, before + 2)[before:]]

@@ -17,10 +17,10 @@ from pyetcd.transport.tls.client_certificate import Certificate, read_certificat
 from pyetcd.transport.tls.client_checks import check_address, check_allowed, check_names, check_revoked
 from pyetcd.transport.tls.client_hello import ClientHello, hello_size, looks_like_tls, read_hello
 from pyetcd.transport.tls.contexts import ServerContexts
-from pyetcd.transport.tls.files import TLSProblem
-from pyetcd.transport.tls.identity import SecurePeer, common_name_of
+from pyetcd.transport.tls.files import TLSError
+from pyetcd.transport.tls.identity import SecurePeer, peer_common_name
 from pyetcd.transport.tls.info import TLSInfo
-from pyetcd.transport.tls.suites import OPENSSL_NAMES, USUAL, forbidden_for_http2, openssl_names
+from pyetcd.transport.tls.suites import DEFAULT_SUITES, OPENSSL_NAMES, forbidden_for_http2, openssl_names
 
 
 class Silent:
@@ -89,7 +89,7 @@ def test_certificate_must_match_an_allowed_cn_or_hostname() -> None:
     check_allowed(CERTIFICATE, ("bob", "alice"), ())
     check_allowed(CERTIFICATE, (), ("nowhere", "y.b.example"))
     for cns, hostnames in ((("bob",), ()), ((), ("nowhere",)), ((), ("",))):
-        with pytest.raises(TLSProblem, match="client certificate authentication failed"):
+        with pytest.raises(TLSError, match="client certificate authentication failed"):
             check_allowed(CERTIFICATE, cns, hostnames)
 
 
@@ -97,10 +97,10 @@ def test_client_address_must_match_the_certificate_sans() -> None:
     assert check_address(Certificate("x", (), ()), "1.2.3.4") == ()
     assert check_address(CERTIFICATE, "10.0.0.1") == ()
     assert check_address(CERTIFICATE, "10.0.0.2") == ("a.example", "*.b.example")
-    with pytest.raises(TLSProblem, match=r"x509: certificate is valid for 10.0.0.1, not 10.0.0.2"):
+    with pytest.raises(TLSError, match=r"x509: certificate is valid for 10.0.0.1, not 10.0.0.2"):
         check_address(Certificate("x", (), CERTIFICATE.ip_addresses), "10.0.0.2")
     check_names("127.0.0.1", ("localhost",))
-    with pytest.raises(TLSProblem, match=r'tls: "127.0.0.1" does not match any of DNSNames \["no.invalid"\]'):
+    with pytest.raises(TLSError, match=r'tls: "127.0.0.1" does not match any of DNSNames \["no.invalid"\]'):
         check_names("127.0.0.1", ("no.invalid",))
 
 
@@ -111,13 +111,13 @@ def test_revocation_list_is_reread_on_every_check(tmp_path: Path) -> None:
     path = authority.revoke()
     check_revoked(path, chain)
     authority.revoke(pair.serial)
-    with pytest.raises(TLSProblem, match=f"transport: certificate serial .*{pair.serial:x} revoked"):
+    with pytest.raises(TLSError, match=f"transport: certificate serial .*{pair.serial:x} revoked"):
         check_revoked(path, chain)
     authority.revoke(encoding=Encoding.PEM)
-    with pytest.raises(TLSProblem, match="x509: malformed crl"):
+    with pytest.raises(TLSError, match="x509: malformed crl"):
         check_revoked(path, chain)
     Path(path).unlink()
-    with pytest.raises(TLSProblem, match=f"open {path}: no such file or directory"):
+    with pytest.raises(TLSError, match=f"open {path}: no such file or directory"):
         check_revoked(path, chain)
 
 
@@ -137,10 +137,10 @@ def test_tls_context_is_cached_until_its_files_change(tmp_path: Path) -> None:
     second = contexts.current()
     assert second is not first and contexts.current() is second
     Path(pair.key).write_text("nothing")
-    with pytest.raises(TLSProblem, match="tls: failed to find any PEM data in key input"):
+    with pytest.raises(TLSError, match="tls: failed to find any PEM data in key input"):
         contexts.current()
     Path(pair.cert).unlink()
-    with pytest.raises(TLSProblem, match="no such file or directory"):
+    with pytest.raises(TLSError, match="no such file or directory"):
         contexts.current()
     assert log.said == ["failed to create peer certificate", "failed to find peer cert files"]
     authority.server()
@@ -152,13 +152,13 @@ def test_every_mapped_cipher_suite_can_be_enabled_in_openssl() -> None:
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     context.set_ciphers(":".join(names) + ":@SECLEVEL=1")
     chosen = {cipher["name"] for cipher in context.get_ciphers()}
-    assert {*names, *USUAL} <= chosen
+    assert {*names, *DEFAULT_SUITES} <= chosen
     assert forbidden_for_http2("TLSv1.2", "ECDHE-RSA-AES128-SHA") and forbidden_for_http2("TLSv1.2", names[-1])
-    assert not forbidden_for_http2("TLSv1.2", USUAL[0])
+    assert not forbidden_for_http2("TLSv1.2", DEFAULT_SUITES[0])
     assert not forbidden_for_http2("TLSv1.3", "TLS_AES_128_GCM_SHA256")
 
 
 def test_secure_peer_equals_its_address_and_carries_the_common_name() -> None:
     peer = SecurePeer("127.0.0.1:1", "alice")
-    assert peer == "127.0.0.1:1" and common_name_of(peer) == "alice"
-    assert common_name_of(str(peer)) is None and common_name_of("127.0.0.1:1") is None
+    assert peer == "127.0.0.1:1" and peer_common_name(peer) == "alice"
+    assert peer_common_name(str(peer)) is None and peer_common_name("127.0.0.1:1") is None

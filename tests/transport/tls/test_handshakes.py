@@ -23,10 +23,10 @@ from pyetcd.transport.net.handshakes import HandshakeQueue
 from pyetcd.transport.net.listener import PortFactory
 from pyetcd.transport.net.port import Port, TLSOptions
 from pyetcd.transport.net.reactor.reactor import LoopReactor
-from pyetcd.transport.net.reactor_loop import Turns
+from pyetcd.transport.net.reactor_loop import ReactorLoop
 from pyetcd.transport.net.tls_handshake import ServerHandshake
 from pyetcd.transport.tls.contexts import ServerContexts
-from pyetcd.transport.tls.identity import common_name_of
+from pyetcd.transport.tls.identity import peer_common_name
 from pyetcd.transport.tls.info import TLSInfo
 from pyetcd.transport.tls.security import Rejection, Security
 from tests.plugins.cleanup import after_test
@@ -58,7 +58,7 @@ class Listening:
     async def open(self, *, only: bool = True, demanding: bool = False) -> None:
         reactor = LoopReactor(asyncio.get_running_loop())
         after_test.callback(reactor.close)
-        turns = Turns(reactor)
+        turns = ReactorLoop(reactor)
         pair = self.authority.server()
         info = TLSInfo(cert_file=pair.cert, key_file=pair.key, trusted_ca_file=self.authority.file if demanding else "")
         security = Security(ServerContexts(info, Silent()), self.rejected.append, run_on_thread=lambda job, done: None)
@@ -252,7 +252,7 @@ def test_plaintext_and_tls_are_served_on_one_port(tmp_path: Path) -> None:
         await at.open(only=False, demanding=True)
         await at.echo(*await asyncio.open_connection(*at.address))
         await at.echo(*await at.connect(at.client))
-        assert [common_name_of(peer) for peer in at.peers] == [None, "alice"]
+        assert [peer_common_name(peer) for peer in at.peers] == [None, "alice"]
         assert at.peers[1].startswith("127.0.0.1:")
         reader, writer = await asyncio.open_connection(*at.address)
         writer.write(b"nonsense\r\n\r\n")

@@ -17,7 +17,7 @@ from cryptography import x509
 
 from pyetcd.launch.certificates import Authority, SignedPair
 from pyetcd.pb import rpc_pb2 as rpc
-from tests.transport.tls.side_by_side import KNOCKS, Secure, both
+from tests.transport.tls.side_by_side import REJECTION_TIMEOUT, TLSServer, both
 
 URL = "https://127.0.0.1:{client}"
 # The exit code depends on whether the TLS alert or the reset arrives first.
@@ -26,8 +26,8 @@ RANGE, PUT, WATCH = "/etcdserverpb.KV/Range", "/etcdserverpb.KV/Put", "/etcdserv
 
 
 @contextmanager
-def serving(folder: Path, *flags: str) -> Iterator[Secure]:
-    server = Secure("ours", folder / "server", *flags)
+def serving(folder: Path, *flags: str) -> Iterator[TLSServer]:
+    server = TLSServer("ours", folder / "server", *flags)
     try:
         server.start()
         yield server
@@ -39,7 +39,7 @@ def secure(pair: SignedPair, *more: str) -> list[str]:
     return [f"--listen-client-urls={URL}", f"--cert-file={pair.cert}", f"--key-file={pair.key}", *more]
 
 
-def seen(server: Secure, ca: str, client: SignedPair | None = None, **limits: ssl.TLSVersion) -> ssl.SSLSocket:
+def seen(server: TLSServer, ca: str, client: SignedPair | None = None, **limits: ssl.TLSVersion) -> ssl.SSLSocket:
     """Return a TLS connection to the server after the handshake."""
     context = ssl.create_default_context(cafile=ca)
     context.set_alpn_protocols(["h2"])
@@ -57,7 +57,7 @@ def serial(connection: ssl.SSLSocket) -> int:
     return x509.load_der_x509_certificate(der).serial_number
 
 
-def let_in(server: Secure, ca: str, client: SignedPair) -> bool:
+def let_in(server: TLSServer, ca: str, client: SignedPair) -> bool:
     """Return whether the server accepts the client. With TLS 1.3, a client learns of a rejection only when it reads."""
     try:
         with seen(server, ca, client) as connection:
@@ -134,7 +134,7 @@ def test_cipher_suites_and_max_tls_version_are_enforced(tmp_path: Path) -> None:
             assert not _agrees(server, "-tls1_3")
 
 
-def _agrees(server: Secure, *arguments: str) -> bool:
+def _agrees(server: TLSServer, *arguments: str) -> bool:
     command = ["openssl", "s_client", "-connect", server.endpoint, "-alpn", "h2", *arguments]
     done = subprocess.run(command, stdin=subprocess.DEVNULL, capture_output=True, timeout=30)
     return b"Cipher is (NONE)" not in done.stdout and b"Cipher is " in done.stdout
@@ -241,7 +241,7 @@ def test_separate_http_port_behaves_as_in_etcd(tmp_path: Path) -> None:
         for side, server in sides.items():
             done = server.etcdctl(URL, f"--cacert={authority.file}", "put", "a", "b")
             assert done.stdout == "OK\n", done.stderr
-            assert server.etcdctl("http://127.0.0.1:{http}", "get", "a", patience=KNOCKS).returncode == 1
+            assert server.etcdctl("http://127.0.0.1:{http}", "get", "a", patience=REJECTION_TIMEOUT).returncode == 1
             heard[side] += [
                 server.curl("http://127.0.0.1:{http}/version"),
                 bool(CUT_OFF.fullmatch(server.curl("http://127.0.0.1:{http}/version", "--http2-prior-knowledge"))),

@@ -6,7 +6,7 @@ from collections.abc import Callable, Iterable
 from typing import Protocol
 
 from pyetcd.api.rpc.concurrency.internal_client import WAITS_FOR_OTHERS
-from pyetcd.transport.http2.call import CROWDED_BYTES, Call, Observed
+from pyetcd.transport.http2.call import BACKLOG_BYTES, Call, Observed
 from pyetcd.transport.http2.method import Code, Inbound, Kind, Metadata, Method
 from pyetcd.transport.http2.send_buffer import Traffic
 
@@ -77,7 +77,7 @@ class GatewayCall(Call):
 
     @property
     def backlogged(self) -> bool:
-        return self._responder.pending > CROWDED_BYTES
+        return self._responder.pending > BACKLOG_BYTES
 
     def reply(self, body: bytes) -> None:
         if self.observed is not None:

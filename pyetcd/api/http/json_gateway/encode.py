@@ -166,7 +166,7 @@ def _top_level(body: Iterable[bytes], schema: MessageSchema) -> Iterator[tuple[F
         buffer += piece
         at = 0
         while True:
-            found = _cut(buffer, at, schema)
+            found = _next_field(buffer, at, schema)
             if found is None:
                 break
             field, value, at = found
@@ -176,7 +176,7 @@ def _top_level(body: Iterable[bytes], schema: MessageSchema) -> Iterator[tuple[F
         raise ValueError("cannot encode a truncated protobuf message as JSON")
 
 
-def _cut(buffer: bytearray, at: int, schema: MessageSchema) -> tuple[Field, Any, int] | None:
+def _next_field(buffer: bytearray, at: int, schema: MessageSchema) -> tuple[Field, Any, int] | None:
     """Return a field, its value and its end offset, or None if it is incomplete.
 
     Packed lists are not supported, because responses do not contain them.

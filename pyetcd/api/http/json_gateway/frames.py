@@ -10,7 +10,7 @@ _LARGEST_CONTROL = 125
 _CLOSE_CODES = frozenset((1000, 1001, 1002, 1003, 1007, 1008, 1009, 1010, 1011, 1012, 1013))
 
 
-class FrameFault(Exception):
+class WebSocketError(Exception):
     """A protocol violation by the client. ``code`` and ``text`` are sent in the close frame."""
 
     def __init__(self, code: int, text: str = "") -> None:
@@ -33,17 +33,17 @@ def close_frame(code: int, text: str) -> bytes:
     return frame(CLOSE, (struct.pack("!H", code) + text.encode())[:_LARGEST_CONTROL])
 
 
-def close_answer(body: bytes) -> bytes:
+def close_response(body: bytes) -> bytes:
     """Return the response to a close frame with this body. Raises WebSocketError if the body is invalid."""
     if len(body) < 2:
         return frame(CLOSE, b"")
     code = int.from_bytes(body[:2], "big")
     if code not in _CLOSE_CODES and not 3000 <= code < 5000:
-        raise FrameFault(1002, f"bad close code {code}")
+        raise WebSocketError(1002, f"bad close code {code}")
     try:
         body[2:].decode()
     except UnicodeDecodeError:
-        raise FrameFault(1002, "invalid utf8 payload in close frame") from None
+        raise WebSocketError(1002, "invalid utf8 payload in close frame") from None
     return frame(CLOSE, body[:2])
 
 
@@ -100,7 +100,7 @@ class FrameReader:
                 return None
             size = int.from_bytes(buffer[2:head], "big")
         if kind < CLOSE and len(self._message) + size > self._limit:
-            raise FrameFault(1009)
+            raise WebSocketError(1009)
         end = head + 4 + size
         if len(buffer) < end:
             return None
@@ -128,4 +128,4 @@ class FrameReader:
         if not second & 0x80:
             wrong.append("bad MASK")
         if wrong:
-            raise FrameFault(1002, ", ".join(wrong))
+            raise WebSocketError(1002, ", ".join(wrong))

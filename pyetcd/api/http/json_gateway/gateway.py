@@ -16,7 +16,7 @@ from pyetcd.api.http.json_gateway.request_body import (
     StreamBody,
     leave_unread,
 )
-from pyetcd.api.http.json_gateway.response_body import LineAnswer, SingleAnswer, refuse
+from pyetcd.api.http.json_gateway.response_body import StreamResponder, UnaryResponder, send_error
 from pyetcd.api.http.json_gateway.routes import Route, routes
 from pyetcd.api.http.json_gateway.statuses import StatusError
 from pyetcd.api.http.json_gateway.value_reader import Submit, ValueReader
@@ -58,11 +58,11 @@ class JSONGateway:
         return self.largest_body if method == "POST" and path in self._routes else 0
 
     def __call__(self, request: Request, writer: ResponseWriter) -> None:
-        if websocket.wanted(request.headers):
+        if websocket.is_upgrade_request(request.headers):
             websocket.upgrade(self.begin_call, self.largest_body, request, writer)
             return
         if request.body is None and request.path in self._routes:
-            refuse(writer, Code.RESOURCE_EXHAUSTED, self._values.too_large(self.largest_body + 1))
+            send_error(writer, Code.RESOURCE_EXHAUSTED, self._values.too_large(self.largest_body + 1))
             return
         request_body = self.begin_call(request, writer)
         if request_body is not None:
@@ -76,7 +76,7 @@ class JSONGateway:
             return self._call(route, request, writer, formed)
         except StatusError as failure:
             leave_unread(writer, UNREAD + 1 if request.body is None else len(request.body))
-            refuse(writer, failure.code, failure.text)
+            send_error(writer, failure.code, failure.text)
             return None
 
     def _route(self, method: str, path: str) -> Route:
@@ -94,9 +94,9 @@ class JSONGateway:
         trailers = "trailers" in request.headers.get("te", "").lower()
         responder: Responder
         if method.kind is Kind.UNARY:
-            responder = SingleAnswer(writer, route.response, self._loop.soon, trailers)
+            responder = UnaryResponder(writer, route.response, self._loop.soon, trailers)
         else:
-            responder = LineAnswer(writer, route.response)
+            responder = StreamResponder(writer, route.response)
             trailers = False
         peer = str(writer.peer)  # drops the certificate's name, which grants no permissions through the gateway
         call = GatewayCall(method, fields, peer, responder, self._traffic, self._on_error)
@@ -105,7 +105,7 @@ class JSONGateway:
         writer.on_drain = call.drained
         if seconds is not None and seconds < _SHORTEST_TIMER:
             call.discard()
-            refuse(writer, Code.DEADLINE_EXCEEDED, "context deadline exceeded", trailers=trailers)
+            send_error(writer, Code.DEADLINE_EXCEEDED, "context deadline exceeded", trailers=trailers)
         elif seconds is not None:
             seconds = min(seconds, _LONGEST_TIMER)
             call.expires_with(self._loop.now() + seconds, self._loop.later(seconds, call.expire))

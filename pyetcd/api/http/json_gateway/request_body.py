@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from pyetcd.api.http.json_gateway.call import GatewayCall
 from pyetcd.api.http.json_gateway.message_schema import MessageSchema
-from pyetcd.api.http.json_gateway.response_body import refuse
+from pyetcd.api.http.json_gateway.response_body import send_error
 from pyetcd.api.http.json_gateway.scanner import Scanner
 from pyetcd.api.http.json_gateway.statuses import StatusError
 from pyetcd.api.http.json_gateway.value_reader import Outcome, ValueReader
@@ -100,7 +100,7 @@ class SingleBody(RequestBody):
         """Respond with an error, without calling the service."""
         if self.call.discard():
             leave_unread(self._writer, self._scanner.buffered)
-            refuse(self._writer, Code.INVALID_ARGUMENT, text, trailers=self._trailers)
+            send_error(self._writer, Code.INVALID_ARGUMENT, text, trailers=self._trailers)
 
 
 class StreamBody(RequestBody):

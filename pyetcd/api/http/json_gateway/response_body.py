@@ -25,7 +25,9 @@ _BUFFER = 2048
 Soon = Callable[[Callable[[], object]], object]
 
 
-def refuse(writer: ResponseWriter, code: int, text: str, *, trailers: bool = False, by_service: bool = False) -> None:
+def send_error(
+    writer: ResponseWriter, code: int, text: str, *, trailers: bool = False, by_service: bool = False
+) -> None:
     """Send an error as the entire response. ``trailers`` says whether the client accepts trailers (the TE header)."""
     status = HTTP_CODES.get(code, 500)
     headers = dict(JSON)
@@ -42,7 +44,7 @@ def refuse(writer: ResponseWriter, code: int, text: str, *, trailers: bool = Fal
     writer.end({_TRAILER: "application/grpc"} if by_service else None)
 
 
-class SingleAnswer:
+class UnaryResponder:
     """Writes the response of a unary call."""
 
     def __init__(self, writer: ResponseWriter, schema: MessageSchema, soon: Soon, trailers: bool) -> None:
@@ -67,7 +69,7 @@ class SingleAnswer:
         try:
             body = UNARY.encode(b"".join(pieces), self._schema)
         except DecodeError:
-            refuse(writer, Code.INTERNAL, "failed to marshal error message")
+            send_error(writer, Code.INTERNAL, "failed to marshal error message")
             return
         if self._trailers:
             writer.begin(200, {**JSON, **_GRPC_HEADERS})
@@ -80,7 +82,7 @@ class SingleAnswer:
         """Do nothing, because the message completed the response."""
 
     def fail(self, code: int, text: str, *, by_service: bool) -> None:
-        refuse(self._writer, code, text, trailers=self._trailers, by_service=by_service)
+        send_error(self._writer, code, text, trailers=self._trailers, by_service=by_service)
 
 
 class Pump:
@@ -112,7 +114,7 @@ class Pump:
             self._soon(self.run)
 
 
-class LineAnswer:
+class StreamResponder:
     """Writes the responses of a streaming call, one per line."""
 
     def __init__(self, writer: ResponseWriter, schema: MessageSchema) -> None:

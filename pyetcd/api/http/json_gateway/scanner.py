@@ -23,7 +23,7 @@ _NUMERALS = re.compile(rb"[0-9]*")
 _OBJECT_KEY, _OBJECT_VALUE, _ARRAY_VALUE = range(3)
 
 
-class SyntaxFault(ValueError):
+class JSONSyntaxError(ValueError):
     """A JSON syntax error. The input after the error cannot be read."""
 
 
@@ -39,7 +39,7 @@ class Scanner:
         self._buffer = bytearray()
         self._position = 0
         self._ended = False
-        self._fault: SyntaxFault | None = None
+        self._fault: JSONSyntaxError | None = None
         self.state: State = begin_value
         self.stack = bytearray()
         """The objects and arrays that enclose the current byte, outermost first."""
@@ -69,13 +69,13 @@ class Scanner:
             del self._buffer[: self._run(_BLANKS, 0)]
         try:
             done = self._scan()
-        except SyntaxFault as fault:
+        except JSONSyntaxError as fault:
             self._fault = fault
             raise
         if done:
             return self._cut()
         if self._ended and self._buffer:
-            self._fault = SyntaxFault("unexpected EOF")
+            self._fault = JSONSyntaxError("unexpected EOF")
             raise self._fault
         return None
 
@@ -123,8 +123,8 @@ State = Callable[[Scanner, int], "bool | None"]
 """Consumes one byte, and returns True if a value ended before that byte. Raises JSONSyntaxError."""
 
 
-def syntax_error(byte: int, context: str) -> SyntaxFault:
-    return SyntaxFault(f"invalid character {quoted_byte(byte)} {context}")
+def syntax_error(byte: int, context: str) -> JSONSyntaxError:
+    return JSONSyntaxError(f"invalid character {quoted_byte(byte)} {context}")
 
 
 def enter(scanner: Scanner, byte: int, kind: int, state: State) -> None:

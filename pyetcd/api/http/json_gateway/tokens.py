@@ -17,7 +17,7 @@ _UNEXPECTED_EOF = "proto:\u00a0unexpected EOF"
 NAME, STRING, BRACKET, WORD = range(4)
 
 
-class ValueFault(ValueError):
+class JSONValueError(ValueError):
     """The JSON value is not valid for the message type. The error message matches protojson's."""
 
 
@@ -70,14 +70,14 @@ class TokenReader:
             if token.kind != NAME and depth == 0:
                 return
 
-    def fault(self, position: int, text: str, kind: str = "") -> ValueFault:
+    def fault(self, position: int, text: str, kind: str = "") -> JSONValueError:
         """Return an error in protojson's format. The kind of space after the prefix depends on the etcd build."""
         before = self.value[:position]
         line = before.count(b"\n") + 1
         column = len(before[before.rfind(b"\n") + 1 :].decode("utf-8", "surrogateescape")) + 1
-        return ValueFault(f"proto:\u00a0{kind}(line {line}:{column}): {text}")
+        return JSONValueError(f"proto:\u00a0{kind}(line {line}:{column}): {text}")
 
-    def unexpected(self, token: Token) -> ValueFault:
+    def unexpected(self, token: Token) -> JSONValueError:
         return self.fault(token.position, f"unexpected token {token.raw.decode()}", "syntax error ")
 
     def _text(self, raw: bytes, position: int) -> str:
@@ -111,7 +111,7 @@ class TokenReader:
             return chr(code), at
         rest = self.value[position + at : position + at + 6]  # protojson reads past the end of the string
         if len(rest) < 6:
-            raise ValueFault(_UNEXPECTED_EOF)
+            raise JSONValueError(_UNEXPECTED_EOF)
         low = int(rest[2:], 16) if re.fullmatch(rb"\\u[0-9A-Fa-f]{4}", rest) else 0
         if code >= 0xDC00 or not 0xDC00 <= low < 0xE000:
             raise self.fault(position, f"invalid escape code {quoted(rest)} in string", "syntax error ")

@@ -17,10 +17,10 @@ from pyetcd.api.http.json_gateway.frames import (
     PING,
     PONG,
     TEXT,
-    FrameFault,
     FrameReader,
-    close_answer,
+    WebSocketError,
     close_frame,
+    close_response,
     frame,
 )
 from pyetcd.api.http.json_gateway.request_body import RequestBody
@@ -40,7 +40,7 @@ _BEARER = "Bearer"
 _COOKIE = re.compile(r"(?:^|;)\s*token=\"?([^;\"]*)")
 
 
-def wanted(headers: dict[str, str]) -> bool:
+def is_upgrade_request(headers: dict[str, str]) -> bool:
     """Return whether a request asks for an upgrade to a WebSocket."""
     return _has_token(headers, "connection", "upgrade") and _has_token(headers, "upgrade", "websocket")
 
@@ -126,20 +126,20 @@ class WebSocket:
         try:
             while not self.lost and (found := self._reader.next()) is not None:
                 self._take(*found)
-        except FrameFault as fault:
+        except WebSocketError as fault:
             self._channel.write(close_frame(fault.code, fault.text))
             self._close()
 
     def _take(self, kind: int, body: bytes) -> None:
         if kind == CLOSE:
-            self._channel.write(close_answer(body))
+            self._channel.write(close_response(body))
             self._close()
         elif kind == PING:
             self._channel.write(frame(PONG, body))
         elif kind != PONG and self._request_body is not None:
             self._request_body.feed(body + b"\n")
             if self._request_body.buffered > self._largest_body:
-                raise FrameFault(1009)
+                raise WebSocketError(1009)
 
     def drained(self) -> None:
         if self.on_drain is not None:

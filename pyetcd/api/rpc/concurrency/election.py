@@ -9,9 +9,9 @@ from typing import Final
 from pyetcd.api.rpc.concurrency.internal_client import (
     InternalClient,
     QueueWait,
+    fail_request,
     holder_range,
     key_values,
-    refuse,
     waiter_key,
 )
 from pyetcd.api.rpc.concurrency.observe import LeaderObserver, leader_response
@@ -83,7 +83,7 @@ class ElectionService:
         if rpc.TxnResponse.FromString(applied.body).succeeded:
             call.reply(self.member.header(applied.revision))
         else:
-            refuse(call, NOT_LEADER)
+            fail_request(call, NOT_LEADER)
 
     def resign(self, call: Call, body: bytes) -> None:
         """Delete the leader's key. This succeeds even if the caller is not the leader."""
@@ -98,7 +98,7 @@ class ElectionService:
     ) -> None:
         """Run ``then`` once the leader key has a lease. As in a session, a new lease is granted if it has none."""
         if not r.HasField("leader"):
-            refuse(call, MISSING_LEADER)
+            fail_request(call, MISSING_LEADER)
             return
 
         def leased(lease: int) -> None:
@@ -116,7 +116,7 @@ class ElectionService:
         if result.returned:
             call.reply(leader_response(self.member.header(result.revision), key_values(result)[0]))
         else:
-            refuse(call, NO_LEADER)
+            fail_request(call, NO_LEADER)
 
     def observe(self, call: Call, body: bytes) -> None:
         r = decode(call, election.LeaderRequest, body, STREAM)
@@ -164,11 +164,11 @@ class Campaign:
         if rpc.TxnResponse.FromString(applied.body).succeeded:
             self._wait()
         else:
-            refuse(self.call, NOT_LEADER)
+            fail_request(self.call, NOT_LEADER)
 
     def _not_proclaimed(self, error: EtcdError) -> None:
         self._resign()
-        refuse(self.call, error)
+        fail_request(self.call, error)
 
     def _wait(self) -> None:
         QueueWait(self._client, self.call, self._prefix, self._leader.rev, self._answer, self._resign).start()

@@ -96,7 +96,7 @@ class InternalClient:
         try:
             self.guard.check_known(call)
         except EtcdError as error:
-            refuse(call, error)
+            fail_request(call, error)
             return
         request = rpc.LeaseGrantRequest(ID=self.member.next_request_id() & _INT63, TTL=SESSION_TTL)
         self._propose(call, "lease_grant", request, lambda _: then(request.ID), None)
@@ -130,7 +130,7 @@ class InternalClient:
 
     def _fail(self, call: Call, error: EtcdError, failed: Failed | None) -> None:
         if failed is None:
-            refuse(call, error)
+            fail_request(call, error)
         else:
             failed(error)
 
@@ -155,7 +155,7 @@ class InternalClient:
         self.member.linearizable(confirmed, call)
 
 
-def refuse(call: Call, error: EtcdError | str) -> None:
+def fail_request(call: Call, error: EtcdError | str) -> None:
     """Fail a Lock or Election request.  As in etcd, every error except an exceeded deadline has the code Unknown."""
     code = Code.DEADLINE_EXCEEDED if isinstance(error, DeadlineExceeded) else Code.UNKNOWN
     call.fail(code, error if isinstance(error, str) else status(error)[1])
@@ -222,7 +222,7 @@ class QueueWait:
 
     def _failed(self, error: EtcdError) -> None:
         self._cancelled()
-        refuse(self.call, error)
+        fail_request(self.call, error)
 
     def _cancelled(self) -> None:
         self.stop()

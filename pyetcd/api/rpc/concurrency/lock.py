@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from pyetcd.api.rpc.concurrency.internal_client import InternalClient, QueueWait, holder_range, refuse, waiter_key
+from pyetcd.api.rpc.concurrency.internal_client import InternalClient, QueueWait, fail_request, holder_range, waiter_key
 from pyetcd.api.rpc.decode import decode
 from pyetcd.errors import EtcdError
 from pyetcd.pb import lock_pb2 as lock
@@ -88,12 +88,12 @@ class Locking:
         if result.returned:
             self._answer(result.revision)
         else:
-            refuse(self.call, SESSION_EXPIRED)
+            fail_request(self.call, SESSION_EXPIRED)
 
     def _lost(self, error: EtcdError) -> None:
         self.call.on_cancel = None
         self._leave()
-        refuse(self.call, error)
+        fail_request(self.call, error)
 
     def _leave(self) -> None:
         self._client.delete(self.call, self._key, lambda _: None)

@@ -17,10 +17,10 @@ from pyetcd.server.datadir.check.references import check_alarms, check_auth, che
 from pyetcd.server.datadir.check.report import Part, Progress, Report
 from pyetcd.server.datadir.check.revisions import check_rows
 from pyetcd.server.datadir.check.wal import check_position, check_snapshots, check_wal
-from pyetcd.server.datadir.contents import OURS, DirKind, examine
-from pyetcd.server.datadir.etcd_directory import InUse, OfficialDirectory, Unusable, database_of
-from pyetcd.server.datadir.import_etcd import copy_rows, our_folder
-from pyetcd.server.datadir.retired_wal import before_retirement
+from pyetcd.server.datadir.contents import IMPORT_DIRECTORY, DirKind, classify_directory
+from pyetcd.server.datadir.etcd_directory import EtcdDirectory, InUse, UnusableDirectory, etcd_database_path
+from pyetcd.server.datadir.import_etcd import copy_rows, import_path
+from pyetcd.server.datadir.retired_wal import find_segment_directory
 from pyetcd.state.cluster.membership import MemberInfo
 from pyetcd.state.mvcc.backend import Bucket
 from pyetcd.state.mvcc.rebuild import BATCH
@@ -56,14 +56,14 @@ def check_directory(path: str, wal_dir: str = "", *, original: bool = False, pro
 
 
 def _check(path: str, wal_dir: str, original: bool, progress: Progress) -> Report:
-    found = examine(path, wal_dir)
-    if found.kind is DirKind.OFFICIAL or (original and os.path.exists(database_of(path))):
+    found = classify_directory(path, wal_dir)
+    if found.kind is DirKind.OFFICIAL or (original and os.path.exists(etcd_database_path(path))):
         return _check_etcd(path, wal_dir, progress)
     if not found.has_member and found.kind is not DirKind.UNCLEAR:
         raise CannotCheck(f"{path} is not a data directory: it {found.kind.value}")
-    is_import = found.member == our_folder(path)
+    is_import = found.member == import_path(path)
     return _check_pyetcd(
-        path, found.member, os.path.join(wal_dir, OURS) if wal_dir and is_import else wal_dir, progress
+        path, found.member, os.path.join(wal_dir, IMPORT_DIRECTORY) if wal_dir and is_import else wal_dir, progress
     )
 
 
@@ -74,7 +74,7 @@ def _check_pyetcd(path: str, member: str, wal_dir: str, progress: Progress) -> R
     snap = os.path.join(member, "snap")
     state = current_state(snap)
     if not os.path.isdir(state):
-        raise CannotCheck(f"{path} is not a data directory: neither {state} nor {database_of(path)} exists")
+        raise CannotCheck(f"{path} is not a data directory: neither {state} nor {etcd_database_path(path)} exists")
     report = Report(path, "pyetcd")
     with _locked(path, member):
         wal, wal_part = wal_dir or os.path.join(member, "wal"), report.part("log")
@@ -125,10 +125,10 @@ def _locked(path: str, member: str) -> Iterator[None]:
 def _check_etcd(path: str, wal_dir: str, progress: Progress) -> Report:
     report = Report(path, "official etcd")
     try:
-        etcd_directory = OfficialDirectory(path, wal_dir)
-    except Unusable as error:
+        etcd_directory = EtcdDirectory(path, wal_dir)
+    except UnusableDirectory as error:
         raise CannotCheck(str(error)) from None
-    etcd_directory.wal = before_retirement(etcd_directory.wal)
+    etcd_directory.wal = find_segment_directory(etcd_directory.wal)
     with etcd_directory, tempfile.TemporaryDirectory() as scratch:
         contents = check_wal(etcd_directory.wal, report.part("log"), etcd_directory.applied())
         check_snapshots(etcd_directory.snap, report.part("snapshot files"))
@@ -136,7 +136,7 @@ def _check_etcd(path: str, wal_dir: str, progress: Progress) -> Report:
         try:
             database = etcd_directory.read().database if contents is not None else etcd_directory.database
             copy_rows(database, os.path.join(scratch, "rocks"), _Pages(part, progress))
-        except (BrokenFile, CorruptWal, Unusable) as error:
+        except (BrokenFile, CorruptWal, UnusableDirectory) as error:
             part.problem(str(error))
             return report
         backend = RocksBackend(os.path.join(scratch, "rocks"))

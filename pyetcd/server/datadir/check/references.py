@@ -7,7 +7,7 @@ from google.protobuf.message import DecodeError
 from pyetcd.pb import auth_pb2 as authpb
 from pyetcd.pb import lease_pb2 as leasepb
 from pyetcd.pb import rpc_pb2 as rpc
-from pyetcd.server.datadir.check.report import Part, shown_key
+from pyetcd.server.datadir.check.report import Part, format_key
 from pyetcd.server.datadir.check.revisions import RowHistory
 from pyetcd.state.auth.records import ENABLED_KEY, REVISION_KEY
 from pyetcd.state.cluster.membership import MemberInfo
@@ -35,7 +35,7 @@ def check_leases(backend: Backend, history: RowHistory, part: Part) -> None:
         if lease_id:
             bound += 1
             if lease_id not in known:
-                part.problem(f"key {shown_key(key)} is attached to lease {lease_id:x}, which does not exist")
+                part.problem(f"key {format_key(key)} is attached to lease {lease_id:x}, which does not exist")
     part.detail = f"{len(known)} leases, {bound} attached keys"
 
 
@@ -64,7 +64,7 @@ def _role(key: bytes, value: bytes, part: Part) -> bool:
             return True
     except DecodeError:
         pass
-    part.problem(f"role {shown_key(key)}: the record is corrupt or belongs to another role")
+    part.problem(f"role {format_key(key)}: the record is corrupt or belongs to another role")
     return False
 
 
@@ -75,7 +75,7 @@ def _user(key: bytes, value: bytes, part: Part) -> authpb.User | None:
             return user
     except DecodeError:
         pass
-    part.problem(f"user {shown_key(key)}: the record is corrupt or belongs to another user")
+    part.problem(f"user {format_key(key)}: the record is corrupt or belongs to another user")
     return None
 
 
@@ -99,12 +99,12 @@ def read_members(backend: Backend, part: Part) -> dict[int, MemberInfo]:
         try:
             member = MemberInfo.from_json(value)
         except (ValueError, KeyError, TypeError):
-            part.problem(f"member {shown_key(key)}: cannot decode the record")
+            part.problem(f"member {format_key(key)}: cannot decode the record")
             continue
         members[member.id] = member
         if key != b"%x" % member.id:
-            part.problem(f"member {shown_key(key)}: the record belongs to member {member.id:x}")
+            part.problem(f"member {format_key(key)}: the record belongs to member {member.id:x}")
     for key, _ in backend.scan(Bucket.MEMBERS_REMOVED, b"", None):
         if key in {b"%x" % identity for identity in members}:
-            part.problem(f"member {shown_key(key)} is listed both as a current member and as a removed member")
+            part.problem(f"member {format_key(key)} is listed both as a current member and as a removed member")
     return members

@@ -51,6 +51,6 @@ class Report:
         return all(part.holds for part in self.parts)
 
 
-def shown_key(key: bytes) -> str:
+def format_key(key: bytes) -> str:
     """Format a key for display: quoted if it is printable ASCII, and in hexadecimal otherwise."""
     return repr(key.decode()) if key.isascii() and key.decode().isprintable() else key.hex()

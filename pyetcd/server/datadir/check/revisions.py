@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from pyetcd.server.datadir.check.report import Part, Progress, shown_key
+from pyetcd.server.datadir.check.report import Part, Progress, format_key
 from pyetcd.state.mvcc.backend import Rows
 from pyetcd.state.mvcc.record import decode, encode_tombstone, frame, key_of_body
-from pyetcd.state.mvcc.revision import TOMBSTONE, from_key, main_of, text
+from pyetcd.state.mvcc.revision import TOMBSTONE, from_key, main_revision, text
 
 
 class RowHistory:
@@ -39,7 +39,7 @@ def _check_row(raw: bytes, body: bytes, history: RowHistory, part: Part) -> None
     except ValueError:
         part.problem(f"row key {raw.hex()} is not a valid revision")
         return
-    history.last = main_of(packed)
+    history.last = main_revision(packed)
     try:
         if packed & TOMBSTONE:
             _check_tombstone(packed, body, history, part)
@@ -58,8 +58,8 @@ def _check_tombstone(packed: int, body: bytes, history: RowHistory, part: Part) 
 
 def _check_record(packed: int, body: bytes, history: RowHistory, part: Part) -> None:
     record = decode(frame(body))
-    where = f"revision {text(packed)}, key {shown_key(record.key)}"
-    main = main_of(packed)
+    where = f"revision {text(packed)}, key {format_key(record.key)}"
+    main = main_revision(packed)
     if not record.key or record.mod_revision != main:
         part.problem(
             f"{where}: the record has an empty key or a wrong mod revision (mod revision {record.mod_revision})"

@@ -10,7 +10,7 @@ from twisted.internet.defer import Deferred, succeed
 from twisted.internet.interfaces import IAddress, IListeningPort
 from zope.interface import classImplements
 
-from pyetcd.transport.net.reactor.transport import LoopTransport, address_of
+from pyetcd.transport.net.reactor.transport import LoopTransport, to_twisted_address
 
 _AT_ONCE: Final = 100
 """The maximum backlog on asyncio's own loop.
@@ -27,7 +27,7 @@ class LoopPort:
         self._listening = listening
         self._factory = factory
         self._backlog = min(backlog, _AT_ONCE) if isinstance(loop, asyncio.SelectorEventLoop) else backlog
-        self._host = address_of(listening.getsockname())
+        self._host = to_twisted_address(listening.getsockname())
         self._starting: asyncio.Task[asyncio.Server] | None = None
 
     def startListening(self) -> None:

@@ -21,9 +21,9 @@ from twisted.python.threadpool import ThreadPool
 from pyetcd.transport.net.reactor.connector import LoopConnector, Open
 from pyetcd.transport.net.reactor.listening_port import LoopPort
 from pyetcd.transport.net.reactor.loops import new_loop
-from pyetcd.transport.net.reactor.resolver import Names
+from pyetcd.transport.net.reactor.resolver import NameResolver
 from pyetcd.transport.net.reactor.timer import LoopTimer
-from pyetcd.transport.net.reactor.transport import LoopTransport, address_of
+from pyetcd.transport.net.reactor.transport import LoopTransport, to_twisted_address
 
 
 class LoopReactor(AsyncioSelectorReactor):
@@ -34,7 +34,7 @@ class LoopReactor(AsyncioSelectorReactor):
     def __init__(self, loop: asyncio.AbstractEventLoop | None = None) -> None:
         self.loop = loop or new_loop()
         self._timers: set[LoopTimer] = set()
-        self._names = Names(self.loop)
+        self._names = NameResolver(self.loop)
         super().__init__(self.loop)
         self.seconds = self.loop.time
         self.soon = self.loop.call_soon
@@ -111,11 +111,11 @@ class LoopReactor(AsyncioSelectorReactor):
                     failure = error
             raise failure
 
-        return self._connect(open, address_of((host, port)), factory, timeout)
+        return self._connect(open, to_twisted_address((host, port)), factory, timeout)
 
     def connectUNIX(self, address: str, factory: Any, timeout: float = 30, checkPID: bool = False) -> Any:
         open: Open = partial(self.loop.create_unix_connection, path=address)
-        return self._connect(open, address_of(address), factory, timeout)
+        return self._connect(open, to_twisted_address(address), factory, timeout)
 
     def _connect(self, open: Open, address: IAddress, factory: Any, timeout: float) -> LoopConnector:
         connector = LoopConnector(factory, timeout, self, open, address)

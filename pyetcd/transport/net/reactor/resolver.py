@@ -15,7 +15,7 @@ from threading import Thread
 Found = list[str] | OSError
 
 
-class Names:
+class NameResolver:
     """The in-flight lookups. Each name uses one thread, however many callers wait for it."""
 
     def __init__(self, loop: asyncio.AbstractEventLoop) -> None:

@@ -55,7 +55,7 @@ class LoopTransport(asyncio.Protocol):
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         self._transport = cast(asyncio.Transport, transport)
-        self._peer = address_of(transport.get_extra_info("peername"))
+        self._peer = to_twisted_address(transport.get_extra_info("peername"))
         self.connected = True
         self.protocol = self._build(self)
         if self.protocol is None:
@@ -179,7 +179,7 @@ class LoopTransport(asyncio.Protocol):
         return self._peer
 
     def getHost(self) -> IAddress:
-        return address_of(self._transport.get_extra_info("sockname"))
+        return to_twisted_address(self._transport.get_extra_info("sockname"))
 
     # -- ITCPTransport ---------------------------------------------------------------------------------------------
 
@@ -245,7 +245,7 @@ class LoopTransport(asyncio.Protocol):
 classImplements(LoopTransport, ITCPTransport, IConsumer, IPushProducer)
 
 
-def address_of(name: object) -> IAddress:
+def to_twisted_address(name: object) -> IAddress:
     """Return a socket's address as Twisted's protocols expect it."""
     if isinstance(name, tuple):
         kind = IPv6Address if ":" in name[0] else IPv4Address
